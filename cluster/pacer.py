@@ -31,7 +31,7 @@ GATHER_AFTER_S_MIN: Final = 0.001
 GATHER_AFTER_S_MAX: Final = 0.064
 """The work between two looks for busy groups. It doubles unless a look leads to a wait that brings an envelope."""
 
-Step = Callable[[], None]
+PacedCall = Callable[[], None]
 
 
 class Pacer:
@@ -53,13 +53,13 @@ class Pacer:
         self._busy_groups = busy_groups
         self._worked_s, self._gather_after_s = 0.0, GATHER_AFTER_S_MIN
         self.left_s = self._slice_s = SLICE_S_MIN
-        self.waiting: deque[Step] = deque()
+        self.waiting: deque[PacedCall] = deque()
         self.is_catching_up = False
         self.quiet_polls = 0
-        self._after_peers: list[Step] = []
+        self._after_peers: list[PacedCall] = []
         self._has_served = False  # deferred steps, since the last turn
 
-    def run(self, step: Step) -> None:
+    def run(self, step: PacedCall) -> None:
         """Take a step for a client now, or in a later pass."""
         if self.left_s > 0:
             began_s = perf_counter()
@@ -68,13 +68,13 @@ class Pacer:
         else:
             self.defer(step)
 
-    def defer(self, step: Step) -> None:
+    def defer(self, step: PacedCall) -> None:
         """Take a step in a later pass, behind those that wait already."""
         if not self.waiting:
-            asyncio.get_running_loop().call_soon(self._serve)
+            asyncio.get_running_loop().call_soon(self._run_waiting)
         self.waiting.append(step)
 
-    def after_peers(self, step: Step) -> None:
+    def after_peers(self, step: PacedCall) -> None:
         self._after_peers.append(step)
 
     def end_turn(self, spent_s: float) -> None:
@@ -108,14 +108,14 @@ class Pacer:
             return
         self.is_catching_up = False
         # The turn comes last: it may begin the next wait, and the clients would never be served.
-        for step in sorted(self._after_peers, key=lambda step: step != self._serve):
+        for step in sorted(self._after_peers, key=lambda step: step != self._run_waiting):
             loop.call_soon(step)
         self._after_peers.clear()
 
-    def _serve(self) -> None:
+    def _run_waiting(self) -> None:
         """Invariant: this is scheduled once while steps wait. So a step leaves them only when it has ended."""
         if self.is_catching_up:
-            self.after_peers(self._serve)
+            self.after_peers(self._run_waiting)
             return
         waiting, ends_s = self.waiting, perf_counter() + self._slice_s
         try:
@@ -127,4 +127,4 @@ class Pacer:
         finally:
             self.left_s, self._has_served = self._slice_s, True
             if waiting:
-                asyncio.get_running_loop().call_soon(self._serve)
+                asyncio.get_running_loop().call_soon(self._run_waiting)

@@ -220,41 +220,51 @@ def _read_roster(document: Any) -> Roster:
     formation = document["formation"]
     members = sorted(map(_read_member, document["members"]), key=lambda member: member.id)
     return Roster(
-        _typed(document["revision"], int),
+        _require_type(document["revision"], int),
         Formation(
-            tuple([_typed(name, str) for name in formation["founders"]]),
-            _typed(formation["shards"], int),
-            _typed(formation["replicas"], int),
+            tuple([_require_type(name, str) for name in formation["founders"]]),
+            _require_type(formation["shards"], int),
+            _require_type(formation["replicas"], int),
         ),
-        _typed(document["replicas"], int),
-        _typed(document["next_id"], int),
+        _require_type(document["replicas"], int),
+        _require_type(document["next_id"], int),
         {member.id: member for member in members},
         tuple([_read_placement(*item) for item in document["placements"]]),
         tuple(map(_read_tombstone, document["tombstones"])),
-        tuple([tuple([_typed(node, int) for node in each]) for each in document.get("added_shards", ())]),
+        tuple(
+            [tuple([_require_type(node, int) for node in each]) for each in document.get("added_shards", ())]
+        ),
     )
 
 
 def _read_member(item: Any) -> Member:
-    profile = Profile(*[_typed(item["profile"][each.name], str) for each in fields(Profile)])
+    profile = Profile(*[_require_type(item["profile"][each.name], str) for each in fields(Profile)])
     departure = item["departure"] and Departure(item["departure"])
-    former = tuple([_typed(address, str) for address in item["former_addresses"]])
+    former = tuple([_require_type(address, str) for address in item["former_addresses"]])
     return Member(
-        _typed(item["id"], int), profile, State(item["state"]), _typed(item["since"], int), departure, former
+        _require_type(item["id"], int),
+        profile,
+        State(item["state"]),
+        _require_type(item["since"], int),
+        departure,
+        former,
     )
 
 
 def _read_placement(voters: Any, leader: Any) -> Placement:
-    return Placement(tuple([_typed(node, int) for node in voters]), _typed(leader, int))
+    return Placement(tuple([_require_type(node, int) for node in voters]), _require_type(leader, int))
 
 
 def _read_tombstone(item: Any) -> Tombstone:
     return Tombstone(
-        _typed(item["id"], int), _typed(item["name"], str), Departure(item["departure"]), item["may_rejoin"]
+        _require_type(item["id"], int),
+        _require_type(item["name"], str),
+        Departure(item["departure"]),
+        item["may_rejoin"],
     )
 
 
-def _typed(value: object, kind: type[T]) -> T:
+def _require_type(value: object, kind: type[T]) -> T:
     if not isinstance(value, kind):
         raise TypeError(f"{kind.__name__} expected")
     return value

@@ -21,7 +21,7 @@ from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of
 from cluster.types import METADATA_GROUP, owner_of, transient_group_of
 from node.broker.effects import QueueState, Rejection, Reply, Slice
-from node.broker.metadata.audit.trail import Audited
+from node.broker.metadata.audit.trail import AuditLogEffect
 from node.broker.metadata.effects import QueueDeleted
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -45,13 +45,13 @@ from node.control.memory_reports import MemoryReports
 from node.control.name_eviction import NameEviction
 from node.control.observations import ObservationReader
 from node.control.queue_moves.coordinator import MoveCoordinator
-from node.control.queue_moves.gathering import Gathering
+from node.control.queue_moves.gathering import Colocator
 from node.control.queue_moves.policy import MovePolicy
 from node.control.queue_moves.transfers import Transfers
 from node.control.queue_placement import QueuePlacement
 from node.control.quotas import StorageQuotas
 from node.control.reconciler import Reconciler
-from node.control.retiring import Retiring
+from node.control.retiring import RetirementController
 from node.control.standby_reports import StandbyReports
 from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
@@ -126,13 +126,14 @@ class NodeCore:
         self.next_id = itertools.count(1).__next__
         self.next_consumer_id = itertools.count(first_consumer_id(options.boot)).__next__
         self.set_clock = self.host.set_clock
-        self._changed: dict[int, object] = {}  # the groups that have had a turn since the last full tick
+        # The groups that have had a turn since the last full tick.
+        self._changed_groups: dict[int, object] = {}
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
-        self._cohorts = self.frontend.context.cohorts
+        self._request_batcher = self.frontend.context.cohorts
         self._faults = self.frontend.context.faults
         self.auditor = Auditor(self.frontend.context, self.shards)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
@@ -163,7 +164,7 @@ class NodeCore:
         self._draw_bytes = draw_bytes
         self._queue_queries: dict[int, _Query] = {}  # by request id
         # For each transient group of another node: positions in its command pipeline, with the requests up to there.
-        self._forwarded: dict[int, deque[tuple[int, list[int]]]] = {}
+        self._forwarded_requests: dict[int, deque[tuple[int, list[int]]]] = {}
 
     def _open_control_loops(self, disk: DiskGauges, *, moves_queues: bool) -> None:
         host, metadata, queues, shards, frontend = (
@@ -181,7 +182,7 @@ class NodeCore:
         )
         self._quotas = StorageQuotas(directory, messenger, metadata, queues)
         self._flows = QueueFlows(
-            directory, messenger, metadata, queues, frontend.lag_control, changed=self._changed
+            directory, messenger, metadata, queues, frontend.lag_control, changed=self._changed_groups
         )
         self.usage_reports = UsageReports(
             directory, detector, messenger, usage=membership.lifecycle.usage, shards=shards, disk=disk
@@ -197,24 +198,24 @@ class NodeCore:
             self._reconciler,
             frontend.context,
             active=host.open.active,
-            changed=self._changed,
+            changed=self._changed_groups,
         )
         self.mover = MoveCoordinator(directory, metadata, shards, frontend)
         self.transfers = Transfers(
             host, metadata, shards, self.mover, frontend.context.requests, reports=self.memory_reports
         )
         self.copy_pacing = CopyPacing(host, self.transfers.running, frontend.context)
-        self._gathering = Gathering(host, metadata, shards, self.mover)
+        self._colocator = Colocator(host, metadata, shards, self.mover)
         self.move_policy = MovePolicy(
             host,
             metadata=metadata,
             shards=shards,
             transfers=self.transfers,
-            gathering=self._gathering,
+            gathering=self._colocator,
             is_enabled=moves_queues,
         )
         self.name_eviction = NameEviction(frontend.context, shards, self.auditor)
-        self.retiring = Retiring(frontend, host.handles)
+        self.retiring = RetirementController(frontend, host.handles)
         self.standby_reports = StandbyReports(frontend.context)
         self.survivor = Survivor(
             membership,
@@ -258,7 +259,7 @@ class NodeCore:
         self.host.directory[group].submit(parts, is_deferred=is_deferred)
         if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
-            forwarded = self._forwarded.setdefault(group, deque())
+            forwarded = self._forwarded_requests.setdefault(group, deque())
             forwarded.append((self.host.directory[group].pipeline.submitted, request_ids))
 
     def submit_held(self, group: int, parts: tuple[bytes, ...]) -> None:
@@ -337,7 +338,7 @@ class NodeCore:
         return (
             group in self.shards
             and self.shards[group].is_sealed(uid)
-            and not self.host.groups[group].is_amid_entry
+            and not self.host.groups[group].is_mid_apply
         )
 
     def is_empty(self, group: int, uid: int) -> bool:
@@ -483,7 +484,7 @@ class NodeCore:
     def _run_control_loops(self, ticks: int, *, is_freeing: bool) -> None:
         self._flows.tick()
         has_tasks = self.leader_tasks.tick() or is_freeing
-        self._changed.clear()
+        self._changed_groups.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.context.pressure.set_full(self._quotas.check())
         if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_passes:
@@ -507,7 +508,7 @@ class NodeCore:
             *[service.start_pass for service in self._services],
             self.name_eviction.start_pass,
             self.mover.sweep,
-            self._gathering.start_pass,
+            self._colocator.start_pass,
             self.move_policy.start_pass,
         ]
         for start in passes:
@@ -516,9 +517,9 @@ class NodeCore:
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """This is the core's only timer below a tick, so it also ends the wait of a cohort."""
         is_awaited = self.host.broadcast_if_stalled(now_ms)
-        if self._cohorts.is_crowded:
-            self._cohorts.send_if_due()
-        return is_awaited or self._cohorts.is_crowded
+        if self._request_batcher.is_crowded:
+            self._request_batcher.send_if_due()
+        return is_awaited or self._request_batcher.is_crowded
 
     def has_pending_work(self) -> bool:
         if self.host.has_pending_work() or self.frontend.has_pending_work() or self._answers.is_due:
@@ -545,9 +546,9 @@ class NodeCore:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""
         host, frontend = self.host, self.frontend
         turn, resets = host.open.turn, []
-        if self._cohorts.is_crowded:
+        if self._request_batcher.is_crowded:
             host.set_clock(now_ms)
-            self._cohorts.send_if_due()
+            self._request_batcher.send_if_due()
         # Two passes, so that commands caused by the first pass's effects share this turn's write and envelopes.
         for _ in (1, 2):
             host.collect(now_ms)
@@ -555,7 +556,7 @@ class NodeCore:
             self._dispatch(turn)
             if not host.has_work():
                 break
-        self._changed |= host.open.active
+        self._changed_groups |= host.open.active
         try:
             self.leader_tasks.run()
             if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
@@ -582,7 +583,7 @@ class NodeCore:
             host.transients.own.evict_dead()
         host.close_turn()
         turn.resets, turn.outputs = resets, outputs
-        turn.awaits_commit |= self._cohorts.is_crowded
+        turn.awaits_commit |= self._request_batcher.is_crowded
         turn.more = turn.more or self._answers.is_due or self.transfers.has_more or any(frontend.left_over)
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
@@ -611,15 +612,15 @@ class NodeCore:
             elif group in self.host.transients.proxies:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
-        if self.metadata.dependencies and not self.host.groups[METADATA_GROUP].is_amid_entry:
+        if self.metadata.dependencies and not self.host.groups[METADATA_GROUP].is_mid_apply:
             self.metadata.dependencies.clear()  # of an earlier epoch, whose replies nobody gets
-        if self._forwarded:
+        if self._forwarded_requests:
             self._reply_to_forwarded()
         for request_id in turn.passed:
             self._on_barrier(request_id)
         turn.lost, turn.unreachable, turn.effects, turn.passed = [], [], [], []
-        if turn.has_lease_news or self._answers.is_due:
-            has_news, turn.has_lease_news = turn.has_lease_news, False
+        if turn.has_lease_update or self._answers.is_due:
+            has_news, turn.has_lease_update = turn.has_lease_update, False
             frontend.on_effects(
                 METADATA_GROUP, self._answers.take_settled(self.host.groups[METADATA_GROUP].applied)
             )
@@ -631,7 +632,7 @@ class NodeCore:
             if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
                 # By its leader only, so that the cluster counts it once.
                 self.frontend.context.counters.churn.queue_deleted += 1
-            elif isinstance(effect, Audited):
+            elif isinstance(effect, AuditLogEffect):
                 self.auditor.on_audited(effect)
 
     def _on_barrier(self, request_id: int) -> None:
@@ -655,17 +656,17 @@ class NodeCore:
             service.on_group_reset(group)
 
     def _restart_proxy(self, group: int) -> None:
-        self._forwarded.pop(group, None)
+        self._forwarded_requests.pop(group, None)
         for service in self._services:
             service.on_proxy_restarted(group)
 
     def _reply_to_forwarded(self) -> None:
-        for group, forwarded in list(self._forwarded.items()):
+        for group, forwarded in list(self._forwarded_requests.items()):
             applied = self.host.directory[group].pipeline.applied
             replies: list[Reply] = []
             while forwarded and forwarded[0][0] <= applied:
                 replies += [Reply(request_id, 0) for request_id in forwarded.popleft()[1]]
             if not forwarded:
-                del self._forwarded[group]
+                del self._forwarded_requests[group]
             if replies:
                 self.frontend.on_effects(group, replies)

@@ -109,7 +109,7 @@ LOGIN_TIMEOUT_MS: Final = 300_000
 """For the node to decide on a login. When a whole fleet returns at once, that may take minutes."""
 REQUEST_TIMEOUT_MS: Final = 10_000
 """How long a request waits for a majority."""
-OVERTIME_MS: Final = LOGIN_TIMEOUT_MS
+OVERLOAD_EXTENSION_MS: Final = LOGIN_TIMEOUT_MS
 """So much longer it waits while the majority is only busy. A client that is closed would return as more load."""
 RECHECK_MS: Final = 2_000
 """A deadline that has passed because the node is busy is looked at again after this time."""

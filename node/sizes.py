@@ -144,7 +144,7 @@ class Sizes:
         self.to_measure += [(each, holder) for each in objects]
 
 
-class Counted(ABC):
+class SelfSizing(ABC):
     """State that says its size. The survey asks it, and does not look inside. The simulator checks the answer."""
 
     __slots__ = ()
@@ -155,7 +155,7 @@ class Counted(ABC):
 
 
 class CountedByOwner:
-    """One of many, which a `Counted` counts. The survey passes it over, whatever else refers to it."""
+    """One of many, which a `SelfSizing` counts. The survey passes it over, whatever else refers to it."""
 
     __slots__ = ()
 

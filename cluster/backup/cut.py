@@ -14,7 +14,7 @@ from enum import Enum, auto
 
 from cluster.backoff import Backoff
 from cluster.backup.export import Pause
-from cluster.backup.pin_set import AnyPinSet, Step, positions_in
+from cluster.backup.pin_set import AnyPinSet, PinSetStep, positions_in
 from cluster.backup.rounds import RoundRequest
 from cluster.backup.stream import BackupFailed, Position
 from cluster.cluster_time import Clock
@@ -39,19 +39,19 @@ class Phase(Enum):
     BACKING_OFF = auto()
 
 
-class Round:
+class PositionPoll:
     """One step of all pin sets. `before`: the positions of the round that has just ended."""
 
     def __init__(
         self,
         pin_sets: Sequence[AnyPinSet],
-        step: Step,
+        step: PinSetStep,
         before: Mapping[int, Position],
         request: RoundRequest | None = None,
     ) -> None:
         self.positions: dict[int, Position] = {}
         self.waiting = list(pin_sets)
-        self._before = before
+        self._previous_positions = before
         for pin_set in pin_sets:
             if request is not None:
                 pin_set.ask(step, request.numbers(pin_set.gids))
@@ -68,7 +68,9 @@ class Round:
 
     @property
     def is_at_rest(self) -> bool:
-        return all(self.positions[gid].index == position.index for gid, position in self._before.items())
+        return all(
+            self.positions[gid].index == position.index for gid, position in self._previous_positions.items()
+        )
 
 
 class CutSearch:
@@ -105,7 +107,7 @@ class CutSearch:
         self._deadline_ms = clock.now_ms + SEARCH_MS_MAX
         self._phase, self._since_ms = Phase.CHOOSING, clock.now_ms
         self._holders: dict[int, int] = {}
-        self._round = Round((), Step.SAVE, {})
+        self._round = PositionPoll((), PinSetStep.SAVE, {})
         self._attempts = 0
         self._freeze = Backoff(FIRST_FREEZE_MS, FREEZE_MS_MAX)
         self._freeze.grow()
@@ -126,7 +128,7 @@ class CutSearch:
             self._failure = str(error)
             self._back_off()
         if self._clock.now_ms >= self._deadline_ms:
-            raise BackupFailed(self._why_not())
+            raise BackupFailed(self._failure_reason())
         return None
 
     def close(self) -> None:
@@ -163,8 +165,8 @@ class CutSearch:
                 gids = [gid for gid, holder in self._holders.items() if holder == node]
                 self._pin_sets.append(self._open_pin_set(node, gids))
             self._enter(Phase.SAVING)
-            step = Step.SAVE if self._request is None else Step.FOLLOW
-            self._round = Round(self._pin_sets, step, {}, self._request)
+            step = PinSetStep.SAVE if self._request is None else PinSetStep.FOLLOW
+            self._round = PositionPoll(self._pin_sets, step, {}, self._request)
             self._round.poll()
 
     def _end_round(self) -> bool:
@@ -179,7 +181,7 @@ class CutSearch:
             self._failure = ""
             self._enter(Phase.FROZEN)
             self._broadcast(Freeze(self._freeze.delay_ms))
-        self._round = Round(self._pin_sets, Step.PROBE, self._round.positions)
+        self._round = PositionPoll(self._pin_sets, PinSetStep.PROBE, self._round.positions)
         self.instant_ms = self._clock.ts
         if self._phase is Phase.FROZEN:
             self._limit_freeze()
@@ -200,7 +202,7 @@ class CutSearch:
         while self._pin_sets:
             self._pin_sets.pop().release()
 
-    def _why_not(self) -> str:
+    def _failure_reason(self) -> str:
         failure = f"no consistent cut within {SEARCH_MS_MAX // 1000} s"
         if self._failure and self._clock.now_ms - self._since_ms <= BACKOFF_MS:
             return f"{failure}: {self._failure}"

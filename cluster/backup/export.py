@@ -72,7 +72,7 @@ class GroupCut(Cut):
         group.compactor.pin_checkpoint(self)
         super().__init__(group, group.machine.live_snapshot())
         self._store = store
-        self._changed = dict(group.compactor.gather())
+        self._changed_rows = dict(group.compactor.gather())
         self._applied_bytes = group.compactor.applied_bytes
 
     @property
@@ -83,7 +83,7 @@ class GroupCut(Cut):
 
     def rows(self) -> Iterator[list[tuple[bytes, bytes]]]:
         """The rows in key order, in pages. Once they are read, the group may write checkpoints again."""
-        changed = sorted(self._changed.items(), reverse=True)
+        changed = sorted(self._changed_rows.items(), reverse=True)
         after = b""
         while stored := self._store.rows_after(self.group.id, after, RECORD_BYTES_MAX):
             after = stored[-1][0]
@@ -92,7 +92,7 @@ class GroupCut(Cut):
                 page.update([changed.pop()])
             yield from _pages(sorted(page.items()))
         yield from _pages(reversed(changed))
-        self._changed = {}
+        self._changed_rows = {}
         self.group.compactor.unpin_checkpoint(self)
 
     def release(self) -> None:
@@ -147,7 +147,7 @@ class Export:
                 messages += sum(uses)
                 yield Pause.YIELD
             positions.append(cut.position._replace(live=live, entries=live - old, messages=messages))
-            fits = fits and (not newest_old or self._existed(cut.group.id, newest_old, time_ms))
+            fits = fits and (not newest_old or self._entry_existed_at(cut.group.id, newest_old, time_ms))
         yield Header.of(positions)._replace(is_incremental=fits)
         for cut in self.cuts:
             yield from self._state(cut)
@@ -157,7 +157,7 @@ class Export:
             cut.release()
         yield End()
 
-    def _existed(self, gid: int, index: int, time_ms: int) -> bool:
+    def _entry_existed_at(self, gid: int, index: int, time_ms: int) -> bool:
         """Whether an entry was there at that time. This shows most rollbacks, also to a base without incarnations."""
         try:
             return self._store.entry(gid, index).ts <= time_ms
@@ -175,14 +175,14 @@ class Reader:
     def __init__(self, repair: EntryRepair, clock: Clock, where: str) -> None:
         self._repair = repair
         self._clock = clock
-        self._where = where
+        self._node_description = where
 
     def rows(self, cut: GroupCut) -> Iterator[list[tuple[bytes, bytes]]]:
         try:
             yield from cut.rows()
         except DamagedRow as error:
             raise BackupFailed(
-                f"the checkpoint of group {cut.group.id} is damaged on {self._where}: use another node"
+                f"the checkpoint of group {cut.group.id} is damaged on {self._node_description}: use another node"
             ) from error
 
     def entries(self, cut: Cut, since: int) -> Iterator[Record | Pause]:
@@ -199,7 +199,7 @@ class Reader:
                     continue
                 if cut.position.index < hollow.as_of(entry) <= cut.group.applied:
                     raise BackupFailed(
-                        f"entry {index} of group {gid} was repaired on {self._where}, "
+                        f"entry {index} of group {gid} was repaired on {self._node_description}, "
                         "without the messages that have gone since the cut: try again"
                     )
                 entries.append(entry)
@@ -213,7 +213,7 @@ class Reader:
 
     def _read(self, gid: int, index: int, missed_ms: int) -> Entry | Lost | None:
         """None: the entry is on its way from the disk, or from another node."""
-        damage = f"entry {index} of group {gid} is damaged on {self._where}"
+        damage = f"entry {index} of group {gid} is damaged on {self._node_description}"
         try:
             return self._repair.entry(gid, index)
         except ReadPending:

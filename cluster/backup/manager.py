@@ -30,8 +30,8 @@ ROUND_STALLED_MS_MAX = 30_000
 """The same for a round, which is soon repeated."""
 KNOWN_HOLDERS_MS = 3_000
 """For so long a round's search prefers the replicas that know the standby's cut ids. One of them may lag."""
-HERE = "this node"
-AILING = Health.LOW_ON_DISK | Health.RECOVERING | Health.DEGRADED
+THIS_NODE = "this node"
+UNHEALTHY_FLAGS = Health.LOW_ON_DISK | Health.RECOVERING | Health.DEGRADED
 
 
 class BackupBusy(BackupFailed):
@@ -147,7 +147,7 @@ class BackupManager:
 
     def _start(self, backup: Backup) -> Backup:
         if self._replicas.is_low_on_disk:
-            raise BackupFailed(low_on_disk(HERE))
+            raise BackupFailed(low_on_disk(THIS_NODE))
         self.running.append(backup)
         self._search(backup)
         return backup
@@ -252,7 +252,7 @@ class BackupManager:
     def _check(self, backup: Backup) -> None:
         try:
             if self._replicas.is_low_on_disk:
-                raise BackupFailed(low_on_disk(HERE))
+                raise BackupFailed(low_on_disk(THIS_NODE))
             stalled_ms_max = STALLED_MS_MAX if backup.request is None else ROUND_STALLED_MS_MAX
             if self._clock.now_ms - backup.read_ms > stalled_ms_max:
                 raise BackupFailed(f"the client has read nothing for {stalled_ms_max // 1000} s")
@@ -274,7 +274,7 @@ class BackupManager:
     def _still_holds(self, node: int, gid: int) -> bool:
         """So a round follows the changes even if a leader has changed, or a load balancer has chosen another node."""
         peer, roster = self._peers.get(node), self._roster()
-        if peer is None or not peer.up or (peer.report is not None and peer.report.health & AILING):
+        if peer is None or not peer.up or (peer.report is not None and peer.report.health & UNHEALTHY_FLAGS):
             return False
         if gid == METADATA_GROUP:
             return node in roster.members
@@ -282,7 +282,7 @@ class BackupManager:
 
     def _open_pin_set(self, slot: int, node: int, gids: list[int]) -> AnyPinSet:
         if node == self._node:
-            return PinSet(self._replicas, gids, HERE)
+            return PinSet(self._replicas, gids, THIS_NODE)
         self._pin_set_count += 1
         return RemotePinSet(
             slot << SLOT_SHIFT | self._pin_set_count,
@@ -352,7 +352,7 @@ def _holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[i
 
     def unfitness(voter: int) -> tuple[bool, bool, bool]:
         report = peers[voter].report
-        is_ailing = report is not None and bool(report.health & AILING)
+        is_ailing = report is not None and bool(report.health & UNHEALTHY_FLAGS)
         return is_ailing, voter not in wanted, voter != handle.leader
 
     voters = [voter for voter in handle.configuration.voters if voter in peers and peers[voter].up]

@@ -4,7 +4,7 @@ from collections.abc import Generator, Iterator, Mapping
 from typing import NamedTuple
 
 from cluster.backup.export import Pause
-from cluster.backup.pin_set import Answer, AnyPinSet, Step, positions_in
+from cluster.backup.pin_set import Answer, AnyPinSet, PinSetStep, positions_in
 from cluster.backup.stream import AnyRecord, End, Header, Position
 from cluster.replication.incarnations import incarnation_at
 
@@ -65,7 +65,7 @@ def count(
 ) -> Generator[Pause, None, Header | None]:
     """The header with its counts. None: the logs lack the entries of the base, which a round's pin sets know."""
     for pin_set in pin_sets:
-        pin_set.ask(Step.COUNT, [base.indexes.get(gid, 0) for gid in pin_set.gids], base.time_ms)
+        pin_set.ask(PinSetStep.COUNT, [base.indexes.get(gid, 0) for gid in pin_set.gids], base.time_ms)
     positions: dict[int, Position] = {}
     kept: dict[int, int] = {}
     fits = True
@@ -93,9 +93,9 @@ def _has_passed(position: Position | None, index: int, incarnation: int) -> bool
 
 def _read(pin_set: AnyPinSet) -> Iterator[AnyRecord | Pause]:
     """Up to the next `End`. Another node reads the next record while the client gets this one."""
-    pin_set.ask(Step.READ)
+    pin_set.ask(PinSetStep.READ)
     while not isinstance(answer := (yield from _answer(pin_set)), End):
-        pin_set.ask(Step.READ)
+        pin_set.ask(PinSetStep.READ)
         yield answer
 
 

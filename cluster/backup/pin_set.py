@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Protocol
 
 from cluster.backup.export import Export, Pause, Reader, position_of
-from cluster.backup.rounds import Received, RoundExport, Since
+from cluster.backup.rounds import BaseCut, Received, RoundExport
 from cluster.backup.stream import AnyRecord, BackupFailed, End, Header, Position
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
@@ -25,7 +25,7 @@ PINNED_BYTES_MAX = 1 << 30
 Answer = AnyRecord | End
 
 
-class Step(IntEnum):
+class PinSetStep(IntEnum):
     """The first three and the last are answered with a `Header` that has only the positions of the pin set's groups."""
 
     SAVE = 1  # save the changed rows, so that few are left for the freeze
@@ -40,7 +40,7 @@ class Step(IntEnum):
 class AnyPinSet(Protocol):
     gids: Sequence[int]
 
-    def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
+    def ask(self, step: PinSetStep, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
         """Begin a step, once the last one is answered. `indexes` are in the order of `gids`."""
 
     def poll(self) -> Answer | Pause:
@@ -74,35 +74,37 @@ class PinSet:
     def __init__(self, replicas: Replicas, gids: Sequence[int], where: str) -> None:
         self.gids = gids
         self._replicas = replicas
-        self._where = where
+        self._node_description = where
         self._groups = [replicas.groups[gid] for gid in gids if gid in replicas.groups]
         self._barriers: dict[Group, Barrier] = {}
         self._export: Export | RoundExport | None = None
-        self._since: dict[int, Since] | None = None  # None: it is for a backup
-        self._received: dict[int, Received] = {}
+        self._base_cuts: dict[int, BaseCut] | None = None  # None: it is for a backup
+        self._received_by_group: dict[int, Received] = {}
         self._work: Iterator[Answer | Pause] = iter(())
 
-    def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
+    def ask(self, step: PinSetStep, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
         self.check()
-        if step is Step.SAVE:
+        if step is PinSetStep.SAVE:
             self._work = self._save()
-        elif step is Step.FOLLOW:
+        elif step is PinSetStep.FOLLOW:
             numbers = iter(indexes)
-            self._since = {gid: Since(*islice(numbers, len(Since._fields))) for gid in self.gids}
-            self._received = {gid: Received(*islice(numbers, len(Received._fields))) for gid in self.gids}
+            self._base_cuts = {gid: BaseCut(*islice(numbers, len(BaseCut._fields))) for gid in self.gids}
+            self._received_by_group = {
+                gid: Received(*islice(numbers, len(Received._fields))) for gid in self.gids
+            }
             self._work = self._save()
-        elif step is Step.PROBE:
+        elif step is PinSetStep.PROBE:
             self._barriers = {group: group.read_index() for group in self._groups}
             self._work = self._probe(list(indexes))
-        elif step is Step.COUNT and isinstance(self._export, RoundExport):
+        elif step is PinSetStep.COUNT and isinstance(self._export, RoundExport):
             self._work = self._export.records()
-        elif step is Step.COUNT and isinstance(self._export, Export):
+        elif step is PinSetStep.COUNT and isinstance(self._export, Export):
             self._work = self._export.records(dict(zip(self.gids, indexes, strict=True)), time_ms)
 
     def poll(self) -> Answer | Pause:
         self.check()
         if (answer := next(self._work, None)) is None:
-            raise BackupFailed(f"{self._where} does not hold the cut: try again")
+            raise BackupFailed(f"{self._node_description} does not hold the cut: try again")
         return answer
 
     def unanswered(self) -> list[int]:
@@ -116,7 +118,7 @@ class PinSet:
         return [group.applied for group in self._groups] == indexes
 
     def check(self) -> None:
-        where, cuts = self._where, self._export.cuts if self._export is not None else []
+        where, cuts = self._node_description, self._export.cuts if self._export is not None else []
         if moved := set(self.gids) - {group.id for group in self._groups if self._exists(group)}:
             raise BackupFailed(f"shard {min(moved)} has moved away from {where} during the backup: try again")
         if self._replicas.is_low_on_disk:
@@ -148,15 +150,15 @@ class PinSet:
 
     def _save(self) -> Iterator[Answer | Pause]:
         for group in self._groups:
-            group.compactor.gather_ahead(is_amid_entry=group.is_amid_entry)
+            group.compactor.gather_ahead(is_mid_apply=group.is_mid_apply)
         while any(group.compactor.is_gathering for group in self._groups):
             yield Pause.WAIT
         for group in self._groups:
-            if group.is_amid_entry:
+            if group.is_mid_apply:
                 continue
-            if self._since is None:
+            if self._base_cuts is None:
                 group.compactor.gather()
-            elif group.applied != self._since[group.id].index:
+            elif group.applied != self._base_cuts[group.id].index:
                 group.compactor.gather_cut_changes()
             else:
                 continue
@@ -164,9 +166,7 @@ class PinSet:
         yield self._positions()
 
     def _probe(self, expected: list[int]) -> Iterator[Answer | Pause]:
-        while self.unanswered() or (
-            self.is_at(expected) and any(each.is_amid_entry for each in self._groups)
-        ):
+        while self.unanswered() or (self.is_at(expected) and any(each.is_mid_apply for each in self._groups)):
             for group, barrier in self._barriers.items():
                 if not barrier.index and not group.awaits(barrier):  # dropped, as when this node's epoch ends
                     self._barriers[group] = group.read_index()
@@ -179,11 +179,11 @@ class PinSet:
 
     def _pin(self) -> Export | RoundExport:
         replicas = self._replicas
-        reader = Reader(replicas.repair, replicas.clock, self._where)
-        if self._since is None:
+        reader = Reader(replicas.repair, replicas.clock, self._node_description)
+        if self._base_cuts is None:
             return Export(self._groups, replicas.store, reader)
         replicas.round_count += 1
-        held = {gid: (since, self._received[gid]) for gid, since in self._since.items()}
+        held = {gid: (since, self._received_by_group[gid]) for gid, since in self._base_cuts.items()}
         return RoundExport(self._groups, replicas.store, reader, held, replicas.round_count)
 
     def _positions(self) -> Header:

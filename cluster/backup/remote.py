@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from cluster.backoff import Backoff
 from cluster.backup.export import Pause
-from cluster.backup.pin_set import Answer, PinSet, Replicas, Step
+from cluster.backup.pin_set import Answer, PinSet, PinSetStep, Replicas
 from cluster.backup.stream import Aborted, BackupFailed, decode, encode
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
@@ -26,7 +26,7 @@ SLOT_SHIFT = 48
 """The bits of a pin set's number from here on are its slot: 0 for the node's backup, and one for each of its rounds."""
 ROUNDS_MAX = 8
 """A node serves so many at once."""
-_OPENING = (Step.SAVE, Step.FOLLOW)
+_OPENING_STEPS = (PinSetStep.SAVE, PinSetStep.FOLLOW)
 
 
 class RemotePinSet:
@@ -51,17 +51,17 @@ class RemotePinSet:
         self.number = number
         self._peer, self._boot = peer, peer.boot
         self._clock = clock
-        self._where = where
+        self._node_description = where
         self._send = send
-        self._request = BackupRequest(number, 0, Step.KEEP)
+        self._request = BackupRequest(number, 0, PinSetStep.KEEP)
         self._is_waiting = self._is_released = False
         self._reply = b""
         self._failure = ""
-        self._heard_ms = self._kept_ms = clock.now_ms
+        self._heard_ms = self._keepalive_sent_ms = clock.now_ms
         self._resend = Backoff(RESEND_MS, RESEND_MS_MAX)
 
-    def ask(self, step: Step, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
-        gids = tuple(self.gids) if step in _OPENING else ()
+    def ask(self, step: PinSetStep, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
+        gids = tuple(self.gids) if step in _OPENING_STEPS else ()
         self._request = BackupRequest(self.number, self._request.seq + 1, step, gids, tuple(indexes), time_ms)
         self._is_waiting = True
         self._resend.reset()
@@ -84,12 +84,14 @@ class RemotePinSet:
         has_ended = self._peer.ended or self._peer.boot != self._boot
         if has_ended or self._clock.now_ms - self._heard_ms > SILENT_MS_MAX:
             what = "has stopped" if has_ended else "does not answer"
-            raise BackupFailed(f"{self._where} {what}, and the backup was reading shards from it: try again")
+            raise BackupFailed(
+                f"{self._node_description} {what}, and the backup was reading shards from it: try again"
+            )
 
     def release(self) -> None:
         if not self._is_released:
             self._is_released = True
-            self._send(BackupRequest(self.number, 0, Step.RELEASE))
+            self._send(BackupRequest(self.number, 0, PinSetStep.RELEASE))
 
     def tick(self) -> None:
         now_ms = self._clock.now_ms
@@ -98,9 +100,9 @@ class RemotePinSet:
         if self._is_waiting and self._resend.is_due(now_ms):
             self._resend.start(now_ms)
             self._send(self._request)
-        if now_ms - self._kept_ms >= KEEP_MS:
-            self._kept_ms = now_ms
-            self._send(BackupRequest(self.number, 0, Step.KEEP))
+        if now_ms - self._keepalive_sent_ms >= KEEP_MS:
+            self._keepalive_sent_ms = now_ms
+            self._send(BackupRequest(self.number, 0, PinSetStep.KEEP))
 
     def receive(self, reply: BackupReply) -> None:
         self._heard_ms = self._clock.now_ms
@@ -114,7 +116,7 @@ class RemotePinSet:
 
 
 @dataclass(slots=True)
-class _Served:
+class _ServedPinSet:
     """A pin set for the process `boot` of a peer. `reply` answers the step `seq`; it is empty until that is done."""
 
     number: int
@@ -137,10 +139,10 @@ class PinSetServer:
         where: Callable[[], str],
         send: Callable[[int, BackupReply], None],
     ) -> None:
-        self.served: dict[tuple[int, int], _Served] = {}
+        self.served: dict[tuple[int, int], _ServedPinSet] = {}
         self._replicas = replicas
         self._peers = peers
-        self._where = where
+        self._node_description = where
         self._send = send
 
     @property
@@ -149,50 +151,54 @@ class PinSetServer:
 
     def receive(self, node: int, request: BackupRequest) -> None:
         """Raises PeerProtocolError."""
-        if request.step not in list(Step):
+        if request.step not in list(PinSetStep):
             raise PeerProtocolError(f"a backup has no step {request.step}")
         if (slot := request.pin_set >> SLOT_SHIFT) > ROUNDS_MAX:
             raise PeerProtocolError(f"a node has no slot {slot} for rounds")
         served = self._find(node, slot, request)
         if served is None:
-            if request.step != Step.RELEASE:
-                gone = Aborted(f"{self._where()} does not hold the cut any more: try again")
+            if request.step != PinSetStep.RELEASE:
+                gone = Aborted(f"{self._node_description()} does not hold the cut any more: try again")
                 self._send(node, BackupReply(request.pin_set, 0, encode(gone)))
             return
         served.heard_ms = self._replicas.clock.now_ms
-        if request.step == Step.RELEASE:
+        if request.step == PinSetStep.RELEASE:
             self.served.pop((node, slot)).pin_set.release()
         elif served.failure:
             self._fail(node, served, served.failure)
-        elif request.step == Step.KEEP:
+        elif request.step == PinSetStep.KEEP:
             self._send(node, BackupReply(served.number, 0, b""))
         elif request.seq > served.seq:
             self._begin(node, served, request)
         elif request.seq == served.seq and served.reply:
             self._send(node, BackupReply(served.number, served.seq, served.reply))
 
-    def _find(self, node: int, slot: int, request: BackupRequest) -> _Served | None:
+    def _find(self, node: int, slot: int, request: BackupRequest) -> _ServedPinSet | None:
         self._expire()
         served = self.served.get((node, slot))
-        if request.step in _OPENING and (served is None or served.number < request.pin_set):
+        if request.step in _OPENING_STEPS and (served is None or served.number < request.pin_set):
             if served is not None:
                 served.pin_set.release()
-            pin_set = PinSet(self._replicas, request.groups, self._where())
-            served = self.served[node, slot] = _Served(request.pin_set, self._peers[node].boot, pin_set, 0)
+            pin_set = PinSet(self._replicas, request.groups, self._node_description())
+            served = self.served[node, slot] = _ServedPinSet(
+                request.pin_set, self._peers[node].boot, pin_set, 0
+            )
         return served if served is not None and served.number == request.pin_set else None
 
-    def _begin(self, node: int, served: _Served, request: BackupRequest) -> None:
-        if request.step in (Step.PROBE, Step.COUNT) and len(request.indexes) != len(served.pin_set.gids):
+    def _begin(self, node: int, served: _ServedPinSet, request: BackupRequest) -> None:
+        if request.step in (PinSetStep.PROBE, PinSetStep.COUNT) and len(request.indexes) != len(
+            served.pin_set.gids
+        ):
             raise PeerProtocolError("a step of a backup without an index for each group")
         served.seq, served.reply = request.seq, b""
         try:
-            served.pin_set.ask(Step(request.step), request.indexes, request.time_ms)
+            served.pin_set.ask(PinSetStep(request.step), request.indexes, request.time_ms)
         except BackupFailed as error:
             self._fail(node, served, str(error))
 
     def tick(self) -> None:
         self._expire()
-        for node, served in self._alive():
+        for node, served in self._unfailed_pin_sets():
             try:
                 served.pin_set.check()
             except BackupFailed as error:
@@ -202,7 +208,7 @@ class PinSetServer:
         """Do a little of each step. Returns whether another turn should follow at once."""
         self._expire()
         goes_on = False
-        for node, served in self._alive():
+        for node, served in self._unfailed_pin_sets():
             try:
                 answer = Pause.WAIT if served.reply else served.pin_set.poll()
             except BackupFailed as error:
@@ -215,10 +221,10 @@ class PinSetServer:
                 self._send(node, BackupReply(served.number, served.seq, served.reply))
         return goes_on
 
-    def _alive(self) -> Iterator[tuple[int, _Served]]:
+    def _unfailed_pin_sets(self) -> Iterator[tuple[int, _ServedPinSet]]:
         return ((node, served) for (node, _), served in self.served.items() if not served.failure)
 
-    def _fail(self, node: int, served: _Served, failure: str) -> None:
+    def _fail(self, node: int, served: _ServedPinSet, failure: str) -> None:
         served.pin_set.release()
         served.failure, served.reply = failure, b""
         self._send(node, BackupReply(served.number, 0, encode(Aborted(failure))))

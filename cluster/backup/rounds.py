@@ -46,7 +46,7 @@ from cluster.types import Entry
 _NODE_BITS = 16
 
 
-class Since(NamedTuple):
+class BaseCut(NamedTuple):
     """The cut of one group that a standby has. All are 0 if it has none, and `cut_id` alone if it knows no cut id."""
 
     index: int = 0  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -97,7 +97,7 @@ class RoundRequest(NamedTuple):
     """
 
     lineage: str = ""
-    groups: Sequence[Since] = ()
+    groups: Sequence[BaseCut] = ()
     partial: PartialCopy | None = None
     attempt: int = 0
     broken_attempt: int = 0
@@ -110,9 +110,9 @@ class RoundRequest(NamedTuple):
         }
 
     def numbers(self, gids: Sequence[int]) -> list[int]:
-        """Each group's `Since`, and then each group's `Received`. A holder of release 1.0 ignores the latter."""
-        parts: list[Since | Received] = [
-            self.groups[gid] if gid < len(self.groups) else Since() for gid in gids
+        """Each group's `BaseCut`, and then each group's `Received`. A holder of release 1.0 ignores the latter."""
+        parts: list[BaseCut | Received] = [
+            self.groups[gid] if gid < len(self.groups) else BaseCut() for gid in gids
         ]
         if (partial := self.partial) is not None and partial.is_full == (not self.groups):
             parts += [partial.groups[gid] if gid < len(partial.groups) else Received() for gid in gids]
@@ -136,28 +136,28 @@ class RoundExport:
         groups: Sequence[Group],
         store: LogStore,
         reader: Reader,
-        held: Mapping[int, tuple[Since, Received]],
+        held: Mapping[int, tuple[BaseCut, Received]],
         serial: int,
     ) -> None:
         self._store = store
         self._reader = reader
-        self._since = {gid: since for gid, (since, _) in held.items()}
+        self._base_cuts = {gid: since for gid, (since, _) in held.items()}
         self.cuts: list[Cut] = []
-        self._unsent: dict[int, int] = {}  # by group, the cut id that the standby has not got yet
+        self._unsent_cut_ids: dict[int, int] = {}  # by group, the cut id that the standby has not got yet
         for group in groups:
-            base, by_cut = self._since[group.id], group.compactor.cut_changes
+            base, by_cut = self._base_cuts[group.id], group.compactor.cut_changes
             group.compactor.gather_cut_changes()
             changes = by_cut.get(base.cut_id)
             if changes is not None and changes.index == base.index:
                 self.cuts.append(ChangedCut(group, changes))
             else:
                 self.cuts.append(GroupCut(group, store))
-            cut_id = self._unsent[group.id] = _new_cut_id(group, serial)
+            cut_id = self._unsent_cut_ids[group.id] = _new_cut_id(group, serial)
             by_cut.add(cut_id, index=group.applied, parent=base.cut_id)
-        self._kept = {cut.group.id: _kept(cut.position, *held[cut.group.id]) for cut in self.cuts}
+        self._kept_up_to = {cut.group.id: _kept_up_to(cut.position, *held[cut.group.id]) for cut in self.cuts}
 
     def release(self, cut: Cut) -> None:
-        cut.group.compactor.cut_changes.pop(self._unsent.pop(cut.group.id, 0), None)
+        cut.group.compactor.cut_changes.pop(self._unsent_cut_ids.pop(cut.group.id, 0), None)
         cut.release()
 
     def records(self) -> Iterator[AnyRecord | End | Pause]:
@@ -165,29 +165,29 @@ class RoundExport:
         positions: list[Position] = []
         for cut in self.cuts:
             yield from (Pause.YIELD for _ in cut.live.prepare())
-            since, count = self._newest_held(cut), 0
+            since, count = self._standby_last_index(cut), 0
             for indexes in chunks(cut.live.indexes()):
                 count += sum([index > since for index in indexes])
                 yield Pause.YIELD
             positions.append(
                 cut.position._replace(entries=count, incarnations=cut.position.incarnations[-1:])
             )
-        fits = all(_has_passed(cut.position, self._since[cut.group.id]) for cut in self.cuts)
-        yield Header.of(positions)._replace(is_incremental=fits, kept=tuple(self._kept.values()))
+        fits = all(_has_passed(cut.position, self._base_cuts[cut.group.id]) for cut in self.cuts)
+        yield Header.of(positions)._replace(is_incremental=fits, kept=tuple(self._kept_up_to.values()))
         for cut in self.cuts:
             yield from self._state(cut)
         yield End()
         for cut in self.cuts:
-            yield from self._reader.entries(cut, self._newest_held(cut))
+            yield from self._reader.entries(cut, self._standby_last_index(cut))
             cut.release()
         yield End()
 
-    def _newest_held(self, cut: Cut) -> int:
-        return self._kept[cut.group.id] or self._since[cut.group.id].index
+    def _standby_last_index(self, cut: Cut) -> int:
+        return self._kept_up_to[cut.group.id] or self._base_cuts[cut.group.id].index
 
     def _state(self, cut: Cut) -> Iterator[AnyRecord | Pause]:
         gid = cut.group.id
-        yield GroupStart(gid, self._unsent.pop(gid), is_whole=isinstance(cut, GroupCut))
+        yield GroupStart(gid, self._unsent_cut_ids.pop(gid), is_whole=isinstance(cut, GroupCut))
         if isinstance(cut, ChangedCut):
             yield from (ChangedRows(gid, rows) for rows in paginate(sorted(cut.rows.items())))
             for indexes in chunks(iter(cut.dead)):
@@ -195,8 +195,8 @@ class RoundExport:
             yield from self._hollowed(cut)
         elif isinstance(cut, GroupCut):
             yield from (ChangedRows(gid, rows) for rows in self._reader.rows(cut))
-            yield from _dead(cut, after=0, last=self._since[gid].index)
-        yield from _dead(cut, after=self._since[gid].index, last=self._kept[gid])
+            yield from _dead_spans(cut, after=0, last=self._base_cuts[gid].index)
+        yield from _dead_spans(cut, after=self._base_cuts[gid].index, last=self._kept_up_to[gid])
 
     def _hollowed(self, cut: ChangedCut) -> Iterator[Hollowed | Pause]:
         """They only save the standby's space, so one that cannot be read is left out."""
@@ -228,13 +228,13 @@ def _new_cut_id(group: Group, serial: int) -> int:
     )
 
 
-def _kept(position: Position, since: Since, received: Received) -> int:
+def _kept_up_to(position: Position, since: BaseCut, received: Received) -> int:
     """See `Header.kept`."""
-    is_in_past = received.incarnation and _has_passed(position, Since(received.cut, received.incarnation))
+    is_in_past = received.incarnation and _has_passed(position, BaseCut(received.cut, received.incarnation))
     return received.index if is_in_past and since.index < received.index <= received.cut else 0
 
 
-def _has_passed(position: Position, since: Since) -> bool:
+def _has_passed(position: Position, since: BaseCut) -> bool:
     is_same = incarnation_at(position.incarnations, since.index) == since.incarnation
     return since.index <= position.index and is_same
 
@@ -247,7 +247,7 @@ def _spans(ascending: Iterable[int]) -> list[Span]:
     return spans
 
 
-def _dead(cut: Cut, *, after: int, last: int) -> Iterator[Dead | Pause]:
+def _dead_spans(cut: Cut, *, after: int, last: int) -> Iterator[Dead | Pause]:
     """The spans of all indexes in this range that are not live."""
     previous = after
     for indexes in chunks(takewhile(last.__ge__, cut.live.indexes())):

@@ -29,9 +29,9 @@ _ROW = struct.Struct(">II")
 _ENTRY = struct.Struct(">QQBQI")
 _INDEX = struct.Struct(">Q")
 _GROUP_START = struct.Struct(">IQ?")
-_DELETED = 0xFFFFFFFF
+_DELETED_ROW_SIZE = 0xFFFFFFFF
 """In the place of the size of a value."""
-_DAMAGED = "the backup was damaged on its way from the node: try again"
+_DAMAGED_ERROR_TEXT = "the backup was damaged on its way from the node: try again"
 
 
 class BackupFailed(Exception):
@@ -243,7 +243,7 @@ def _encode_round_body(
 def _encode_rows(group: int, rows: Sequence[Row]) -> list[bytes]:
     parts = [_GROUP.pack(group)]
     for key, value in rows:
-        parts += (_ROW.pack(len(key), _DELETED if value is None else len(value)), key, value or b"")
+        parts += (_ROW.pack(len(key), _DELETED_ROW_SIZE if value is None else len(value)), key, value or b"")
     return parts
 
 
@@ -256,11 +256,11 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[Record]:
     while True:
         kind, size, checksum = _FRAME.unpack(_read_exactly(read, _FRAME.size))
         if size > BODY_BYTES_MAX:
-            raise BackupFailed(_DAMAGED)
+            raise BackupFailed(_DAMAGED_ERROR_TEXT)
         if isinstance(record := _decode_frame(kind, checksum, _read_exactly(read, size)), End):
             return
         if not isinstance(record, Record):
-            raise BackupFailed(_DAMAGED)
+            raise BackupFailed(_DAMAGED_ERROR_TEXT)
         yield record
 
 
@@ -283,12 +283,12 @@ def decode(frame: bytes) -> AnyRecord | End:
         kind, _, checksum = _FRAME.unpack_from(frame)
         return _decode_frame(kind, checksum, frame[_FRAME.size :])
     except (struct.error, ValueError, LookupError, TypeError, zlib.error) as error:
-        raise BackupFailed(_DAMAGED) from error
+        raise BackupFailed(_DAMAGED_ERROR_TEXT) from error
 
 
 def _decode_frame(kind: int, checksum: int, body: bytes) -> AnyRecord | End:
     if zlib.crc32(body, kind) != checksum:
-        raise BackupFailed(_DAMAGED)
+        raise BackupFailed(_DAMAGED_ERROR_TEXT)
     if kind == _Kind.ABORTED:
         raise BackupFailed(body.decode(errors="replace"))
     return End() if kind == _Kind.END else _decode_body(kind, body)
@@ -348,7 +348,7 @@ def _decompress(body: bytes) -> bytes:
     decompressor = zlib.decompressobj()
     data = decompressor.decompress(body, BODY_BYTES_MAX)
     if not decompressor.eof:
-        raise BackupFailed(_DAMAGED)
+        raise BackupFailed(_DAMAGED_ERROR_TEXT)
     return data
 
 
@@ -366,7 +366,7 @@ def _decode_rows(body: bytes) -> Iterator[Row]:
     while end < len(body):
         key_size, value_size = _ROW.unpack_from(body, end)
         start = end + _ROW.size
-        is_deleted = value_size == _DELETED
+        is_deleted = value_size == _DELETED_ROW_SIZE
         end = start + key_size + (0 if is_deleted else value_size)
         yield body[start : start + key_size], None if is_deleted else body[start + key_size : end]
 

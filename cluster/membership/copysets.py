@@ -42,7 +42,8 @@ class _Search:
         self._may_replace = may_replace
         self.voters: dict[int, list[int]] = {gid: [] for gid in shards}
         self._shards_of: defaultdict[int, list[int]] = defaultdict(list)
-        self._common: defaultdict[int, Counter[int]] = defaultdict(Counter)  # shards, by pair of members
+        # Shards, by pair of members.
+        self._shared_shard_counts: defaultdict[int, Counter[int]] = defaultdict(Counter)
         for gid, voters in shards.items():
             for node in voters:
                 self._add(gid, node)
@@ -56,7 +57,7 @@ class _Search:
             ties: dict[int, int] = {}
             for node in voters:
                 if node != old:
-                    for partner, count in self._common[node].items():
+                    for partner, count in self._shared_shard_counts[node].items():
                         ties[partner] = ties.get(partner, 0) + count
             for new, count in ties.items():
                 if count + len(voters) - 1 > ties[old] and new not in voters:
@@ -79,7 +80,7 @@ class _Search:
         ours, theirs = self.voters[gid], self.voters[other]
         if old in theirs or new in self._pinned.get(other, ()):
             return 0
-        with_old, with_new, gain = self._common[old], self._common[new], 0
+        with_old, with_new, gain = self._shared_shard_counts[old], self._shared_shard_counts[new], 0
         for node in ours:
             if node != old and node not in theirs:
                 gain += with_new.get(node, 0) - with_old.get(node, 0) + 1
@@ -90,8 +91,8 @@ class _Search:
 
     def _add(self, gid: int, node: int) -> None:
         for each in self.voters[gid]:
-            self._common[each][node] += 1
-        self._common[node].update(self.voters[gid])
+            self._shared_shard_counts[each][node] += 1
+        self._shared_shard_counts[node].update(self.voters[gid])
         self.voters[gid].append(node)
         self._shards_of[node].append(gid)
 
@@ -99,5 +100,5 @@ class _Search:
         self.voters[gid].remove(node)
         self._shards_of[node].remove(gid)
         for each in self.voters[gid]:
-            self._common[each] -= Counter([node])
-        self._common[node] -= Counter(self.voters[gid])
+            self._shared_shard_counts[each] -= Counter([node])
+        self._shared_shard_counts[node] -= Counter(self.voters[gid])

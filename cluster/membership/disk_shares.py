@@ -21,7 +21,7 @@ NEGLIGIBLE = 1 / 32
 """Of the tolerance. Even an empty shard stores a little."""
 GAIN_MARGIN = 1.3
 """A change must help even if it turns out so many times as large, for the sizes are estimates."""
-LEAVING = ""
+LEAVING_HOLDER = ""
 """In place of a node's name, for all members that leave. They have no share."""
 
 Change = Mapping[str, int]
@@ -38,7 +38,7 @@ class DiskShares:
 
     def __init__(self, roster: Roster, usage: Usage) -> None:
         self._holders = {
-            node: LEAVING if member.state is State.LEAVING else member.profile.node_name
+            node: LEAVING_HOLDER if member.state is State.LEAVING else member.profile.node_name
             for node, member in roster.members.items()
         }
         active = roster.ids(State.ACTIVE)

@@ -28,7 +28,7 @@ NEVER_MS = 1 << 62
 STUCK_GRACES = 2
 """A node whose write has taken so many grace periods is of no use, even if no other node is better."""
 
-_WELL = Health.LEASED  # operations on flags are slow, and nearly all reports have just this one
+_HEALTHY = Health.LEASED  # operations on flags are slow, and nearly all reports have just this one
 
 
 class FailureDetector:
@@ -54,14 +54,15 @@ class FailureDetector:
         self.write_ms = self.pause_ms = 0
         # The newest one of each contact; those of other peers are out of date.
         self._reports: dict[int, HealthReport] = {}
-        self._reached: dict[int, tuple[int, ...]] = {}  # the contacts of this node, and of each of these
+        # The contacts of this node, and of each of these.
+        self._contacts_by_node: dict[int, tuple[int, ...]] = {}
         self._members: set[int] = set()
-        self._alive = {node}  # this node, its contacts, and theirs
+        self._alive_nodes = {node}  # this node, its contacts, and theirs
         # As `broken`, with the links that are not confirmed yet.
-        self._missing: dict[tuple[int, int], int] = {}
+        self._missing_links: dict[tuple[int, int], int] = {}
         self._suspected_ms: dict[int, int] = {}  # when a link of a node was last missing
         # When each peer got its last report, and which.
-        self._reported: dict[int, tuple[int, HealthReport]] = {}
+        self._last_sent_reports: dict[int, tuple[int, HealthReport]] = {}
 
     # -- inputs ----------------------------------------------------------------------------------------
 
@@ -69,7 +70,7 @@ class FailureDetector:
         peer = self.peers[node]
         peer.report = report
         peer.contact_ms = max(peer.contact_ms, min(report.echo_ms, now_ms))
-        if node in self._reports and report.contacts == self._reached[node]:
+        if node in self._reports and report.contacts == self._contacts_by_node[node]:
             self._reports[node], peer.alive_ms = report, now_ms
         else:
             self.update(now_ms)
@@ -85,27 +86,29 @@ class FailureDetector:
         )
         self._reports = {n: report for n in self.contacts if (report := self.peers[n].report) is not None}
         reached = {self.node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
-        if reached != self._reached or self.peers.keys() != self._members:
+        if reached != self._contacts_by_node or self.peers.keys() != self._members:
             self._find_missing(reached, now_ms)
         for node, peer in self.peers.items():
-            if node in self._alive:
+            if node in self._alive_nodes:
                 peer.alive_ms = now_ms
-        if self._missing or self.broken:
-            self._suspected_ms.update((node, now_ms) for pair in self._missing for node in pair)
+        if self._missing_links or self.broken:
+            self._suspected_ms.update((node, now_ms) for pair in self._missing_links for node in pair)
             confirmed_ms = now_ms - CONFIRM_REPORTS * self.report_ms
-            self.broken = {pair: since for pair, since in self._missing.items() if since <= confirmed_ms}
+            self.broken = {
+                pair: since for pair, since in self._missing_links.items() if since <= confirmed_ms
+            }
 
     def _find_missing(self, reached: dict[int, tuple[int, ...]], now_ms: int) -> None:
         """This looks at all pairs of nodes, which is too dear for each tick and each report."""
-        self._reached, self._members = reached, set(self.peers)
+        self._contacts_by_node, self._members = reached, set(self.peers)
         # A peer's roster may be older or newer, so it may name nodes that this one does not know.
-        alive = self._alive = {self.node, *(self._members & set().union(*reached.values()))}
+        alive = self._alive_nodes = {self.node, *(self._members & set().union(*reached.values()))}
         pairs = {(min(a, b), max(a, b)) for a in reached for b in alive.difference(reached[a], (a,))}
-        self._missing = {pair: self._missing.get(pair, now_ms) for pair in sorted(pairs)}
+        self._missing_links = {pair: self._missing_links.get(pair, now_ms) for pair in sorted(pairs)}
 
     def reset_reported(self, node: int) -> None:
         """Let the next report to a peer be due at once: for instance, because its link is new."""
-        self._reported.pop(node, None)
+        self._last_sent_reports.pop(node, None)
 
     # -- reports ---------------------------------------------------------------------------------------
 
@@ -120,24 +123,26 @@ class FailureDetector:
             report = HealthReport(
                 peer.clock_ms, self.contacts, self.health, shortages, self.write_ms, self.pause_ms
             )
-            sent_ms, sent = self._reported.get(node, (0, None))
+            sent_ms, sent = self._last_sent_reports.get(node, (0, None))
             period_ms = self.report_ms // 2 if node in addressed else self.report_ms
             if sent is None or now_ms - sent_ms >= period_ms or sent[1:4] != report[1:4]:
-                self._reported[node] = (now_ms, report)
+                self._last_sent_reports[node] = (now_ms, report)
                 due.append((node, report))
         return due
 
     def report_due_ms(self) -> int:
         """When the next periodic report is due. Call this after `due_reports`."""
-        return min([self._reported[node][0] for node in self.peers], default=NEVER_MS) + self.report_ms
+        return (
+            min([self._last_sent_reports[node][0] for node in self.peers], default=NEVER_MS) + self.report_ms
+        )
 
-    def calm_until_ms(self) -> int:
+    def healthy_until_ms(self) -> int:
         """When a contact may lapse. 0 unless all nodes are well and reach each other."""
-        if self.health != _WELL or self._missing or len(self._reports) < len(self.peers):
+        if self.health != _HEALTHY or self._missing_links or len(self._reports) < len(self.peers):
             return 0
         until_ms = NEVER_MS
         for node, report in self._reports.items():
-            if report.health != _WELL or report.write_ms:
+            if report.health != _HEALTHY or report.write_ms:
                 return 0
             until_ms = min(until_ms, self.peers[node].contact_ms + self.grace_ms // CONTACTS_PER_GRACE)
         return until_ms
@@ -146,7 +151,7 @@ class FailureDetector:
         return [
             (node, report.health & Health.SHORTAGE)
             for node, report in self._reports.items()
-            if report.health is not _WELL and report.health & Health.SHORTAGE
+            if report.health is not _HEALTHY and report.health & Health.SHORTAGE
         ]
 
     # -- what follows from them ------------------------------------------------------------------------
@@ -250,11 +255,11 @@ class FailureDetector:
         able = [
             v
             for v in voters
-            if v in self._alive and v not in without
+            if v in self._alive_nodes and v not in without
             if not self.reports_health(v, Health.RECOVERING) and not self.is_stuck(v)
         ]
         return any(
-            sum([(min(leader, other), max(leader, other)) not in self._missing for other in able]) * 2
+            sum([(min(leader, other), max(leader, other)) not in self._missing_links for other in able]) * 2
             > len(voters)
             for leader in able
         )

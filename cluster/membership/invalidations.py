@@ -23,14 +23,14 @@ from cluster.replication.envelope import HealthReport, Invalidate, InvalidateRep
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
 
-PATIENCE_TICKS = 5
+LAGGING_PEER_WAIT_TICKS = 5
 """For so long a peer that has clients lets a change wait. If it lags more, its own clients wait instead."""
 RESEND_TICKS = 2
 UNASKED_TICKS = 10
 """For so long after a request, its node gets replies unasked."""
 
 
-class _Asked(NamedTuple):
+class _PeerRequest(NamedTuple):
     node: int
     request: Invalidate
     due_at: int
@@ -51,7 +51,7 @@ class _Changer:
 
 
 class Invalidations:
-    """Both ends of the exchange. It calls `on_news` when `settled` rises.
+    """Both ends of the exchange. It calls `on_update` when `settled` rises.
 
     Attributes:
         settled: no node can act on a state of the metadata that is older than this entry.
@@ -65,21 +65,21 @@ class Invalidations:
         detector: FailureDetector,
         clock: Clock,
         messenger: Messenger,
-        on_news: Callable[[], None],
+        on_update: Callable[[], None],
     ) -> None:
         self._group = group
         self._lease = lease
         self._node, self._peers = detector.node, detector.peers
         self._clock = clock
         self._messenger = messenger
-        self._on_news = on_news
+        self._on_update = on_update
         self.settled = 0
         self.is_busy = False
-        self._wanted: list[int] = []  # the indexes that are not settled yet, ascending
-        self._sent_at = 0
+        self._unsettled_indexes: list[int] = []  # the indexes that are not settled yet, ascending
+        self._sent_at_tick = 0
         self._indexes: dict[int, int] = {}  # by peer: its `MetadataLease.index`
         self._replies: dict[int, InvalidateReply] = {}  # by peer: its newest
-        self._asked: list[_Asked] = []
+        self._peer_requests: list[_PeerRequest] = []
         self._changers: dict[int, _Changer] = {}
         messenger.on(Invalidate, self._receive_request)
         messenger.on(InvalidateReply, self._receive_reply)
@@ -96,15 +96,15 @@ class Invalidations:
 
     def request(self, index: int) -> None:
         """Settle an entry that is applied here, and all before it."""
-        if not self._wanted or index > self._wanted[-1]:
-            self._wanted.append(index)
+        if not self._unsettled_indexes or index > self._unsettled_indexes[-1]:
+            self._unsettled_indexes.append(index)
             self.is_busy = True
             self._send()
 
     def _send(self) -> None:
-        index, self._sent_at = self._wanted[-1], self._clock.ticks
+        index, self._sent_at_tick = self._unsettled_indexes[-1], self._clock.ticks
         lacking = [node for node in self._peers if self._indexes.get(node, 0) < index]
-        unreached = tuple([node for node in lacking if not self._lease.vouches_for(node)])
+        unreached = tuple([node for node in lacking if not self._lease.grants_lease_to(node)])
         for node in self._peers if unreached else lacking:
             if self._peers[node].up:
                 self._messenger.send(node, Invalidate(index, unreached))
@@ -142,9 +142,9 @@ class Invalidations:
 
     def _raise_settled(self, index: int) -> None:
         self.settled = index
-        if self._wanted:
-            self._wanted = [each for each in self._wanted if each > index]
-            self._on_news()
+        if self._unsettled_indexes:
+            self._unsettled_indexes = [each for each in self._unsettled_indexes if each > index]
+            self._on_update()
 
     # -- its peers -------------------------------------------------------------------------------------
 
@@ -155,7 +155,7 @@ class Invalidations:
             return  # if that reply is lost, the request comes again
         for other in self._awaited_for(request):
             self._messenger.send(other, Invalidate(request.index, ()))
-        self._asked.append(_Asked(node, request, self._clock.ticks + PATIENCE_TICKS))
+        self._peer_requests.append(_PeerRequest(node, request, self._clock.ticks + LAGGING_PEER_WAIT_TICKS))
         self.advance()
 
     def _awaited_for(self, request: Invalidate) -> list[int]:
@@ -163,18 +163,18 @@ class Invalidations:
         return [
             node
             for node in request.unreached
-            if self._indexes.get(node, 0) < request.index and self._lease.vouches_for(node)
+            if self._indexes.get(node, 0) < request.index and self._lease.grants_lease_to(node)
         ]
 
     def _reply_due(self) -> None:
         group, ticks = self._group, self._clock.ticks
-        asked, self._asked = self._asked, []
+        asked, self._peer_requests = self._peer_requests, []
         due: dict[int, Invalidate] = {}
         for each in asked:
             # A node without clients gets entries only with the next heartbeat, and nobody there waits for its lease.
             is_ready = each.request.index <= self._lease.index or not group.machine.serves()
             if each.due_at > ticks and (not is_ready or self._awaited_for(each.request)):
-                self._asked.append(each)
+                self._peer_requests.append(each)
             elif each.node in self._peers:
                 due[each.node] = max(each.request, due.get(each.node, each.request))
         for node, (index, unreached) in due.items():
@@ -202,15 +202,15 @@ class Invalidations:
 
     def advance(self) -> None:
         """Settle and reply as far as possible, because a message has come, entries are applied, or time has passed."""
-        while self._wanted and self._is_known(self._wanted[0]):
-            self._raise_settled(self._wanted[0])
-        if self._asked:
+        while self._unsettled_indexes and self._is_known(self._unsettled_indexes[0]):
+            self._raise_settled(self._unsettled_indexes[0])
+        if self._peer_requests:
             self._reply_due()
         if self._changers:
             self._reply_unasked()
-        self.is_busy = bool(self._wanted or self._asked or self._changers)
+        self.is_busy = bool(self._unsettled_indexes or self._peer_requests or self._changers)
 
     def tick(self) -> None:
         self.advance()
-        if self._wanted and self._clock.ticks - self._sent_at >= RESEND_TICKS:
+        if self._unsettled_indexes and self._clock.ticks - self._sent_at_tick >= RESEND_TICKS:
             self._send()

@@ -83,7 +83,7 @@ class LeaderBalancer:
             if is_better and self.transfers.begin(group, best):
                 self._yielded_ms[gid] = now_ms
 
-    def stand_aside(self) -> None:
+    def yield_leaderships(self) -> None:
         """While this node is degraded, leave to the others each group that can do without it.
 
         None of this needs the disk: neither a transfer nor stepping down changes the own term or vote.

@@ -48,7 +48,7 @@ class Lifecycle:
         self._detector = detector
         self.dead_node_ms = dead_node_ms
         self._last_revisions: dict[int, int] = {}  # by leaving member: see `_remove`
-        self._planned: object = None  # the input of the last plan that changed nothing
+        self._last_plan_input: object = None  # the input of the last plan that changed nothing
         self.usage = Usage()
         self._low_disks = LowDisks(self.usage)
         self._swapper = Swapper()
@@ -60,7 +60,7 @@ class Lifecycle:
         evacuating = self.usage.evacuating
         self._low_disks.update(low, now_ms)
         if self.usage.evacuating != evacuating:
-            self._planned = None
+            self._last_plan_input = None
 
     def needs_disk_of(self, roster: Roster, node: int) -> bool:
         """Whether a shard is to stay on a member, or has no majority without it until it has moved.
@@ -94,7 +94,7 @@ class Lifecycle:
                 gid: tuple(sorted({*each, *roster.placements[gid].voters})) for gid, each in voting.items()
             }
         is_review_due = now_ms - self._reviewed_ms >= REVIEW_MS
-        if self._planned == (roster, available, voting) and not is_review_due:
+        if self._last_plan_input == (roster, available, voting) and not is_review_due:
             return roster
         planned = replace(roster, placements=planner.plan(roster, available, voting, self.usage))
         # Full nodes need the new shards most: their queues can move there.
@@ -104,7 +104,7 @@ class Lifecycle:
         if may_refine:
             planned = planner.refine(planned, voting, self.usage)
         if planned == roster:
-            self._planned = (roster, available, voting)
+            self._last_plan_input = (roster, available, voting)
         if is_review_due:
             is_calm = (
                 may_refine

@@ -92,9 +92,9 @@ class MembershipManager:
         if self._registration is not None:
             self.requests.cancel(self._registration[1])
         change = partial(roster_changes.set_profile, node=self.node, profile=profile)
-        self._registration = (profile, self.requests.submit(change, self._registered))
+        self._registration = (profile, self.requests.submit(change, self._on_registered))
 
-    def _registered(self, outcome: Outcome) -> None:
+    def _on_registered(self, outcome: Outcome) -> None:
         self.profile_refusal = str(outcome) if isinstance(outcome, ChangeRefused) else ""
 
     def admit(self, roster: Roster, profile: Profile) -> Roster:

@@ -34,7 +34,7 @@ def binding_ms(lease_ms: int) -> int:
 
 
 class MetadataLease:
-    """One node's lease, and its promises to the others. It calls `on_news` when the lease becomes valid.
+    """One node's lease, and its promises to the others. It calls `on_update` when the lease becomes valid.
 
     Attributes:
         ends_ms: when `check` is due.
@@ -48,14 +48,14 @@ class MetadataLease:
         detector: FailureDetector,
         leases: Leases,
         clock: Clock,
-        on_news: Callable[[], None],
+        on_update: Callable[[], None],
     ) -> None:
         self._group = group
         self._detector = detector
         self._peers = detector.peers
         self._leases = leases
         self._clock = clock
-        self._on_news = on_news
+        self._on_update = on_update
         self._lease_ms = detector.grace_ms // CONTACTS_PER_GRACE
         self._configuration = group.configuration
         self.is_valid = False
@@ -65,7 +65,7 @@ class MetadataLease:
         self._checked_ms = 0
         # An earlier process may have told its peers to count on an index. A barrier or an election covers it.
         self._has_caught_up = False
-        self._expected = 0
+        self._expected_index = 0
         self._expected_at_barrier: int | None = None
         self._promised_ms: dict[int, int] = {}  # by peer: the echo of its newest promise that can be used
         self._conditional: dict[int, HealthReport] = {}  # by peer: its oldest promise that cannot be used yet
@@ -77,14 +77,14 @@ class MetadataLease:
     @property
     def index(self) -> int:
         """This node acts on no state that is older than this entry, and promises nothing to a node that does."""
-        return max(self._group.applied, self._expected)
+        return max(self._group.applied, self._expected_index)
 
     # -- holding ---------------------------------------------------------------------------------------
 
     def expect(self, index: int) -> None:
         """Act on nothing until this entry, which is committed, is applied."""
         if index > self.index:
-            self._expected = index
+            self._expected_index = index
             self.update()
 
     def stop(self) -> None:
@@ -99,7 +99,7 @@ class MetadataLease:
         if report.is_promise:
             if report.index <= self._group.applied:
                 self._conditional.pop(node, None)
-                self._use(node, report)
+                self._accept_promise(node, report)
             else:
                 self._conditional.setdefault(node, report)
         if not self.is_valid:  # a valid lease is extended when it would end
@@ -127,19 +127,24 @@ class MetadataLease:
             self._configuration, self.ends_ms = self._group.configuration, 0
         if self._conditional:
             for node in [node for node, report in self._conditional.items() if report.index <= applied]:
-                self._use(node, self._conditional.pop(node))
-        if self.is_valid and now_ms < self.ends_ms and applied >= self._expected and not self.is_stopping:
+                self._accept_promise(node, self._conditional.pop(node))
+        if (
+            self.is_valid
+            and now_ms < self.ends_ms
+            and applied >= self._expected_index
+            and not self.is_stopping
+        ):
             return
         ends_ms = self._quorum_ms() + self._lease_ms if self._peers else NEVER_MS
         is_promised = now_ms < ends_ms and self._has_caught_up and not self.is_stopping
-        is_valid = is_promised and applied >= self._expected
+        is_valid = is_promised and applied >= self._expected_index
         if is_valid and not self.is_valid:
-            self._on_news()
+            self._on_update()
         self.is_valid, self.ends_ms = is_valid, ends_ms if is_valid else NEVER_MS
         is_lacking = not is_valid and (not is_promised or self._group.machine.serves())
         self.lacking_ms = (self.lacking_ms or now_ms) if is_lacking else 0
 
-    def _use(self, node: int, report: HealthReport) -> None:
+    def _accept_promise(self, node: int, report: HealthReport) -> None:
         self._promised_ms[node] = max(self._promised_ms.get(node, 0), min(report.echo_ms, self._clock.now_ms))
 
     def _quorum_ms(self) -> int:
@@ -154,11 +159,12 @@ class MetadataLease:
         """`Leases` passes a read barrier after each change of the leader."""
         has_passed = METADATA_GROUP not in self._leases.lapsed
         if has_passed:
-            if self._expected == self._expected_at_barrier:
-                self._expected = 0  # it is applied, or was lost together with a majority (cluster/recovery/)
+            if self._expected_index == self._expected_at_barrier:
+                # It is applied, or was lost together with a majority (cluster/recovery/).
+                self._expected_index = 0
             self._expected_at_barrier = None
         elif self._expected_at_barrier is None:
-            self._expected_at_barrier = self._expected
+            self._expected_at_barrier = self._expected_index
         if not self._has_caught_up and (has_passed or self._group.leads):
             self._has_caught_up = True
             self._report_at_once()
@@ -171,7 +177,7 @@ class MetadataLease:
 
     def with_promise(self, node: int, report: HealthReport) -> HealthReport:
         """Complete a report that goes to a peer in this turn."""
-        is_promise = self._has_caught_up and self.vouches_for(node) and not self._may_reconfigure()
+        is_promise = self._has_caught_up and self.grants_lease_to(node) and not self._may_reconfigure()
         if is_promise and report.echo_ms != self._echoed_ms.get(node):
             self._echoed_ms[node], self._bound_until_ms[node] = report.echo_ms, NEVER_MS
             self.unstamped.append(node)
@@ -184,7 +190,7 @@ class MetadataLease:
                 self._bound_until_ms[node] = self._clock.now_ms + binding_ms(self._lease_ms)
         self.unstamped.clear()
 
-    def vouches_for(self, node: int) -> bool:
+    def grants_lease_to(self, node: int) -> bool:
         """Whether a peer gets promises now. Such a peer can be expected to answer soon."""
         detector = self._detector
         if node not in detector.contacts or detector.reports_health(node, Health.STALLED):

@@ -12,14 +12,14 @@ from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.manager import MembershipManager
 from cluster.membership.outage import Outage, lacking
 from cluster.membership.planner import crowding
-from cluster.membership.usage import Room
+from cluster.membership.usage import DiskHeadroom
 from cluster.raft.membership import is_voter
 from cluster.replication import version
 from cluster.replication.group import Handle
 from cluster.roster import Departure, Member, State
 from cluster.types import METADATA_GROUP
 
-COPYING = "is still copying data"
+COPYING_REASON = "is still copying data"
 """As `Lifecycle.unfit` says it."""
 NO_ROOM = "has too little disk space for a replica"
 
@@ -61,12 +61,12 @@ class Moves:
         self._outage = Outage(membership, detector, groups)
         self._unfit = membership.lifecycle.unfit()
         voting = {gid: group.configuration.voters for gid, group in groups.items()}
-        self._room = Room(self._roster, membership.lifecycle.usage, voting)
+        self._room = DiskHeadroom(self._roster, membership.lifecycle.usage, voting)
 
     def in_flight(self) -> list[Move]:
         members = self._roster.members.values()
         moves = [self._join(member) for member in members if member.state is State.JOINING]
-        moves += [self._leave(member) for member in members if member.state is State.LEAVING]
+        moves += [self._leave_move(member) for member in members if member.state is State.LEAVING]
         leaving = self._roster.ids(State.LEAVING)
         # A group from which a member leaves is part of that member's move.
         unsettled = [
@@ -94,12 +94,12 @@ class Moves:
         )
 
     def _join(self, member: Member) -> Move:
-        problem = self._unfit.get(member.id, COPYING)
-        own = "" if problem == COPYING else f"{member.name} {problem}"
+        problem = self._unfit.get(member.id, COPYING_REASON)
+        own = "" if problem == COPYING_REASON else f"{member.name} {problem}"
         obstacle = self._cluster_obstacle() or own or self._leaderless(self._groups)
         return Move(MoveKind.JOIN, member.id, None, obstacle)
 
-    def _leave(self, member: Member) -> Move:
+    def _leave_move(self, member: Member) -> Move:
         kind = MoveKind.DRAIN if member.departure is Departure.DRAINED else MoveKind.REPLACE
         holding = self._lifecycle.groups_holding(self._roster, member)
         obstacle = self._obstacle(holding)
@@ -147,10 +147,10 @@ class Moves:
         """What keeps these groups from getting the voters that they should have."""
         if obstacle := self._cluster_obstacle() or self._leaderless(gids):
             return obstacle
-        blocking = sorted({node for gid in gids for node in self._blocking(gid)})
+        blocking = sorted({node for gid in gids for node in self._blocking_voters(gid)})
         return ", ".join([f"{self._names[node]} {self._problem(node) or NO_ROOM}" for node in blocking])
 
-    def _blocking(self, gid: int) -> list[int]:
+    def _blocking_voters(self, gid: int) -> list[int]:
         """The members that a group needs as voters, and that cannot vote now."""
         roster = self._roster
         wanted, voters = roster.placements[gid].voters, self._groups[gid].configuration.voters
@@ -168,7 +168,7 @@ class Moves:
 
     def _problem(self, node: int) -> str:
         is_joining = self._roster.members[node].state is State.JOINING
-        return self._unfit.get(node, COPYING if is_joining else "")
+        return self._unfit.get(node, COPYING_REASON if is_joining else "")
 
     def _cluster_obstacle(self) -> str:
         if METADATA_GROUP in self._outage.stopped:

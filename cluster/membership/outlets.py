@@ -6,7 +6,7 @@ shard is held where it helps most. An empty one is put there if need be, which c
 
 from collections.abc import Callable, Collection, Sequence
 
-from cluster.membership.disk_shares import LEAVING, NEGLIGIBLE, DiskShares
+from cluster.membership.disk_shares import LEAVING_HOLDER, NEGLIGIBLE, DiskShares
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
 
@@ -56,12 +56,14 @@ def _best_voters(
     roster: Roster, shares: DiskShares, voters: Voters, able: Sequence[int], crowding: Crowding
 ) -> Voters:
     """With the emptiest members in place of the overfull ones, or during a drain only of those that leave."""
-    relieved = {LEAVING} if LEAVING in shares.holders(voters) else shares.overfull() - {LEAVING}
+    relieved = (
+        {LEAVING_HOLDER} if LEAVING_HOLDER in shares.holders(voters) else shares.overfull() - {LEAVING_HOLDER}
+    )
     for old in sorted(voters, key=lambda node: -shares.fill_of([node])):
         for new in able if shares.holders([old]) <= relieved else ():
             changed = tuple(sorted([new if node == old else node for node in voters]))
             is_apart = len(roster.nodes_of(changed)) == len(changed)
-            is_emptier = LEAVING in relieved or shares.fill_of([new]) < shares.mean_fill
+            is_emptier = LEAVING_HOLDER in relieved or shares.fill_of([new]) < shares.mean_fill
             if is_emptier and is_apart and crowding(roster, changed) <= crowding(roster, voters):
                 voters = changed
                 break

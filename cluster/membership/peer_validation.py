@@ -47,7 +47,7 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.replication.group import Group
-from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
+from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientProxy
 from cluster.roster import NODE_ID_MAX, SHARDS_MAX, Roster
@@ -146,7 +146,7 @@ class PeerValidator:
         elif kind == EntryKind.VERSION:
             is_valid = 0 < version.decode(data) <= self._newest
         elif kind == EntryKind.ORIGIN_GONE:
-            is_valid = len(data) == GONE.size and GONE.unpack(data)[0] > 0
+            is_valid = len(data) == ORIGIN_GONE_LAYOUT.size and ORIGIN_GONE_LAYOUT.unpack(data)[0] > 0
         elif kind == EntryKind.ROSTER:
             is_valid = roster_register.is_valid(group.id, data)
         else:

@@ -20,7 +20,7 @@ from cluster.membership.copysets import gather
 from cluster.membership.disk_shares import DiskShares
 from cluster.membership.outlets import find_outlets
 from cluster.membership.placement import METADATA_VOTERS_MAX
-from cluster.membership.usage import Room, Usage
+from cluster.membership.usage import DiskHeadroom, Usage
 from cluster.roster import Placement, Roster, State
 from cluster.types import METADATA_GROUP
 
@@ -68,7 +68,7 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) 
         return is_apart and crowding(roster, changed) <= crowding(roster, voters)
 
     shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid != METADATA_GROUP}
-    room = Room(roster, usage, voting)
+    room = DiskHeadroom(roster, usage, voting)
     dear = [gid for gid in range(1, known) if not room.is_cheap(gid)]
     # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
     pinned = {gid: shards[gid] if room.cramped(gid) else voting[gid] for gid in dear}
@@ -114,7 +114,7 @@ class _VoterPlanner:
         self._available = available
         self._voting = voting
         self._usage = usage
-        self._room = room = Room(roster, usage, voting)
+        self._room = room = DiskHeadroom(roster, usage, voting)
         self._shares = DiskShares(roster, usage)
         self._shares.held.clear()
         self._outlets = find_outlets(roster, usage, self._candidates, crowding)
@@ -134,7 +134,7 @@ class _VoterPlanner:
             if len(self._voters[gid]) != self._count(gid):
                 self._resize(gid)
                 self._keep_spread(gid)
-            self._take_back(gid)
+            self._undo_overfilling_copies(gid)
         if self._usage.evacuating:
             for gid in sorted(groups, key=lambda gid: -self._usage.stored.get(gid, 0)):
                 self._evacuate(gid)
@@ -177,7 +177,7 @@ class _VoterPlanner:
             for node in roster.placements[gid].voters:
                 self._add(gid, node)
         while len(voters) > count:
-            self._remove(gid, min(voters, key=lambda node: self._worth(gid, node)))
+            self._remove(gid, min(voters, key=lambda node: self._voter_rank(gid, node)))
 
     def _keep_spread(self, gid: int) -> None:
         """Leave votes where they are, if that spreads the group better than the available members can."""
@@ -209,7 +209,7 @@ class _VoterPlanner:
 
         return min([tuple(voters), *choices], key=cost)
 
-    def _take_back(self, gid: int) -> None:
+    def _undo_overfilling_copies(self, gid: int) -> None:
         """Undo planned copies that would overfill a member. Its disk may have been unknown when they were planned."""
         voters, voting, shares, size_bytes = (
             self._voters[gid],
@@ -258,7 +258,7 @@ class _VoterPlanner:
                 self._remove(gid, old)
                 self._add(gid, min(spare, key=lambda node: (self._load[node], node)))
 
-    def _worth(self, gid: int, node: int) -> tuple[object, ...]:
+    def _voter_rank(self, gid: int, node: int) -> tuple[object, ...]:
         """Orders the voters of a group by how much it would miss them."""
         rest = [each for each in self._voters[gid] if each != node]
         is_leader = node == self._roster.placements[gid].leader

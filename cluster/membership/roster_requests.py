@@ -81,12 +81,12 @@ class RosterRequests:
 
     def tick(self, roster: Roster, now_ms: int) -> None:
         for request in list(self.pending):
-            outcome = request.reached or self._try(request, roster, now_ms)
+            outcome = request.reached or self._try_request(request, roster, now_ms)
             if outcome is not None:
                 self.pending.remove(request)
                 request.on_done(outcome)
 
-    def _try(self, request: RosterRequest, roster: Roster, now_ms: int) -> Outcome | None:
+    def _try_request(self, request: RosterRequest, roster: Roster, now_ms: int) -> Outcome | None:
         try:
             changed = request.change(roster)
         except ChangeRefused as refusal:

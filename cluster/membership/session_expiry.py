@@ -7,15 +7,15 @@ from cluster.membership.overload import Overload
 from cluster.membership.peer import Peer
 from cluster.replication.envelope import Health
 from cluster.replication.group import Group
-from cluster.replication.origin import ENDED, EPOCH_SHIFT
+from cluster.replication.origin import ENDED_EPOCH_SEQ, EPOCH_SHIFT
 from cluster.replication.transient_group import TransientProxy
 from cluster.replication.turn import Turn
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
-VOUCHED_GRACES = 2
+REACHABLE_NODE_GRACE_PERIODS = 2
 """A node that others still reach gets so many grace periods. By then the lead has moved, or it has no clients."""
-STALLED = "it is stalled"
+STALLED_REASON = "it is stalled"
 
 
 class SessionExpiry:
@@ -32,11 +32,12 @@ class SessionExpiry:
         self._peers = peers
         self._proxies = proxies
         self._detector = detector
-        self._proposed: dict[tuple[int, int], tuple[int, int]] = {}  # (group, node) -> epoch, own term
+        # (group, node) -> epoch, own term.
+        self._proposed_expiries: dict[tuple[int, int], tuple[int, int]] = {}
         # (group, node) -> own term in which the sessions of a node that is still stalled were ended.
-        self._stalled: dict[tuple[int, int], int] = {}
+        self._stall_expiry_terms: dict[tuple[int, int], int] = {}
         # Group -> last term in which this node has led it, and since when.
-        self._led: dict[int, tuple[int, int]] = {}
+        self._leading_since: dict[int, tuple[int, int]] = {}
 
     @property
     def _grace_ms(self) -> int:
@@ -45,13 +46,15 @@ class SessionExpiry:
     def end_origins(self, roster: Roster, now_ms: int, turn: Turn) -> None:
         """As a leader, propose to end the pipelines of dead processes."""
         reports = self._detector.reports_health
-        self._stalled = {key: term for key, term in self._stalled.items() if reports(key[1], Health.STALLED)}
+        self._stall_expiry_terms = {
+            key: term for key, term in self._stall_expiry_terms.items() if reports(key[1], Health.STALLED)
+        }
         for group in self._groups.values():
             if not group.leads:
                 continue
-            if self._led.get(group.id, (0, 0))[0] != group.raft.term:
-                self._led[group.id] = (group.raft.term, now_ms)
-            led_ms = now_ms - self._led[group.id][1]
+            if self._leading_since.get(group.id, (0, 0))[0] != group.raft.term:
+                self._leading_since[group.id] = (group.raft.term, now_ms)
+            led_ms = now_ms - self._leading_since[group.id][1]
             for node, epoch in group.origins.alive():
                 if node in self._peers:
                     reason = self._death_reason(node, epoch >> EPOCH_SHIFT, now_ms, led_ms)
@@ -59,14 +62,17 @@ class SessionExpiry:
                     reason = "it has left the cluster" if roster.has_removed(node) else ""
                 # A stalled node may begin one epoch after the other, but has no clients in them.
                 if not reason or (
-                    reason == STALLED and self._stalled.get((group.id, node)) == group.raft.term
+                    reason == STALLED_REASON
+                    and self._stall_expiry_terms.get((group.id, node)) == group.raft.term
                 ):
                     continue
                 proposal = (epoch, group.raft.term)
-                if self._proposed.get((group.id, node)) != proposal and group.propose_gone(node, epoch):
-                    self._proposed[(group.id, node)] = proposal
-                    if reason == STALLED:
-                        self._stalled[group.id, node] = group.raft.term
+                if self._proposed_expiries.get((group.id, node)) != proposal and group.propose_gone(
+                    node, epoch
+                ):
+                    self._proposed_expiries[(group.id, node)] = proposal
+                    if reason == STALLED_REASON:
+                        self._stall_expiry_terms[group.id, node] = group.raft.term
                     turn.expired_sessions.append((group.id, node, reason))
 
     def give_up_proxies(self, now_ms: int, turn: Turn) -> None:
@@ -80,12 +86,12 @@ class SessionExpiry:
         for proxy in self._proxies.values():
             if not proxy.pipeline.pending or proxy.owner in detector.contacts:
                 continue
-            if metadata.origins.get(proxy.owner)[1] == ENDED:
+            if metadata.origins.get(proxy.owner)[1] == ENDED_EPOCH_SEQ:
                 turn.lost.append(proxy.id)
             elif not proxy.via and detector.has_majority(metadata.configuration.voters):
                 proxy.progress_ms = now_ms
                 continue
-            elif now_ms - proxy.progress_ms > VOUCHED_GRACES * self._grace_ms:
+            elif now_ms - proxy.progress_ms > REACHABLE_NODE_GRACE_PERIODS * self._grace_ms:
                 turn.unreachable.append(proxy.id)
             else:
                 continue
@@ -98,22 +104,22 @@ class SessionExpiry:
             return "it has restarted"
         if self._detector.reports_health(node, Health.STALLED):
             # It has closed its clients, but may be unable to say so: its pipeline waits for its own replica.
-            return STALLED
+            return STALLED_REASON
         is_refusing = peer.ended and boot == peer.boot
         silent_ms = now_ms - peer.heard_ms
         if not is_refusing and silent_ms <= grace_ms:
-            return "it hears no majority" if self._is_deaf(peer, now_ms, led_ms) else ""
+            return "it hears no majority" if self._has_lost_majority(peer, now_ms, led_ms) else ""
         # A firewall between two nodes may refuse connections, too.
         if self._detector.relay_to(node):
-            is_over = min(silent_ms, led_ms) > VOUCHED_GRACES * grace_ms
+            is_over = min(silent_ms, led_ms) > REACHABLE_NODE_GRACE_PERIODS * grace_ms
             return "it is silent, though others reach it" if is_over else ""
         return "its address refuses connections" if is_refusing else "it is silent"
 
-    def _is_deaf(self, peer: Peer, now_ms: int, led_ms: int) -> bool:
+    def _has_lost_majority(self, peer: Peer, now_ms: int, led_ms: int) -> bool:
         """Whether a peer that is heard has long had no contact with a majority, and so has closed its clients.
 
         That majority is this node and its contacts. Any other would overlap with it.
         """
         detector = self._detector
-        is_over = min(now_ms - peer.alive_ms, led_ms) > VOUCHED_GRACES * self._grace_ms
+        is_over = min(now_ms - peer.alive_ms, led_ms) > REACHABLE_NODE_GRACE_PERIODS * self._grace_ms
         return is_over and detector.has_majority(self._groups[METADATA_GROUP].configuration.voters)

@@ -40,10 +40,10 @@ PROBE_MS = 500
 """While a disk is in doubt, an idle node writes so often."""
 BUSY_SHARE = 4
 """A process that has the processor for one part in so many of the time is busy, not starved."""
-SATURATED = 0.8
+SATURATED_CPU_SHARE = 0.8
 """A process that uses or awaits the processor for this share of the time is the cause of its own backlog."""
 SMOOTHING_MS = 1_000
-LOADED = 0.5
+LOADED_CPU_SHARE = 0.5
 """A process that wants the processor for this share of the time shows how much of it it can get."""
 SHARE_MS = 30_000
 """That is remembered for so long. A node with a small share is quick only until it gets the clients of another."""
@@ -52,7 +52,7 @@ PASS_MS = 100
 
 
 @dataclass(slots=True)
-class _Bucket:
+class _LeakyBucket:
     """A leaky bucket of late time: on when it is full, and off when it is empty."""
 
     size_ms: int
@@ -101,29 +101,29 @@ class _Delay:
 
     def __init__(self, cause: Health, grace_ms: int) -> None:
         self._cause = cause
-        self._degraded = _Bucket(DEGRADED_MS)
-        self._stalled = _Bucket(max(grace_ms - PAUSE_MS_MAX, 2 * DEGRADED_MS))
-        self._alarming = _Bucket(2 * max(grace_ms, RECOVERY_MS))
+        self._degraded_bucket = _LeakyBucket(DEGRADED_MS)
+        self._stalled_bucket = _LeakyBucket(max(grace_ms - PAUSE_MS_MAX, 2 * DEGRADED_MS))
+        self._alarm_bucket = _LeakyBucket(2 * max(grace_ms, RECOVERY_MS))
 
     @property
     def is_in_doubt(self) -> bool:
-        return bool(self._degraded.level_ms or self._alarming.level_ms)
+        return bool(self._degraded_bucket.level_ms or self._alarm_bucket.level_ms)
 
     @property
     def health(self) -> Health:
-        if self._stalled.is_on:
+        if self._stalled_bucket.is_on:
             return self._cause | Health.DEGRADED | Health.STALLED
-        if self._degraded.is_on:
+        if self._degraded_bucket.is_on:
             return self._cause | Health.DEGRADED
-        return self._cause if self._alarming.is_on else Health(0)
+        return self._cause if self._alarm_bucket.is_on else Health(0)
 
     def observe(self, delay_ms: int, *, step_ms: int, usual_ms: Callable[[], int | None]) -> None:
         usual = usual_ms() if delay_ms >= LATE_MS else None
         is_outlier = usual is not None and delay_ms >= OUTLIER_FACTOR * usual
         for bucket, late_ms, may_fill in (
-            (self._degraded, LATE_MS, is_outlier),
-            (self._stalled, PAUSE_MS_MAX, is_outlier),
-            (self._alarming, LATE_MS, True),
+            (self._degraded_bucket, LATE_MS, is_outlier),
+            (self._stalled_bucket, PAUSE_MS_MAX, is_outlier),
+            (self._alarm_bucket, LATE_MS, True),
         ):
             if delay_ms < late_ms:
                 bucket.leak(step_ms)
@@ -168,8 +168,8 @@ class StallDetector:
         self._durable = 0
         self._took_ms = 0  # of the last write
         self._idle_ms = self._behind_ms = 0
-        self._ticked: tuple[int, int, int] | None = None  # the time, and `processor_ms` then
-        self._used = self._waited = 0.0  # as shares of the recent time
+        self._last_tick_times: tuple[int, int, int] | None = None  # the time, and `processor_ms` then
+        self._cpu_used_share = self._cpu_wait_share = 0.0  # as shares of the recent time
 
     def tick(self, now_ms: int, *, written: int, durable: int, backlog_ms: int, is_behind: bool) -> None:
         """Args:
@@ -178,7 +178,7 @@ class StallDetector:
         is_behind: the last turn has left work of the groups for the next.
         """
         ticked = (now_ms, *self._processor_ms())
-        before, self._ticked = self._ticked or ticked, ticked
+        before, self._last_tick_times = self._last_tick_times or ticked, ticked
         step_ms, used_ms, waited_ms = map(sub, ticked, before)
         rested_ms, self.ticked_ms = max(0, self.ticked_ms - before[0]), now_ms
         self._behind_ms = self._behind_ms + step_ms if is_behind else 0
@@ -199,7 +199,7 @@ class StallDetector:
 
     @property
     def is_saturated(self) -> bool:
-        return self._used + self._waited >= SATURATED
+        return self._cpu_used_share + self._cpu_wait_share >= SATURATED_CPU_SHARE
 
     @property
     def expected_ms(self) -> int:
@@ -211,20 +211,22 @@ class StallDetector:
     ) -> None:
         """A process that gets too little processor time has long pauses, or short ones and a growing backlog."""
         span_ms = max(step_ms, SMOOTHING_MS)
-        self._used += (used_ms - self._used * step_ms) / span_ms
-        self._waited += (waited_ms - self._waited * step_ms) / span_ms
+        self._cpu_used_share += (used_ms - self._cpu_used_share * step_ms) / span_ms
+        self._cpu_wait_share += (waited_ms - self._cpu_wait_share * step_ms) / span_ms
         gap_ms = step_ms - rested_ms
         pause_ms = 0 if used_ms * BUSY_SHARE >= gap_ms else gap_ms - TICK_MS
         delay_ms = max(pause_ms, backlog_ms if self.is_saturated else 0)
         self._measure_share()
         self.pause_peak.observe(max(delay_ms, gap_ms - TICK_MS, self.expected_ms), step_ms=step_ms)
         # The load of a busy node would overwhelm the next one, too.
-        may_yield = pause_ms >= LATE_MS or self._used * BUSY_SHARE < 1
+        may_yield = pause_ms >= LATE_MS or self._cpu_used_share * BUSY_SHARE < 1
         self.loop.observe(delay_ms, step_ms=step_ms, usual_ms=self._usual_ms if may_yield else lambda: None)
 
     def _measure_share(self) -> None:
-        if self._used + self._waited >= LOADED:
-            self.processor_share = max(self._used / (self._used + self._waited), 0.01)
+        if self._cpu_used_share + self._cpu_wait_share >= LOADED_CPU_SHARE:
+            self.processor_share = max(
+                self._cpu_used_share / (self._cpu_used_share + self._cpu_wait_share), 0.01
+            )
             self._loaded_ms = self.ticked_ms
         elif self.ticked_ms - self._loaded_ms > SHARE_MS:
             self.processor_share = 1.0

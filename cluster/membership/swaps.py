@@ -14,7 +14,7 @@ from heapq import nlargest
 from typing import Generic, TypeVar
 
 from cluster.membership.disk_shares import DiskShares
-from cluster.membership.usage import Room, Usage
+from cluster.membership.usage import DiskHeadroom, Usage
 from cluster.roster import Placement, Roster
 
 GAIN_MIN = 0.04
@@ -75,7 +75,7 @@ def swap(roster: Roster, usage: Usage) -> Roster:
         or len(roster.members) <= roster.voter_count
     ):
         return roster
-    market = _Market(roster, usage)
+    market = _SwapSearch(roster, usage)
     for _ in range(SWAPS_MAX):
         candidates = market.candidates()
         best = market.best(market.leader_swaps(candidates)) or market.best(market.place_swaps(candidates))
@@ -107,9 +107,11 @@ class _Resource(Generic[Holder]):
         self._weights = weights
         self._weight_min = min(weights.values())
         self._placements = placements
-        self._held: Counter[Holder] = Counter()
+        self._amount_by_holder: Counter[Holder] = Counter()
         for gid, placement in placements.items():
-            self._held.update({holder: share * amounts[gid] for holder, share in shares(placement).items()})
+            self._amount_by_holder.update(
+                {holder: share * amounts[gid] for holder, share in shares(placement).items()}
+            )
 
     def relief(self, gid: int) -> float:
         """The most that the cost could fall if a shard went elsewhere."""
@@ -117,7 +119,8 @@ class _Resource(Generic[Holder]):
         for holder, share in self._shares_of(self._placements[gid]).items():
             amount = share * self._amounts[gid]
             total += amount * (
-                self._weights[holder] * (2 * self._held[holder] - amount) - self._weight_min * amount
+                self._weights[holder] * (2 * self._amount_by_holder[holder] - amount)
+                - self._weight_min * amount
             )
         return total
 
@@ -126,14 +129,14 @@ class _Resource(Generic[Holder]):
         gain = margin = 0.0
         for holder, change in self.changes(offer).items():
             if change:
-                weight, held = self._weights[holder], self._held[holder]
+                weight, held = self._weights[holder], self._amount_by_holder[holder]
                 gain -= weight * change * (2 * held + change)
                 margin += GAIN_MIN * max(weight * held * held, 1)
         return gain, margin
 
     def carry_out(self, offer: Swap) -> None:
         """Call this before the placements change."""
-        self._held.update(self.changes(offer))
+        self._amount_by_holder.update(self.changes(offer))
 
     def changes(self, offer: Swap) -> dict[Holder, int]:
         changes: dict[Holder, int] = {}
@@ -150,10 +153,10 @@ class _Resource(Generic[Holder]):
         return self._shares.get(placement) or self._find_shares(placement)
 
 
-class _Market:
+class _SwapSearch:
     def __init__(self, roster: Roster, usage: Usage) -> None:
         self.placements = {gid: placement for gid, placement in enumerate(roster.placements) if gid}
-        self._room = Room(roster, usage, {gid: each.voters for gid, each in self.placements.items()})
+        self._room = DiskHeadroom(roster, usage, {gid: each.voters for gid, each in self.placements.items()})
         self._shares = DiskShares(roster, usage)
         self._resources = (self._load(roster, usage), self._disk(roster, usage))
 
@@ -221,7 +224,7 @@ class _Market:
 
     def _fits(self, offer: Swap) -> bool:
         """Two processes of one node may each get a replica, so the first one counts against the second."""
-        incoming, fits = self._incoming(offer), self._shares.tolerates(self._resources[1].changes(offer))
+        incoming, fits = self._new_replicas(offer), self._shares.tolerates(self._resources[1].changes(offer))
         for gid, node in incoming:
             fits = fits and self._room.fits(gid, node)
             self._room.reserve(gid, node)
@@ -233,11 +236,11 @@ class _Market:
         self._shares.held.update(self._resources[1].changes(offer))
         for resource in self._resources:
             resource.carry_out(offer)
-        for gid, node in self._incoming(offer):
+        for gid, node in self._new_replicas(offer):
             self._room.reserve(gid, node)
         self.placements.update(offer)
 
-    def _incoming(self, offer: Swap) -> list[tuple[int, int]]:
+    def _new_replicas(self, offer: Swap) -> list[tuple[int, int]]:
         return [
             (gid, node)
             for gid, new in offer.items()

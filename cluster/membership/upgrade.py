@@ -21,7 +21,7 @@ class Upgrade:
         self._newest = newest
         self._groups = groups
         self._peers = peers
-        self._proposed: dict[int, tuple[int, int]] = {}  # group -> version, own term
+        self._proposed_versions: dict[int, tuple[int, int]] = {}  # group -> version, own term
 
     @property
     def reached(self) -> int:
@@ -42,5 +42,5 @@ class Upgrade:
         for group in self._groups.values():
             if group.machine.version < common and group.leads:
                 proposal = (common, group.raft.term)
-                if self._proposed.get(group.id) != proposal and group.propose_version(common):
-                    self._proposed[group.id] = proposal
+                if self._proposed_versions.get(group.id) != proposal and group.propose_version(common):
+                    self._proposed_versions[group.id] = proposal

@@ -61,7 +61,7 @@ class Usage:
         return self.live.get(gid, self.stored.get(gid, 0))
 
 
-class Room:
+class DiskHeadroom:
     """The space of each node, less that for the replicas which it has yet to copy. Its processes share one disk.
 
     Args:
@@ -72,14 +72,14 @@ class Room:
     """
 
     def __init__(self, roster: Roster, usage: Usage, voting: Mapping[int, Collection[int]]) -> None:
-        self._stored = usage.stored
+        self._stored_bytes = usage.stored
         self._backing_off = usage.backing_off
         self._voting = voting
         self._node_of = {n: each.profile.node_name for n, each in roster.members.items() if n in usage.free}
-        self._free: dict[str, int] = {}
+        self._free_bytes: dict[str, int] = {}
         for node, name in self._node_of.items():
-            self._free[name] = min(usage.free[node], self._free.get(name, usage.free[node]))
-        self.capacity = dict(self._free)
+            self._free_bytes[name] = min(usage.free[node], self._free_bytes.get(name, usage.free[node]))
+        self.capacity = dict(self._free_bytes)
         for gid, voters in voting.items():
             for node in voters:
                 if node in self._node_of:
@@ -95,27 +95,31 @@ class Room:
         if not (size_bytes := self._to_copy(gid, node)):
             return True
         name = self._node_of[node]
-        return size_bytes <= self._free[name] - (0 if is_needed else SPARE_SHARE * self.capacity[name])
+        return size_bytes <= self._free_bytes[name] - (0 if is_needed else SPARE_SHARE * self.capacity[name])
 
     def cramped(self, gid: int, *, is_needed: bool = False) -> frozenset[int]:
         """The members on which a replica does not fit."""
-        members = {*self._backing_off, *(self._node_of if self._stored.get(gid) else ())}
+        members = {*self._backing_off, *(self._node_of if self._stored_bytes.get(gid) else ())}
         return frozenset([node for node in members if not self.fits(gid, node, is_needed=is_needed)])
 
     def is_cheap(self, gid: int) -> bool:
         """Whether a shard is known to be small, and fits everywhere."""
-        return gid in self._stored and self._stored[gid] <= SMALL_BYTES_MAX and not self.cramped(gid)
+        return (
+            gid in self._stored_bytes and self._stored_bytes[gid] <= SMALL_BYTES_MAX and not self.cramped(gid)
+        )
 
     def reserve(self, gid: int, node: int) -> None:
         if size_bytes := self._to_copy(gid, node):
-            self._free[self._node_of[node]] -= size_bytes
+            self._free_bytes[self._node_of[node]] -= size_bytes
 
     def release(self, gid: int, node: int) -> None:
         """Undo `reserve`. The space of a replica that exists is free only after its move."""
         if size_bytes := self._to_copy(gid, node):
-            self._free[self._node_of[node]] += size_bytes
+            self._free_bytes[self._node_of[node]] += size_bytes
 
     def _to_copy(self, gid: int, node: int) -> int:
         return (
-            self._stored.get(gid, 0) if node in self._node_of and node not in self._voting.get(gid, ()) else 0
+            self._stored_bytes.get(gid, 0)
+            if node in self._node_of and node not in self._voting.get(gid, ())
+            else 0
         )

@@ -24,7 +24,7 @@ class HealthMonitor:
     shortage: what this node is low on.
     has_stalled: it stood still for so long that it may count as dead. This lasts until `forget_stall`.
     pause_ms_max: if turns and ticks are further apart, call `resume`.
-    calm_until_ms: if nothing new arrives, `update` finds nothing new before this time. 0: something is amiss.
+    healthy_until_ms: if nothing new arrives, `update` finds nothing new before this time. 0: something is amiss.
     report_due_ms: when the next health report is due.
     late_ms: when a tick last came late.
     has_news: `update` has run. Whoever follows the readiness and the shortages clears this.
@@ -48,7 +48,9 @@ class HealthMonitor:
         self.overload = Overload()
         self.leases = Leases(replicas.handles, detector)
         metadata = replicas.groups[METADATA_GROUP]
-        self.metadata_lease = MetadataLease(metadata, detector, self.leases, clock, open_turn.note_lease_news)
+        self.metadata_lease = MetadataLease(
+            metadata, detector, self.leases, clock, open_turn.flag_lease_update
+        )
         self.availability = Availability(
             replicas.handles,
             detector,
@@ -60,7 +62,7 @@ class HealthMonitor:
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
-        self.calm_until_ms = self.report_due_ms = self.late_ms = 0
+        self.healthy_until_ms = self.report_due_ms = self.late_ms = 0
         self.has_news = True
         self.clock = clock
         self._store = store
@@ -72,7 +74,7 @@ class HealthMonitor:
 
     def set_shortage(self, shortage: Health) -> None:
         if shortage != self.shortage:
-            self.shortage, self.calm_until_ms = shortage, 0
+            self.shortage, self.healthy_until_ms = shortage, 0
 
     def set_drained(self, *, is_drained: bool) -> None:
         """Whether this node is leaving, and its clients have gone."""
@@ -111,18 +113,18 @@ class HealthMonitor:
         for proxy in self._transients.proxies.values():
             proxy.progress_ms = now_ms
 
-    def is_calm(self) -> bool:
+    def are_all_healthy(self) -> bool:
         """Whether all nodes are well, as they were at the last `update`."""
         is_leased = self.metadata_lease.is_valid and not self.leases.lapsed
-        return is_leased and self.clock.now_ms < self.calm_until_ms
+        return is_leased and self.clock.now_ms < self.healthy_until_ms
 
     def check_progress(self, *, is_periodic: bool) -> None:
         """Time this node's writes and pauses. Call this first in each tick."""
         stalls, detector, now_ms = self.stalls, self.detector, self.clock.now_ms
         if now_ms - stalls.ticked_ms > 2 * TICK_MS and stalls.ticked_ms:
-            self.calm_until_ms, self.late_ms = 0, now_ms
+            self.healthy_until_ms, self.late_ms = 0, now_ms
         written, durable = self._open.written, self._open.durable
-        if now_ms < self.calm_until_ms and written <= durable and not (is_periodic or stalls.timed_turn):
+        if now_ms < self.healthy_until_ms and written <= durable and not (is_periodic or stalls.timed_turn):
             stalls.ticked_ms = now_ms
             return
         stalls.tick(
@@ -136,8 +138,8 @@ class HealthMonitor:
         voters = self._replicas.groups[METADATA_GROUP].configuration.voters
         self.overload.update(detector, stalls, voters, now_ms)
         if stalls.is_in_doubt:
-            self.calm_until_ms = 0
-        if self.calm_until_ms:
+            self.healthy_until_ms = 0
+        if self.healthy_until_ms:
             return
         if stalls.wants_probe(is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full):
             self._open.turn.writes.append(GroupWrite(METADATA_GROUP))
@@ -147,7 +149,7 @@ class HealthMonitor:
         if are_reports_due:  # so that reports and beats stay in step
             for node in self.detector.peers:
                 self.detector.reset_reported(node)
-        if is_pass or not (self.is_calm() and self.leases.are_valid()):
+        if is_pass or not (self.are_all_healthy() and self.leases.are_valid()):
             self.update()
         elif are_reports_due or self.clock.now_ms >= self.report_due_ms:
             self._report()
@@ -172,7 +174,9 @@ class HealthMonitor:
             self._relay.report_to(node)
         self.report_due_ms = detector.report_due_ms()
         is_serving = self.availability.readiness is Readiness.SERVING and self.metadata_lease.is_valid
-        self.calm_until_ms = detector.calm_until_ms() if is_serving and not self.stalls.is_in_doubt else 0
+        self.healthy_until_ms = (
+            detector.healthy_until_ms() if is_serving and not self.stalls.is_in_doubt else 0
+        )
 
     def _health(self) -> Health:
         health = self.shortage | Health.DRAINED if self._is_drained else self.shortage

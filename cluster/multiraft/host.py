@@ -248,7 +248,7 @@ class Host:
             detector,
             self.clock,
             self.messenger,
-            self.open.note_lease_news,
+            self.open.flag_lease_update,
         )
         self.upgrade = Upgrade(options.version, groups, peers)
         self._session_expiry = SessionExpiry(
@@ -299,7 +299,7 @@ class Host:
         if roster.revision > self.roster.revision:
             self.membership.follow(roster)
             self.rest.note_activity()
-            self.health.calm_until_ms = 0
+            self.health.healthy_until_ms = 0
             self.open.turn.roster = roster
             self._update_peers(roster)
             for gid in self.replicas.follow(roster):
@@ -404,7 +404,7 @@ class Host:
     def _run_tasks(self) -> None:
         self._expire_sessions()
         self._check_own_boot(self.newest_boot(self.node))
-        self.balancer.stand_aside()
+        self.balancer.yield_leaderships()
         self.balancer.avoid_broken_links(self.clock.now_ms)
         self.balancer.rebalance(self.roster, self.clock.now_ms)
         self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.health.shortage)
@@ -486,7 +486,7 @@ class Host:
         self.lease.receive(node, report)
         self.invalidations.receive_report(node, report)
         if previous is None or previous[1:] != report[1:]:
-            self.health.calm_until_ms = 0
+            self.health.healthy_until_ms = 0
         if previous is None or previous.contacts != report.contacts:
             self._expire_sessions()  # this peer may have been the last one to vouch for a dead node
 
@@ -623,6 +623,6 @@ class Host:
         return bool(
             replicas.touched or turn.envelopes or transients.own.dirty or transients.dirty_proxies
             or replicas.touched_gateways or turn.effects or turn.writes or turn.passed or turn.lost
-            or turn.expired_sessions or turn.unreachable or turn.roster or turn.later_boot or turn.has_lease_news
+            or turn.expired_sessions or turn.unreachable or turn.roster or turn.later_boot or turn.has_lease_update
             or self.senders.transfers or self.receivers.is_busy
         )  # fmt: skip

@@ -19,7 +19,7 @@ from cluster.replication.turn import GroupOutput, Turn
 _new: Final = tuple.__new__  # makes a named tuple without a call
 
 
-class Waiting(NamedTuple):
+class AwaitingPersist(NamedTuple):
     """What a group finishes when a turn is durable."""
 
     turn: int
@@ -41,12 +41,12 @@ class OpenTurn:
         self.turn = Turn(1)
         self.active: dict[int, object] = {}
         self.written = self.durable = 0
-        self.waiting: deque[Waiting] = deque()
+        self.waiting: deque[AwaitingPersist] = deque()
         self._node = node
         self._boot = boot
         self._peers = peers
         self._deferred_replies: dict[int, list[tuple[int, RaftMessage]]] = {}  # by peer
-        self._answered: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
+        self._answered_tokens: dict[tuple[int, int], int] = {}  # (group, leader) -> last token
 
     def envelope(self, node: int) -> Envelope:
         """This turn's envelope to a peer. That to a node outside the roster is never sent."""
@@ -62,7 +62,7 @@ class OpenTurn:
     def reply(self, group: int, reply: HeartbeatReply) -> None:
         """Answer a heartbeat. Unless a read waits for it, that is deferred until the next envelope or heartbeat."""
         key = (group, reply.target)
-        previous, self._answered[key] = self._answered.get(key), reply.token
+        previous, self._answered_tokens[key] = self._answered_tokens.get(key), reply.token
         if previous == reply.token:
             self._deferred_replies.setdefault(reply.target, []).append((group, reply))
         else:
@@ -82,7 +82,7 @@ class OpenTurn:
             turn.writes.append(write)
         number = turn.number if turn.writes else self.written
         self.waiting.append(
-            _new(Waiting, (number, group, output.ready_number, output.messages_after_persist, write))
+            _new(AwaitingPersist, (number, group, output.ready_number, output.messages_after_persist, write))
         )
 
     def delete(self, group: Group, write: GroupWrite) -> None:
@@ -91,8 +91,8 @@ class OpenTurn:
         self.waiting = deque([waiting for waiting in self.waiting if waiting.group is not group])
         self.active.pop(group.id, None)
 
-    def note_lease_news(self) -> None:
-        self.turn.has_lease_news = True
+    def flag_lease_update(self) -> None:
+        self.turn.has_lease_update = True
 
     def close(self) -> None:
         if self.turn.writes:

@@ -54,24 +54,25 @@ class Quiescence:
         self._detector = detector
         self._clock = clock
         self._messenger = messenger
-        self._named: dict[int, Positions] = {}  # by peer: its last beat
-        self._named_at: dict[int, int] = {}  # by peer: the tick of that beat
-        self._told: dict[int, Beat] = {}  # by peer: the last beat to it, if that named a group
-        self._heard: dict[int, Beat] = {}  # by peer: the beat that `_named` was read from
+        self._positions_by_peer: dict[int, Positions] = {}  # by peer: its last beat
+        self._beat_tick_by_peer: dict[int, int] = {}  # by peer: the tick of that beat
+        self._last_sent_beats: dict[int, Beat] = {}  # by peer: the last beat to it, if that named a group
+        # By peer: the beat that `_positions_by_peer` was read from.
+        self._last_received_beats: dict[int, Beat] = {}
         messenger.on(Beat, self._receive)
 
     def beat(self, *, is_unchanged: bool) -> None:
         """Send the beats. `is_unchanged`: all groups have been quiescent since the last call."""
-        ticks, told = self._clock.ticks, self._told
-        for node, named_at in list(self._named_at.items()):
+        ticks, told = self._clock.ticks, self._last_sent_beats
+        for node, named_at in list(self._beat_tick_by_peer.items()):
             if ticks - named_at >= MISSED_BEATS * self.period_ticks:
-                del self._named[node], self._named_at[node]
+                del self._positions_by_peer[node], self._beat_tick_by_peer[node]
                 is_unchanged = False
         if not is_unchanged:
-            self._told = self._sweep()
+            self._last_sent_beats = self._sweep()
         for node in self._messenger.peers:
-            if node in self._told or node in told:
-                self._messenger.send(node, self._told.get(node, _EMPTY))
+            if node in self._last_sent_beats or node in told:
+                self._messenger.send(node, self._last_sent_beats.get(node, _EMPTY))
 
     def _sweep(self) -> dict[int, Beat]:
         """Decide anew which groups are quiescent. Returns the beats that name any, by peer."""
@@ -92,7 +93,7 @@ class Quiescence:
 
     def _decide(self, group: Group, position: tuple[int, int]) -> Collection[int]:
         """Let a settled group be quiescent, or wake it. Returns the peers to name it to."""
-        raft, named = group.raft, self._named
+        raft, named = group.raft, self._positions_by_peer
         lead = raft.leadership
         others = (raft.leader,) if lead is None else lead.progress
         for node in others:
@@ -103,21 +104,21 @@ class Quiescence:
         return others
 
     def _receive(self, node: int, beat: Beat) -> None:
-        self._named_at[node] = ticks = self._clock.ticks
-        if node not in self._named or beat != self._heard[node]:
-            numbers, before = beat.positions, self._named.get(node, {})
+        self._beat_tick_by_peer[node] = ticks = self._clock.ticks
+        if node not in self._positions_by_peer or beat != self._last_received_beats[node]:
+            numbers, before = beat.positions, self._positions_by_peer.get(node, {})
             named = dict(zip(numbers[::3], zip(numbers[1::3], numbers[2::3], strict=True), strict=True))
-            self._named[node], self._heard[node] = named, beat
+            self._positions_by_peer[node], self._last_received_beats[node] = named, beat
             self._wake([gid for gid, position in before.items() if named.get(gid) != position])
         groups = self._groups
-        for gid, (term, _) in self._named[node].items():
+        for gid, (term, _) in self._positions_by_peer[node].items():
             if gid in groups and (raft := groups[gid].raft).leader == node and raft.term == term:
                 raft.ticks, raft.election_elapsed = ticks, 0
 
     def drop_peer(self, node: int) -> None:
         """A link to the peer has come or gone, or the peer has restarted: its last beat proves nothing."""
-        self._named_at.pop(node, None)
-        self._wake(self._named.pop(node, ()))
+        self._beat_tick_by_peer.pop(node, None)
+        self._wake(self._positions_by_peer.pop(node, ()))
 
     def _wake(self, gids: Collection[int]) -> None:
         for gid in gids:

@@ -141,9 +141,9 @@ class ReplicaSet:
             machine, pipeline, self.gateways.get(pipeline.group)
         )
         if group.state is SERVING:
-            self._use(group)
+            self._install_handle(group)
 
-    def _use(self, handle: Handle) -> None:
+    def _install_handle(self, handle: Handle) -> None:
         self.handles[handle.id] = handle
         self._on_handle(handle)
 
@@ -153,7 +153,7 @@ class ReplicaSet:
         )
         if pipeline.leader == self._node:
             pipeline.leader = 0
-        self._use(gateway)
+        self._install_handle(gateway)
 
     def create(self, gid: int) -> Group | None:
         """The replica of a group; an empty one if there was none. None: there can be none yet."""
@@ -168,7 +168,7 @@ class ReplicaSet:
         """A new replica has caught up with its gateway."""
         del self.gateways[group.id]
         self.touched_gateways.pop(group.id, None)
-        self._use(group)
+        self._install_handle(group)
 
     def is_surplus(self, group: Group, status: RelayStatus) -> bool:
         meta = status.meta

@@ -105,7 +105,7 @@ class Rest:
                 return False
         if self._requests.pending or self._repair.pending or self._backups.running or self._backups.served:
             return False
-        return not self._health.stalls.timed_turn and self._health.is_calm()
+        return not self._health.stalls.timed_turn and self._health.are_all_healthy()
 
     # -- sleep -----------------------------------------------------------------------------------------
 
@@ -117,7 +117,7 @@ class Rest:
             idle_ticks = min([(-self._clock.ticks - 1) % period for period in self._periods])
             health.metadata_lease.extend_beyond(ticked_ms + idle_ticks * TICK_MS)
             until_ms = min(
-                until_ms, health.calm_until_ms, health.report_due_ms, health.metadata_lease.ends_ms
+                until_ms, health.healthy_until_ms, health.report_due_ms, health.metadata_lease.ends_ms
             )
             self.idle_ticks = max(0, min(idle_ticks, (until_ms - ticked_ms - 1) // TICK_MS))
         return ticked_ms + (self.idle_ticks + 1) * TICK_MS

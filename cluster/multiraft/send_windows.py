@@ -44,7 +44,7 @@ class SendWindows:
         self._groups = groups
         self._handles = handles
         self._proxies = proxies
-        self._called: dict[int, int] = {}  # by window: the group that has been woken for its turn
+        self._woken_groups: dict[int, int] = {}  # by window: the group that has been woken for its turn
 
     def resize(self, bytes_max: int) -> None:
         self.bytes_max = min(max(bytes_max, 1), WINDOW_BYTES_MAX)
@@ -60,26 +60,26 @@ class SendWindows:
             self.waiting.setdefault(window, {})[gid] = None
             return False
         if line:
-            self._leave(gid, window)
+            self._stop_waiting(gid, window)
         return True
 
     def wake_next(self) -> None:
         """Wake the first group of each window that has room."""
         for window, line in self.waiting.items():
-            if window not in self._called and self._has_room(window):
-                gid = self._called[window] = next(iter(line))
+            if window not in self._woken_groups and self._has_room(window):
+                gid = self._woken_groups[window] = next(iter(line))
                 self._wake(gid, window)
 
     def after_turn(self) -> None:
         """The woken groups have had their share of a turn. One that has not sent needs its place no more."""
-        for window, gid in list(self._called.items()):
+        for window, gid in list(self._woken_groups.items()):
             if self._has_room(window):
-                self._leave(gid, window)
-        self._called.clear()
+                self._stop_waiting(gid, window)
+        self._woken_groups.clear()
         self.wake_next()
 
-    def _leave(self, gid: int, window: int) -> None:
-        self._called.pop(window, None)
+    def _stop_waiting(self, gid: int, window: int) -> None:
+        self._woken_groups.pop(window, None)
         del self.waiting[window][gid]
         if not self.waiting[window]:
             del self.waiting[window]

@@ -58,7 +58,7 @@ def changed(configuration: Configuration, change: MembershipChange) -> Configura
             configuration, or it would leave no voter.
     """
     if not change.operations:
-        return _left(configuration)
+        return _leave_joint(configuration)
     if change.operations[0][0] is Operation.RESET:
         (_, voter), *others = change.operations
         return Configuration((voter,), tuple(sorted({node for _, node in others} - {voter})))
@@ -90,7 +90,7 @@ def changed(configuration: Configuration, change: MembershipChange) -> Configura
     )
 
 
-def _left(configuration: Configuration) -> Configuration:
+def _leave_joint(configuration: Configuration) -> Configuration:
     if not configuration.outgoing:
         raise MembershipRefused("no joint change is in progress")
     return Configuration(

@@ -24,7 +24,7 @@ class ReadRequest(NamedTuple):
     token: int
 
 
-class Round(NamedTuple):
+class ReadRound(NamedTuple):
     """Reads that are confirmed together, when a majority has answered a heartbeat with this or a newer number."""
 
     number: int
@@ -45,15 +45,15 @@ class ReadRounds:
             The leader empties this with its regular heartbeats, which also bring the open rounds to all others.
     """
 
-    __slots__ = ("_acks", "_confirmed", "_rounds", "count", "number", "quickest", "waiting")
+    __slots__ = ("_acks", "_confirmed_round", "_rounds", "count", "number", "quickest", "waiting")
 
     def __init__(self) -> None:
         self.number = 0
         self.count = 0
         self.waiting: list[ReadRequest] = []
         self.quickest: list[int] = []
-        self._confirmed = 0
-        self._rounds: deque[Round] = deque()
+        self._confirmed_round = 0
+        self._rounds: deque[ReadRound] = deque()
         self._acks: dict[int, int] = {}
 
     def add(self, node: int, token: int) -> None:
@@ -62,13 +62,13 @@ class ReadRounds:
 
     def add_confirmed(self, node: int, token: int, commit: int) -> None:
         """Take a read that needs no round. `commit` is as in `begin`."""
-        self._rounds.append(Round(0, commit, [ReadRequest(node, token)]))
+        self._rounds.append(ReadRound(0, commit, [ReadRequest(node, token)]))
         self.count += 1
 
     def begin(self, commit: int) -> None:
         """Put all waiting reads into a new round. By now, no member has committed more than `commit`."""
         self.number += 1
-        self._rounds.append(Round(self.number, commit, self.waiting))
+        self._rounds.append(ReadRound(self.number, commit, self.waiting))
         self.waiting = []
 
     def acknowledged(self, node: int, number: int) -> bool:
@@ -78,15 +78,15 @@ class ReadRounds:
         self._acks[node] = number
         return bool(self._rounds)
 
-    def take_confirmed(self, configuration: Configuration, leader: int, commit: int) -> list[Round]:
+    def take_confirmed(self, configuration: Configuration, leader: int, commit: int) -> list[ReadRound]:
         """Rounds that a majority has confirmed, oldest first. In a joint configuration both majorities must confirm.
 
         A round also waits until its index is committed. Otherwise its readers might wait for an entry that gets lost.
         """
         acks: Mapping[int, int] = {**self._acks, leader: self.number}
         confirmed = joint_value(configuration.voters, configuration.outgoing, acks)
-        if confirmed > self._confirmed:
-            self._confirmed = confirmed
+        if confirmed > self._confirmed_round:
+            self._confirmed_round = confirmed
             self.quickest = [node for node, number in self._acks.items() if number >= confirmed]
         taken = []
         while self._rounds and self._rounds[0].number <= confirmed and self._rounds[0].commit <= commit:

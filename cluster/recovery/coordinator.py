@@ -25,7 +25,7 @@ from cluster.types import METADATA_GROUP
 Procedure: TypeAlias = Generator[RecoveryStep, list[Reply], Plan]
 """Raises ChangeRefused."""
 
-CHANGED = "the cluster has changed since the plan was shown: run the command again"
+PLAN_OUTDATED_TEXT = "the cluster has changed since the plan was shown: run the command again"
 
 
 def survey(survivor: Survivor, names: Collection[str], paused: Sequence[Restart] = ()) -> Procedure:
@@ -61,7 +61,7 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
     """Carry out the plan with this id. It returns when all groups are restarted, which is before they serve."""
     plan = yield from survey(survivor, names)
     if plan.id != plan_id:
-        raise ChangeRefused(CHANGED)
+        raise ChangeRefused(PLAN_OUTDATED_TEXT)
     if not plan.restarts:
         return plan
     survivor.adopt_roster(plan.roster)
@@ -73,7 +73,7 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
         _repair(survivor, repairing, repairs)
         plan = yield from survey(survivor, names, paused)
         if plan.id != plan_id:
-            raise ChangeRefused(CHANGED)
+            raise ChangeRefused(PLAN_OUTDATED_TEXT)
         if not repairing:
             break
     replies = yield RecoveryStep(

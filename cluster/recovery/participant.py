@@ -14,7 +14,7 @@ from cluster.recovery.plan import Restart
 from cluster.recovery.survey import Loss, Replica, describe
 from cluster.replication import version
 from cluster.replication.group import Group
-from cluster.replication.origin import GONE, HEADER
+from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.rollback import HAS_LOST, ORIGIN
 from cluster.replication.transient_group import TransientGroup
 from cluster.roster import Roster
@@ -114,7 +114,7 @@ def _force(survivor: Survivor, restart: Restart, members: Collection[int], comma
     epoch = roster.generation << _GENERATION_SHIFT | restart.term << 1 | flags
     entries = [
         (EntryKind.BATCH, HEADER.pack(ORIGIN, epoch, 1) + commands),
-        (EntryKind.ORIGIN_GONE, GONE.pack(ORIGIN, epoch)),
+        (EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(ORIGIN, epoch)),
     ]
     if not raft.last_index:  # its queues must not be created by the rules of the first version
         entries.insert(0, (EntryKind.VERSION, version.encode(survivor.upgrade.reached)))

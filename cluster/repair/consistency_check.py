@@ -164,7 +164,7 @@ class ConsistencyCheck:
             return
         state.open.pop(index, None)
         wrong = tuple(sorted(node for side in sides[1:] for node in side)) if has_majority else ()
-        entities = _differing(reports, sides)
+        entities = _differing_uids(reports, sides)
         self._record(state, Divergence(group.id, index, sides, wrong, entities, self._clock.now_ms))
 
     def _record(self, state: _CheckState, divergence: Divergence) -> None:
@@ -202,6 +202,8 @@ def _sides(reports: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]
     return tuple(sorted((tuple(side) for side in sides.values()), key=lambda side: (-len(side), side)))
 
 
-def _differing(reports: Mapping[int, ChecksumReport], sides: tuple[tuple[int, ...], ...]) -> tuple[int, ...]:
+def _differing_uids(
+    reports: Mapping[int, ChecksumReport], sides: tuple[tuple[int, ...], ...]
+) -> tuple[int, ...]:
     entities = [reports[side[0]].entities() for side in sides]
     return tuple(sorted({uid for other in entities[1:] for uid, _ in entities[0] ^ other}))

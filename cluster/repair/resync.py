@@ -20,9 +20,9 @@ class ResyncLock:
         self._node = node
         self._peers = peers
         self._messenger = messenger
-        self._agreed: dict[int, int] = {}  # peer that agreed -> boot epoch of its process then
+        self._consenting_peers: dict[int, int] = {}  # peer that agreed -> boot epoch of its process then
         # Peer that this node has allowed to resync -> boot epoch of its process then.
-        self._allowed: dict[int, int] = {}
+        self._peers_allowed_to_resync: dict[int, int] = {}
         self.reason = ""
         """Why this node wants to resync; empty: it does not."""
 
@@ -32,12 +32,13 @@ class ResyncLock:
         if not self.reason or not all(self._has_agreed(node) for node in self._peers):
             return False
         return not any(
-            node < self._node and self._allowed.get(node) == peer.boot for node, peer in self._peers.items()
+            node < self._node and self._peers_allowed_to_resync.get(node) == peer.boot
+            for node, peer in self._peers.items()
         )
 
     def _has_agreed(self, node: int) -> bool:
         peer = self._peers[node]
-        return peer.up and self._agreed.get(node) == peer.boot
+        return peer.up and self._consenting_peers.get(node) == peer.boot
 
     def request(self) -> None:
         """Request the votes that are missing. Call this again and again, because an envelope can get lost."""
@@ -52,7 +53,7 @@ class ResyncLock:
         This node agrees only if it `is_intact`: without all that it acknowledged, it could not give data back.
         """
         if message.is_consent:
-            self._agreed[node] = self._peers[node].boot
+            self._consenting_peers[node] = self._peers[node].boot
         elif is_intact:
-            self._allowed[node] = self._peers[node].boot
+            self._peers_allowed_to_resync[node] = self._peers[node].boot
             self._messenger.send(node, ResyncVote(is_consent=True))

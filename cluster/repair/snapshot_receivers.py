@@ -75,11 +75,13 @@ class SnapshotReceivers:
         self._messenger = messenger
         self._write = write
         self._receivers: dict[int, SnapshotReceiver] = {}
-        self._completed: dict[int, int] = {}  # by group: the index of the last snapshot that came whole
+        # By group: the index of the last snapshot that came whole.
+        self._completed_indexes: dict[int, int] = {}
         self._loads: dict[int, _Load] = {}  # by group; the first one is running
-        self._malformed: dict[int, int] = {}  # by group: the sender of a snapshot that has failed to load
+        # By group: the sender of a snapshot that has failed to load.
+        self._malformed_senders: dict[int, int] = {}
         self._unwritten: deque[_Answer] = deque()
-        self._throttled: list[_Answer] = []
+        self._throttled_answers: list[_Answer] = []
         self.is_busy = False  # answers may wait, and any turn may send one
         self._keepalive_at_ms = 0
         messenger.on(SnapshotOffer, self._receive_offer)
@@ -92,17 +94,17 @@ class SnapshotReceivers:
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
         self._receivers.pop(gid, None)
-        self._completed.pop(gid, None)
+        self._completed_indexes.pop(gid, None)
         self._loads.pop(gid, None)
 
     def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
         group = self._groups[offer.group]
-        self._blame(node, offer.group)
+        self._report_malformed_snapshot(node, offer.group)
         if offer.term < group.raft.term or group.installing or offer.group in self._loads:
             return
         receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
         receiver.start_after = self._stored_until(group, offer.meta.index)
-        receiver.is_follow_up = self._completed.get(offer.group) == group.applied
+        receiver.is_follow_up = self._completed_indexes.get(offer.group) == group.applied
         self._receivers[offer.group] = receiver
         # It waits behind earlier parts. Else each new transfer would add to what a stuck disk has not written.
         self._unwritten.append(_Answer(receiver, receiver.accept(offer.group), 0))
@@ -143,11 +145,11 @@ class SnapshotReceivers:
         loaded = Loaded(receiver.meta, group.machine.blank())
         self._loads[part.group] = _Load(answer, loaded, loaded.read(receiver.rows))
         self._load_more()
-        self._blame(node, part.group)
+        self._report_malformed_snapshot(node, part.group)
 
-    def _blame(self, node: int, gid: int) -> None:
+    def _report_malformed_snapshot(self, node: int, gid: int) -> None:
         """A link can end only at a message. So a load that fails in a later turn is reported at the next offer."""
-        if self._malformed.pop(gid, None) == node:
+        if self._malformed_senders.pop(gid, None) == node:
             raise PeerProtocolError(f"a snapshot of group {gid} that cannot be restored")
 
     def is_too_large(self, receiver: SnapshotReceiver) -> bool:
@@ -184,10 +186,10 @@ class SnapshotReceivers:
             if not group.budget.run(gid, load.steps, group.budget.share_ns // 2):
                 return
         except Exception:  # noqa: BLE001 - malformed rows may raise anything
-            self._malformed[gid] = receiver.sender
+            self._malformed_senders[gid] = receiver.sender
             load.loaded.discard()
         else:
-            self._completed[gid] = receiver.meta.index
+            self._completed_indexes[gid] = receiver.meta.index
             self._unwritten.append(load.answer)
             message = InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta)
             group.stage(message, receiver.rows, load.loaded)
@@ -201,19 +203,19 @@ class SnapshotReceivers:
         if self._loads:
             self._load_more()
         while self._unwritten and (self._unwritten[0].turn or 0) <= durable_turn:
-            self._throttled.append(self._unwritten.popleft())
+            self._throttled_answers.append(self._unwritten.popleft())
         now_ms = self._clock.now_ms
         is_exceeded = not self._limit.has_refilled(0, now_ms)
-        answers, self._throttled = self._throttled, []
+        answers, self._throttled_answers = self._throttled_answers, []
         for answer in answers:
             if is_exceeded and self._can_wait(answer):
-                self._throttled.append(answer)
+                self._throttled_answers.append(answer)
             else:
                 self._messenger.send(answer.receiver.sender, answer.message)
-        self.is_busy = bool(self._unwritten or self._throttled or self._loads)
-        if (self._throttled or self._loads) and now_ms >= self._keepalive_at_ms:
+        self.is_busy = bool(self._unwritten or self._throttled_answers or self._loads)
+        if (self._throttled_answers or self._loads) and now_ms >= self._keepalive_at_ms:
             self._keepalive_at_ms = now_ms + KEEPALIVE_MS
-            waiting = (*self._throttled, *[load.answer for load in self._loads.values()])
+            waiting = (*self._throttled_answers, *[load.answer for load in self._loads.values()])
             for gid, receiver in {answer.message.group: answer.receiver for answer in waiting}.items():
                 self._messenger.send(receiver.sender, receiver.accept(gid))
 

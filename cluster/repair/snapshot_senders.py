@@ -61,8 +61,9 @@ class SnapshotSenders:
         self._messenger = messenger
         self.transfers: dict[Key, SnapshotSender] = {}  # while there is one, any turn may have a further part
         self._pins: dict[Key, _Pin] = {}
-        self._completed: dict[Key, int] = {}  # the index of the last snapshot that the member has taken whole
-        self._begun = 0
+        # The index of the last snapshot that the member has taken whole.
+        self._completed_indexes: dict[Key, int] = {}
+        self._transfer_count = 0
         messenger.on(SnapshotAccept, self._receive_accept)
         messenger.on(SnapshotPartReply, self._receive_reply)
 
@@ -80,12 +81,12 @@ class SnapshotSenders:
             group.raft.report_snapshot(peer, ok=False)
             return
         meta, term = group.compactor.checkpoint, group.raft.term
-        self._begun += 1
+        self._transfer_count += 1
         self.transfers[key] = SnapshotSender(
-            group.id, peer, term, meta, self._begun, self._clock.now_ms, is_short
+            group.id, peer, term, meta, self._transfer_count, self._clock.now_ms, is_short
         )
         self._pin(key)
-        self._messenger.send(peer, SnapshotOffer(group.id, term, meta, self._begun))
+        self._messenger.send(peer, SnapshotOffer(group.id, term, meta, self._transfer_count))
 
     def _is_short(self, group: Group, peer: int) -> bool:
         progress, machine = group.raft.progress.get(peer), group.machine
@@ -132,7 +133,7 @@ class SnapshotSenders:
         if sender is None or (accept.term, accept.index) != (sender.term, sender.meta.index):
             return
         sender.moved_at_ms = self._clock.now_ms
-        sender.is_follow_up = self._completed.get((accept.group, node)) == accept.applied
+        sender.is_follow_up = self._completed_indexes.get((accept.group, node)) == accept.applied
         sender.begin(self._store, self._live_entry, accept.applied)
 
     def _live_entry(self, gid: int, index: int) -> Entry:
@@ -146,15 +147,15 @@ class SnapshotSenders:
         if sender is None or reply.transfer != sender.transfer or reply.number >= sender.sent:
             return
         if not reply.ok:
-            self._end(key, ok=False)
+            self._end_transfer(key, ok=False)
             return
         sender.received = max(sender.received, reply.number + 1)
         sender.moved_at_ms = self._clock.now_ms
         if sender.finished and sender.received == sender.sent:
-            self._completed[key] = sender.meta.index
-            self._end(key, ok=True)
+            self._completed_indexes[key] = sender.meta.index
+            self._end_transfer(key, ok=True)
 
-    def _end(self, key: Key, *, ok: bool) -> None:
+    def _end_transfer(self, key: Key, *, ok: bool) -> None:
         self.transfers.pop(key).close()
         if ok and key in self._pins:
             self._pin(key)
@@ -167,8 +168,10 @@ class SnapshotSenders:
     def drop_peer(self, node: int) -> None:
         """A peer has a new process, or is removed: give up the transfers to it."""
         for key in [key for key in self.transfers if key[1] == node]:
-            self._end(key, ok=False)
-        self._completed = {key: index for key, index in self._completed.items() if key[1] != node}
+            self._end_transfer(key, ok=False)
+        self._completed_indexes = {
+            key: index for key, index in self._completed_indexes.items() if key[1] != node
+        }
 
     def drop_group(self, gid: int) -> None:
         """The local replica is deleted."""
@@ -182,7 +185,7 @@ class SnapshotSenders:
             raft = self._groups[sender.group].raft
             is_stalled = self._clock.now_ms - sender.moved_at_ms > STALLED_MS_MAX
             if is_stalled or raft.term != sender.term or not raft.is_leader:
-                self._end(key, ok=False)
+                self._end_transfer(key, ok=False)
         for key in list(self._pins):
             if not self._keeps_pin(key, is_low_on_disk=is_low_on_disk):
                 self._unpin(key)

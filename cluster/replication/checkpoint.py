@@ -54,15 +54,15 @@ class Loaded:
 
     meta: SnapshotMeta
     machine: StateMachine
-    _others: list[tuple[bytes, bytes]] = field(default_factory=list)
+    _non_machine_rows: list[tuple[bytes, bytes]] = field(default_factory=list)
 
     def read(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
         """Malformed rows may raise anything."""
         self.machine.version = max(self.meta.machine_version, FIRST)
-        machine_rows = _of_machine(rows, self._others)
+        machine_rows = _of_machine(rows, self._non_machine_rows)
         yield from self.machine.restore_in_steps(machine_rows)
         deque(machine_rows, maxlen=0)
-        _restore_others(self._others, self.meta.index, GroupState(self.machine))
+        _restore_others(self._non_machine_rows, self.meta.index, GroupState(self.machine))
 
     def discard(self) -> None:
         """Free a state that replaces none. A machine may have cycles, which no collection would find."""
@@ -70,7 +70,7 @@ class Loaded:
 
     def replace(self, state: GroupState) -> None:
         state.machine.adopt(self.machine)
-        _restore_others(self._others, self.meta.index, state)
+        _restore_others(self._non_machine_rows, self.meta.index, state)
 
 
 def restore(rows: Iterable[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:

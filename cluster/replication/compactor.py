@@ -83,12 +83,13 @@ class Compactor:
         self.cut_changes = CutChanges()
         self._is_requested = self._is_checkpoint_requested = self._is_idle = False
         self._compacted_at_tick = raft.clock.ticks
-        self._applied_before = 0  # at the last `check_idle`
+        self._applied_at_idle_check = 0  # at the last `check_idle`
         self._trims: list[int] = []
         self._is_sweeping = False
         self._unswept: Iterator[int] | None = None  # None: the sweep has not begun
         self._swept: list[int] = []  # dead now, but maybe live in the newest checkpoint
-        self._gathered: dict[bytes, bytes | None] = {}  # changed rows that the state has handed over already
+        # Changed rows that the state has handed over already.
+        self._gathered_rows: dict[bytes, bytes | None] = {}
         # Each backup reads entries up to an index, so their trims wait in `_pinned_trims`.
         self._pinned_indexes: dict[object, int] = {}
         self._pinned_trims = array("Q")
@@ -104,7 +105,7 @@ class Compactor:
         if self._machine.is_counting:
             self._machine.count_more()
         self._sweep(meta.index)
-        self._gathered, self._pinned_trims = {}, array("Q")
+        self._gathered_rows, self._pinned_trims = {}, array("Q")
         self._machine.take_dead()
         self.cut_changes.clear()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
@@ -143,20 +144,20 @@ class Compactor:
 
     def gather(self) -> Mapping[bytes, bytes | None]:
         """The rows in which the present state differs from the newest checkpoint. The next one follows soon."""
-        self._gathered.update(self._take_changed_rows())
+        self._gathered_rows.update(self._take_changed_rows())
         self.request_checkpoint()
-        return self._gathered
+        return self._gathered_rows
 
     def gather_cut_changes(self) -> None:
         """Give `cut_changes` all rows that have changed. The next checkpoint comes no sooner than it would."""
         is_due = self._machine.is_save_due  # taking the rows clears it
-        self._gathered.update(self._take_changed_rows())
-        self._is_checkpoint_requested |= is_due or len(self._gathered) >= GATHERED_ROWS_MAX
+        self._gathered_rows.update(self._take_changed_rows())
+        self._is_checkpoint_requested |= is_due or len(self._gathered_rows) >= GATHERED_ROWS_MAX
         self._touch()
 
-    def gather_ahead(self, *, is_amid_entry: bool) -> None:
+    def gather_ahead(self, *, is_mid_apply: bool) -> None:
         """Make the next `gather` short. It `is_gathering` while that takes further turns."""
-        if is_amid_entry or not self._take_early_rows():
+        if is_mid_apply or not self._take_early_rows():
             self.is_gathering = True
             self._touch()
 
@@ -171,7 +172,7 @@ class Compactor:
         while rows := checkpoint.early_rows(self._state):
             if self.cut_changes:
                 self.cut_changes.note_rows(rows)
-            self._gathered.update(rows)
+            self._gathered_rows.update(rows)
             yield
 
     def _take_changed_rows(self) -> list[Row]:
@@ -200,11 +201,12 @@ class Compactor:
         # A node that restarts without a majority knows only what it has stored as committed, and checks logins by that.
         bytes_min = 1 if self._group == METADATA_GROUP else IDLE_BYTES
         self._is_idle = (
-            applied == self._applied_before and self.applied_bytes - self._checkpoint_at_bytes >= bytes_min
+            applied == self._applied_at_idle_check
+            and self.applied_bytes - self._checkpoint_at_bytes >= bytes_min
         )
         if self._is_idle:
             self._touch()
-        self._applied_before = applied
+        self._applied_at_idle_check = applied
         if self.cut_changes:
             self.cut_changes.age()
 
@@ -298,9 +300,9 @@ class Compactor:
             applied, term, ts, self._raft.configuration, self._machine.version
         )
         write.checkpoint_rows = self._take_changed_rows()
-        if self._gathered:
-            write.checkpoint_rows = list((self._gathered | dict(write.checkpoint_rows)).items())
-            self._gathered = {}
+        if self._gathered_rows:
+            write.checkpoint_rows = list((self._gathered_rows | dict(write.checkpoint_rows)).items())
+            self._gathered_rows = {}
         write.hard_state = self._raft.hard_state
         self.is_writing, self._is_idle, self._is_checkpoint_requested = True, False, False
         self._checkpoint_at_bytes = self.applied_bytes

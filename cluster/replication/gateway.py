@@ -61,9 +61,9 @@ class Gateway:
         self.barriers: list[tuple[int, int]] = []  # request id, and the commands that must be applied first
         self._touched = touched
         self._heard_ms = 0
-        self._older = (0, 0)  # when the first and the last of a row of older statuses came
-        self._requested = (0, 0)  # cursor and time of the last request
-        self._behind_at = -1  # the cursor when the last status showed frames that had not arrived
+        self._stale_status_span_ms = (0, 0)  # when the first and the last of a row of older statuses came
+        self._last_request = (0, 0)  # cursor and time of the last request
+        self._cursor_when_behind = -1  # the cursor when the last status showed frames that had not arrived
 
     def touch(self) -> None:
         self._touched[self.id] = self
@@ -109,12 +109,12 @@ class Gateway:
             if not self._is_rolled_back(now_ms):
                 return
             self.forget(now_ms, output)
-        self._older = (0, 0)
+        self._stale_status_span_ms = (0, 0)
         is_new = (leader, meta.term) != (self.leader, self.term)
         self.leader, self.revision, self._heard_ms = leader, status.revision, now_ms
         self.applied, self.term, self.last_ts, self.configuration, self.version = meta
-        is_stuck = self._behind_at == self.cursor < status.sent
-        self._behind_at = self.cursor if self.cursor < status.sent else -1
+        is_stuck = self._cursor_when_behind == self.cursor < status.sent
+        self._cursor_when_behind = self.cursor if self.cursor < status.sent else -1
         if is_new or is_stuck or status.epoch != self.pipeline.epoch:
             self._request(now_ms, output)
         if is_new:
@@ -122,9 +122,12 @@ class Gateway:
             self.resend(1, now_ms, output)
 
     def _is_rolled_back(self, now_ms: int) -> bool:
-        first_ms, last_ms = self._older
-        self._older = (first_ms if last_ms and now_ms - last_ms < ROLLBACK_MS // 2 else now_ms, now_ms)
-        return now_ms - self._older[0] >= ROLLBACK_MS
+        first_ms, last_ms = self._stale_status_span_ms
+        self._stale_status_span_ms = (
+            first_ms if last_ms and now_ms - last_ms < ROLLBACK_MS // 2 else now_ms,
+            now_ms,
+        )
+        return now_ms - self._stale_status_span_ms[0] >= ROLLBACK_MS
 
     def forget(self, now_ms: int, output: GroupOutput) -> None:
         """The shard may have taken back entries, and terms, that this gateway has seen."""
@@ -139,7 +142,7 @@ class Gateway:
         if frame.is_over and frame.after >= self.cursor:
             self.reset(now_ms, output)
         elif frame.is_over or frame.after > self.cursor:
-            if self._requested[0] != self.cursor or now_ms - self._requested[1] >= REQUEST_AGAIN_MS:
+            if self._last_request[0] != self.cursor or now_ms - self._last_request[1] >= REQUEST_AGAIN_MS:
                 self._request(now_ms, output)
         elif frame.upto > self.cursor:
             if frame.seq >= pipeline.next_seq:
@@ -165,5 +168,5 @@ class Gateway:
 
     def _request(self, now_ms: int, output: GroupOutput) -> None:
         if self.leader:
-            self._requested, self._behind_at = (self.cursor, now_ms), -1
+            self._last_request, self._cursor_when_behind = (self.cursor, now_ms), -1
             output.requests.append((self.leader, RelayRequest(self.id, self.pipeline.epoch, self.cursor)))

@@ -30,10 +30,10 @@ from cluster.replication.envelope import Batch, Expect
 from cluster.replication.gateway import Gateway
 from cluster.replication.intake import Intake
 from cluster.replication.latencies import AnswerTimes, Latencies
-from cluster.replication.origin import GONE, HEADER, RESTORED_EPOCH, UNKNOWN, CommandPipeline
-from cluster.replication.outbox import Outbox, Outboxes
+from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT, RESTORED_EPOCH, UNKNOWN, CommandPipeline
+from cluster.replication.outbox import RelayBuffer, RelayBuffers
 from cluster.replication.read_barriers import Barrier, ReadBarriers
-from cluster.replication.state_machine import Meta, Relayed, StateMachine
+from cluster.replication.state_machine import Meta, RelayedEffects, StateMachine
 from cluster.replication.steps import STEP_EFFECTS_MAX, Steps, TurnBudget, finish
 from cluster.replication.take_over import MUTE, SERVING, TRANSITIONS, due_event
 from cluster.replication.turn import GroupOutput
@@ -93,7 +93,7 @@ class Group:
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, pipeline)
         self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
-        machine.relayed = self.outboxes = Outboxes(outbox_ticks // IDLE_TICKS)
+        machine.relayed = self.outboxes = RelayBuffers(outbox_ticks // IDLE_TICKS)
         self.is_relayed = False  # the shard has reached `version.RELEASE_0_4`
         self.has_new_status = False  # the relay has to tell the gateways, and clears this
         self._status_index = 0  # once this is applied, the relay sends another status
@@ -103,7 +103,7 @@ class Group:
         self._unapplied: deque[Entry] = deque()  # committed entries that a later turn applies
         self.budget = budget
         self._paused: Steps[None] | None = None  # the rest of the entry `begun`
-        self._relayed: list[tuple[int, Outbox, list[Any]]] = []  # its effects for other nodes
+        self._relayed_effects: list[tuple[int, RelayBuffer, list[Any]]] = []  # its effects for other nodes
         self.served_turn = 0  # the last one in which it had a share of the budget
         self._apply_at = 0  # the tick from which they are due
         self.is_quiescent = False  # it gets no ticks (cluster/multiraft/quiescence.py)
@@ -117,7 +117,7 @@ class Group:
         return self.raft.is_leader and self.intake.term == self.raft.term
 
     @property
-    def is_amid_entry(self) -> bool:
+    def is_mid_apply(self) -> bool:
         """Whether the state is that of no position in the log. If so, the group takes part in the next turn."""
         return self._paused is not None
 
@@ -153,7 +153,7 @@ class Group:
 
     def _load(self) -> None:
         meta = self._store.view(self.id).snapshot_meta()
-        self.machine.version = version.to_follow(self.id, meta.machine_version, self._newest)
+        self.machine.version = version.effective_version(self.id, meta.machine_version, self._newest)
         self.compactor.restore(meta, self.loaded)
         self.loaded = None
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
@@ -273,7 +273,7 @@ class Group:
         if self.intake.deferred:
             # Its last acks still count. If others lack a batch, they resend it once it is overdue.
             self.intake.take_deferred(GroupOutput())
-        return self.raft.propose(EntryKind.ORIGIN_GONE, [GONE.pack(node, epoch)]) is not None
+        return self.raft.propose(EntryKind.ORIGIN_GONE, [ORIGIN_GONE_LAYOUT.pack(node, epoch)]) is not None
 
     def propose_version(self, number: int) -> bool:
         """As the leader, propose a version that every node knows. False: not taken now, propose it again."""
@@ -521,7 +521,7 @@ class Group:
             else:
                 self._apply_short(entry, self.output)
             self.applied, self.applied_term = entry.index, entry.term
-            if self._relayed:
+            if self._relayed_effects:
                 self._fill_outboxes()
             if self.raft.is_leader and self.intake.term != entry.term == self.raft.term:
                 self._begin_leading(self.output)
@@ -538,7 +538,9 @@ class Group:
         elif entry.kind == EntryKind.COMPARE:
             output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
         elif entry.kind == EntryKind.VERSION:
-            self.machine.version = version.to_follow(self.id, version.decode(entry.data), self._newest)
+            self.machine.version = version.effective_version(
+                self.id, version.decode(entry.data), self._newest
+            )
             self._begin_incarnation(entry)
             self._update_outboxes()
 
@@ -560,11 +562,11 @@ class Group:
             if expected:
                 yield from self._end_sessions(meta)
             if self._relays_to(node):
-                self.outboxes[node] = Outbox(floor=0)
+                self.outboxes[node] = RelayBuffer(floor=0)
             self.origins.advance(node, epoch, 0)
         effects = yield from self.machine.apply_in_steps(meta, entry.data, HEADER.size)
         if len(effects) > STEP_EFFECTS_MAX:
-            effects = yield from self.budget.hand_out(effects, self.publish_effects)
+            effects = yield from self.budget.publish_in_steps(effects, self.publish_effects)
         self.origins.advance(node, epoch, seq)
         if node in self.outboxes:
             self.outboxes.fresh[node] = None
@@ -582,7 +584,7 @@ class Group:
 
     def _end_sessions(self, meta: Meta) -> Steps[None]:
         effects = yield from self.machine.origin_gone_in_steps(meta)
-        self.publish_effects((yield from self.budget.hand_out(effects, self.publish_effects)))
+        self.publish_effects((yield from self.budget.publish_in_steps(effects, self.publish_effects)))
 
     def _apply_membership(self, entry: Entry, output: GroupOutput) -> None:
         before = membership.members(self.raft.configuration)
@@ -594,7 +596,7 @@ class Group:
             output.expects += [(node, self.intake.expect_of(node)) for node in after if node not in before]
 
     def _apply_gone(self, entry: Entry) -> Steps[None]:
-        node, epoch = GONE.unpack(entry.data)
+        node, epoch = ORIGIN_GONE_LAYOUT.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
         if (node, epoch) == (rollback.ORIGIN, RESTORED_EPOCH):
@@ -619,15 +621,15 @@ class Group:
 
     def _keep_relayed(self, effects: list[Any]) -> None:
         """Take out the effects for other nodes. They go into their outboxes when the entry ends."""
-        if effects and type(effects[-1]) is Relayed:
+        if effects and type(effects[-1]) is RelayedEffects:
             for node, relayed in effects.pop().by_origin.items():
-                self._relayed.append((node, self.outboxes[node], relayed))
+                self._relayed_effects.append((node, self.outboxes[node], relayed))
 
     def _fill_outboxes(self) -> None:
-        for node, outbox, effects in self._relayed:
+        for node, outbox, effects in self._relayed_effects:
             outbox.add(self.applied, effects)
             self.outboxes.fresh[node] = None
-        self._relayed.clear()
+        self._relayed_effects.clear()
 
     def _reset(self, output: GroupOutput) -> None:
         self.pipeline.restart()

@@ -43,7 +43,7 @@ class Intake:
         self._queued_bytes: Counter[int] = Counter()  # by node
         self._raft = raft
         # By node: epoch and seq of its next batch. This counts batches that are accepted but not applied yet.
-        self._expected: dict[int, tuple[int, int]] = {}
+        self._next_batch_by_node: dict[int, tuple[int, int]] = {}
 
     @property
     def _is_open(self) -> bool:
@@ -51,12 +51,12 @@ class Intake:
 
     def begin(self, origins: Origins) -> None:
         """Begin with what is applied. The leader has applied an entry of its own term, and so all earlier entries."""
-        self.term, self._expected = self._raft.term, origins.positions()
+        self.term, self._next_batch_by_node = self._raft.term, origins.positions()
         self._drop_backlog()
 
     def get(self, node: int) -> tuple[int, int]:
         """(epoch, seq) of the batch that the leader wants next from a node."""
-        return self._expected.get(node, UNKNOWN)
+        return self._next_batch_by_node.get(node, UNKNOWN)
 
     def expect_of(self, node: int) -> Expect:
         return Expect(self._raft.options.group, self._raft.term, *self.get(node))
@@ -94,14 +94,14 @@ class Intake:
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch may go into the log now. If so, the next one is expected from here on."""
-        current_epoch, expected = self._expected.get(node, UNKNOWN)
+        current_epoch, expected = self._next_batch_by_node.get(node, UNKNOWN)
         if not (seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1):
             return False
-        self._expected[node] = (epoch, seq + 1)
+        self._next_batch_by_node[node] = (epoch, seq + 1)
         return True
 
     def expect_next(self, node: int, epoch: int, seq: int) -> None:
-        self._expected[node] = (epoch, seq)
+        self._next_batch_by_node[node] = (epoch, seq)
 
     def defer(self, node: int, epoch: int, seq: int, data: bytes) -> None:
         if not self.deferred:

@@ -29,7 +29,7 @@ from cluster.types import OWN_BYTES
 
 HEADER = struct.Struct(">HQQ")
 """The head of a batch: node, epoch, seq."""
-GONE = struct.Struct(">HQ")
+ORIGIN_GONE_LAYOUT = struct.Struct(">HQ")
 """The data of an ORIGIN_GONE entry: node, epoch."""
 _ROW = struct.Struct(">QQ")
 
@@ -51,7 +51,7 @@ COSTLY_IN_FLIGHT_MIN = 4
 """So many costly commands may be in flight whatever they cost: equal ones are much cheaper together."""
 OVERTAKEN_MAX = 1_024
 """So many of the waiting commands are searched for those that may go ahead."""
-PATIENCE_BYTES = 4 * 1024 * 1024
+RESEND_DELAY_STEP_BYTES = 4 * 1024 * 1024
 REQUEST_AGAIN_MS = 100
 """Least time between two requests for the same part of a pipeline: each makes the other end send all that follows."""
 
@@ -60,9 +60,9 @@ EPOCH_SHIFT = 16
 """
 BOOT_MAX = (1 << 63 - EPOCH_SHIFT) - 1
 """The highest boot epoch. No node starts so often, but a damaged node may claim it."""
-ENDED = 0
+ENDED_EPOCH_SEQ = 0
 """The next seq of an epoch that has ended. No batch has this number, so none is accepted."""
-UNKNOWN = (0, ENDED)
+UNKNOWN = (0, ENDED_EPOCH_SEQ)
 """The epoch and the next seq of a node that never sent a batch."""
 RESTORED_EPOCH = 0
 """In a restored group, the epoch of the origins of the cluster that was backed up. Every real epoch is higher."""
@@ -120,7 +120,7 @@ class CommandPipeline:
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
-    _held: int = 0  # number of gathered commands that may outlast a tick
+    _held_command_count: int = 0  # number of gathered commands that may outlast a tick
     _held_ticks: int = 0
     _turns_in_flight: int = 0  # number of turns from which the pending batches come, but for background ones
     _linger_turn: int = -1  # no batch is formed in this turn
@@ -139,7 +139,7 @@ class CommandPipeline:
     @property
     def patience(self) -> int:
         """By how much it waits longer than usual before it sends again: a repeat would only delay large batches."""
-        return 1 + self.unapplied_bytes // PATIENCE_BYTES
+        return 1 + self.unapplied_bytes // RESEND_DELAY_STEP_BYTES
 
     @property
     def can_form(self) -> bool:
@@ -150,12 +150,12 @@ class CommandPipeline:
 
     def hold_last(self) -> None:
         """Let the last command, which is deferred, wait for `hurry` beyond the next tick."""
-        self._held += self.has_gathered
+        self._held_command_count += self.has_gathered
 
     def tick(self) -> None:
         """Call this while commands are gathered. They leave now, unless all of them are held."""
         self._held_ticks += 1
-        if self._held < len(self._ends) or self._held_ticks > HELD_TICKS_MAX:
+        if self._held_command_count < len(self._ends) or self._held_ticks > HELD_TICKS_MAX:
             self.hurry()
 
     def hurry(self) -> None:
@@ -218,7 +218,7 @@ class CommandPipeline:
         if formed and self.is_awaited and not (self._turns_in_flight and self.pending[-1].turn == turn):
             self._turns_in_flight += 1
         self.pending.extend(formed)
-        self._held = self._held_ticks = 0
+        self._held_command_count = self._held_ticks = 0
         if first_command + done == self.submitted:
             self._parts, self._ends, self._bytes = [], [], 0
             self.has_gathered = self.is_awaited = self._is_due = False
@@ -301,7 +301,7 @@ class CommandPipeline:
         self.pending.clear()
         self._costly.clear()
         self._turns_in_flight = 0
-        self._parts, self._ends, self._held = [], [], 0
+        self._parts, self._ends, self._held_command_count = [], [], 0
         self.has_gathered = self.is_awaited = self._is_due = False
 
 
@@ -330,9 +330,9 @@ class Origins:
     def end(self, node: int, epoch: int) -> bool:
         """End an epoch. False if it is not the present one of the node, or has ended already."""
         current_epoch, expected = self.get(node)
-        if epoch != current_epoch or expected == ENDED:
+        if epoch != current_epoch or expected == ENDED_EPOCH_SEQ:
             return False
-        self.by_node[node] = (epoch, ENDED)
+        self.by_node[node] = (epoch, ENDED_EPOCH_SEQ)
         self._dirty.add(node)
         return True
 
@@ -342,7 +342,9 @@ class Origins:
 
     def alive(self) -> list[tuple[int, int]]:
         """(node, epoch) of every pipeline that has not ended, by node."""
-        return [(node, epoch) for node, (epoch, seq) in sorted(self.by_node.items()) if seq != ENDED]
+        return [
+            (node, epoch) for node, (epoch, seq) in sorted(self.by_node.items()) if seq != ENDED_EPOCH_SEQ
+        ]
 
     def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
         nodes = sorted(self._dirty)
@@ -359,4 +361,4 @@ class Origins:
 
 def restored_row(value: bytes) -> bytes | None:
     """What a row of `Origins` becomes in a restored group. None: its epoch has ended, and the row goes."""
-    return None if _ROW.unpack(value)[1] == ENDED else RESTORED_ROW
+    return None if _ROW.unpack(value)[1] == ENDED_EPOCH_SEQ else RESTORED_ROW

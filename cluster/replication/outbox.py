@@ -17,7 +17,7 @@ Item = tuple[int, list[Any]]
 
 
 @dataclass(slots=True)
-class Outbox:
+class RelayBuffer:
     """Invariant: `items` has all effects of the origin's present epoch from entries above `floor`."""
 
     floor: int
@@ -38,7 +38,7 @@ class Outbox:
         return found
 
 
-class Outboxes(dict[int, Outbox]):
+class RelayBuffers(dict[int, RelayBuffer]):
     """By origin. They are trimmed by age, so a gateway acknowledges nothing.
 
     Args:
@@ -57,7 +57,7 @@ class Outboxes(dict[int, Outbox]):
         for origin in [origin for origin in self if origin not in origins]:
             del self[origin]
         for origin in origins:
-            self.setdefault(origin, Outbox(applied))
+            self.setdefault(origin, RelayBuffer(applied))
 
     def age(self, applied: int) -> None:
         """Some time has passed in which the gateways could have got their effects."""

@@ -42,7 +42,7 @@ class RemoteReply(NamedTuple):
     data: bytes
 
 
-class Relayed(NamedTuple):
+class RelayedEffects(NamedTuple):
     """The effects for other nodes, by node. It comes after the local effects of an entry (outbox.py)."""
 
     by_origin: dict[int, list[Any]]
@@ -78,7 +78,7 @@ class StateMachine(Protocol):
     is_counting: bool
     """`in live()` may be true of dead entries, and other uses of `live()` are slow. Call `count_more` in each turn."""
     relayed: Container[int]
-    """The other nodes whose effects the machine must return, as one `Relayed`. Its group sets this and changes it."""
+    """The other nodes whose effects the machine must return, as one `RelayedEffects`. Its group maintains this."""
 
     def blank(self) -> "StateMachine":
         """A new machine of the same kind for the same node, without a state."""

@@ -82,7 +82,7 @@ class TurnBudget:
         self._counts_left -= 1
         return self._counts_left >= 0
 
-    def hand_out(self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
+    def publish_in_steps(self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
         """Within `run`: publish many effects a few at a time. Returns the last few, which go with the entry's end."""
         start = 0
         while len(effects) - start > STEP_EFFECTS_MAX:

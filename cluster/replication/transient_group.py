@@ -38,7 +38,7 @@ class TransientGroup:
         time: of the group. Its queues go by this time.
         dirty: there is something to do in a turn.
         entries: by index, all entries of this turn and all that have a live message.
-        is_amid_entry: the budget of a turn has ended within an entry (steps.py).
+        is_mid_apply: the budget of a turn has ended within an entry (steps.py).
         received: the batches of other nodes that are not applied yet, each with its sender.
     """
 
@@ -67,10 +67,10 @@ class TransientGroup:
         self._parts: list[bytes] = []  # of the batch that is being gathered
         self._bytes = 0
         self.received: deque[tuple[int, Batch]] = deque()
-        self.is_amid_entry = False
+        self.is_mid_apply = False
         self._budget = budget
         self._is_cleaning = False  # nothing is applied meanwhile, as in a checkpoint
-        self._paused: Steps[None] | None = None
+        self._paused_apply: Steps[None] | None = None
         self._effects: list[Any] = []  # of this turn
         self._is_own_due = False  # a batch of this node has waited for one of another, and goes next
 
@@ -124,9 +124,9 @@ class TransientGroup:
             self._clean()
         if (self._batches or self.received) and not self._is_cleaning and self.id not in budget.waiting:
             # It comes last in a turn, so it gets its share even if nothing is left.
-            steps = self._paused or self._apply_batches(ts)
+            steps = self._paused_apply or self._apply_batches(ts)
             budget.run(self.id, steps, budget.share_ns)
-            self._paused = steps if self.is_amid_entry else None
+            self._paused_apply = steps if self.is_mid_apply else None
         effects, self._effects = self._effects, []
         # Go on in the next turn with what was too much for this one: nothing from outside would start it.
         self.dirty = bool(self._batches or self.received) or self._is_cleaning
@@ -146,7 +146,7 @@ class TransientGroup:
         """Own batches and those of other nodes take turns. One that has paused is the last, as in a `Group`."""
         size = 0
         while True:
-            self.is_amid_entry = True
+            self.is_mid_apply = True
             if self.received and not self._is_own_due:
                 yield from self._apply_received(*self.received[0], ts)
                 self.received.popleft()
@@ -156,12 +156,12 @@ class TransientGroup:
                 size += len(data)
                 effects = yield from self._apply(self.node, data, 0, ts)
                 if len(effects) > STEP_EFFECTS_MAX:
-                    effects = yield from self._budget.hand_out(effects, self._publish)
+                    effects = yield from self._budget.publish_in_steps(effects, self._publish)
                 self._effects += effects
                 self._batches.popleft()
                 self.applied, self._is_own_due = upto, False
-            self.is_amid_entry = False
-            if self._paused or size >= TURN_BYTES_MAX or not (self._batches or self.received):
+            self.is_mid_apply = False
+            if self._paused_apply or size >= TURN_BYTES_MAX or not (self._batches or self.received):
                 return
             yield
 
@@ -170,7 +170,7 @@ class TransientGroup:
         if self._origins.accepts(node, epoch, seq):
             effects = yield from self._apply(node, batch.data, HEADER.size, ts)
             local = [effect for effect in effects if type(effect) is not RemoteReply]
-            self._publish((yield from self._budget.hand_out(local, self._publish)))
+            self._publish((yield from self._budget.publish_in_steps(local, self._publish)))
             self._origins.advance(node, epoch, seq)
             # Number 1 begins a new epoch.
             replies = [
@@ -193,7 +193,7 @@ class TransientGroup:
 
     def evict_dead(self) -> None:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
-        if self.is_amid_entry:
+        if self.is_mid_apply:
             return
         while self.machine.is_counting:  # memory bounds these entries, and waits for their release
             self.machine.count_more()

@@ -58,7 +58,7 @@ class Turn:
         resets: groups in which this node's epoch has ended. Sessions with state there have lost it.
         lost: transient groups of other nodes whose queues have ended. Commands for them are not answered.
         unreachable: transient groups of other nodes that may still have their queues. Commands for them were given up.
-        has_lease_news: the metadata lease has become valid, or more changes of the metadata are settled.
+        has_lease_update: the metadata lease has become valid, or more changes of the metadata are settled.
         outputs: what the sessions want done with the sockets of clients.
         expired_sessions: (group, node, reason) of each process that this node, as the group's leader, declared dead.
         divergences: replicas that turned out to differ.
@@ -85,6 +85,6 @@ class Turn:
     later_boot: int = 0
     roster: Roster | None = None
     outputs: list[Any] = field(default_factory=list)
-    has_lease_news: bool = False
+    has_lease_update: bool = False
     awaits_commit: bool = False
     more: bool = False

@@ -49,7 +49,7 @@ def decode(data: bytes) -> int:
     return int(_VERSION.unpack(data)[0]) if len(data) == _VERSION.size else 0
 
 
-def to_follow(group: int, number: int, newest: int) -> int:
+def effective_version(group: int, number: int, newest: int) -> int:
     """The version that a machine follows once its log or checkpoint says `number`. Raises UnsupportedVersion."""
     if number > newest:
         raise NewerVersion(group, number, newest)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.backoff import Backoff
-from cluster.backup.rounds import PartialCopy, Received, RoundRequest, Since
+from cluster.backup.rounds import BaseCut, PartialCopy, Received, RoundRequest
 from cluster.backup.stream import (
     AnyRecord,
     BackupFailed,
@@ -46,7 +46,7 @@ class Refused(BackupFailed):
     """The standby does not follow this primary, and keeps its copy. The text says what to do."""
 
 
-class Progress(NamedTuple):
+class RoundProgress(NamedTuple):
     """Of a round whose header has come, with what it keeps of broken ones."""
 
     is_full: bool
@@ -66,7 +66,7 @@ class Outcome(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Round:
+class _RunningRound:
     """`base`: by group, the index of the copy's instant. `newest`: that of the last entry received."""
 
     attempt: int
@@ -85,10 +85,10 @@ class _Round:
         return sum(position.entries for position in self.header.groups)
 
 
-class _Broken(NamedTuple):
+class _InterruptedRound(NamedTuple):
     """A round whose connection has ended after `offset` bytes. The last of them are the `unread` start of a frame."""
 
-    round: _Round
+    round: _RunningRound
     offset: int
     unread: bytearray
 
@@ -112,8 +112,8 @@ class Follower:
         self._interval_ms = interval_ms
         # Not stored, and known only after the deletions: a round without cut ids names all dead entries again.
         self._cut_ids: dict[int, int] = {}
-        self._round: _Round | None = None
-        self._broken: _Broken | None = None
+        self._round: _RunningRound | None = None
+        self._interrupted_round: _InterruptedRound | None = None
         self._is_intact = True  # nothing has failed but perhaps the connection
         self._attempts = 0
         self._unread = bytearray()
@@ -122,15 +122,15 @@ class Follower:
         self._retry = Backoff(RETRY_MS, PAUSE_MS_MAX)
 
     @property
-    def progress(self) -> Progress | None:
+    def progress(self) -> RoundProgress | None:
         if self._round is not None:
             running, size_bytes = self._round, self._size_bytes
-        elif self._broken is not None:
-            running, size_bytes, _ = self._broken
+        elif self._interrupted_round is not None:
+            running, size_bytes, _ = self._interrupted_round
         else:
             return None
         kept = running.kept
-        return Progress(
+        return RoundProgress(
             kept.is_full,
             kept.entries + running.entries,
             kept.entries + running.entries_total,
@@ -139,16 +139,16 @@ class Follower:
 
     def begin(self) -> RoundRequest:
         if self._round is not None:  # it may have gone on since its last break
-            self._broken = None
+            self._interrupted_round = None
         self._round, self._unread, self._size_bytes, self.pause_ms = None, bytearray(), 0, 0
         self.has_advanced, self._attempts = False, self._attempts + 1
         request = RoundRequest(partial=self._copy.partial, attempt=self._attempts)
-        if (broken := self._broken) is not None:
+        if (broken := self._interrupted_round) is not None:
             request = request._replace(broken_attempt=broken.round.attempt, offset=broken.offset)
         if (instant := self._copy.instant) is None or self.is_damaged:
             return request
         cuts = enumerate(instant.groups)
-        since = [Since(cut.index, cut.incarnation, self._cut_ids.get(gid, 0)) for gid, cut in cuts]
+        since = [BaseCut(cut.index, cut.incarnation, self._cut_ids.get(gid, 0)) for gid, cut in cuts]
         return request._replace(lineage=instant.lineage, groups=since)
 
     def feed(self, data: bytes) -> Outcome | None:
@@ -162,7 +162,7 @@ class Follower:
             elif isinstance(record, End):
                 return self._finish(self._round)
             else:
-                self._take(self._round, record)
+                self._apply_record(self._round, record)
         self._is_intact = True
         return None
 
@@ -172,10 +172,10 @@ class Follower:
         running, unread, self._round, self._unread = self._round, self._unread, None, bytearray()
         if running is None:
             return []
-        continued, self._broken = self._broken, None
+        continued, self._interrupted_round = self._interrupted_round, None
         self._copy.save_entries()
         if self._is_intact:
-            self._broken = _Broken(running, self._size_bytes, unread)
+            self._interrupted_round = _InterruptedRound(running, self._size_bytes, unread)
         if continued is not None:
             self.has_advanced = self._is_intact and self._size_bytes > continued.offset
         elif (saved := self._copy.partial) is not None:
@@ -186,18 +186,18 @@ class Follower:
         lost, running.lost = running.lost, []
         return lost
 
-    def _continue(self) -> _Round:
-        if (broken := self._broken) is None:
-            raise _malformed("it continues no other")
+    def _continue(self) -> _RunningRound:
+        if (broken := self._interrupted_round) is None:
+            raise _malformed_error("it continues no other")
         self._size_bytes = broken.offset + len(self._unread)
         self._unread[:0] = broken.unread
         broken.unread.clear()
         return broken.round
 
-    def _open(self, header: AnyRecord | End) -> _Round:
-        self._broken = None
+    def _open(self, header: AnyRecord | End) -> _RunningRound:
+        self._interrupted_round = None
         if not isinstance(header, Header) or not header.groups:
-            raise _malformed("it has no header")
+            raise _malformed_error("it has no header")
         instant = self._copy.instant
         if refusal := _refusal(header, instant, self._newest):
             self.pause_ms = REFUSED_PAUSE_MS
@@ -205,13 +205,13 @@ class Follower:
         base = [0] * len(header.groups)
         if header.is_incremental:
             if instant is None or instant.lineage != header.lineage or len(instant.groups) > len(base):
-                raise _malformed("it builds on another copy")
+                raise _malformed_error("it builds on another copy")
             base[: len(instant.groups)] = [cut.index for cut in instant.groups]
-        kept = _kept(header, base, self._copy.partial)
+        kept = _reusable_copy(header, base, self._copy.partial)
         self._copy.begin(kept)
-        return _Round(self._attempts, header, kept, base, [received.index for received in kept.groups])
+        return _RunningRound(self._attempts, header, kept, base, [received.index for received in kept.groups])
 
-    def _take(self, running: _Round, record: AnyRecord) -> None:
+    def _apply_record(self, running: _RunningRound, record: AnyRecord) -> None:
         match record:
             case Cost(work_ms):
                 running.work_ms = work_ms
@@ -240,24 +240,24 @@ class Follower:
                 running.entries += 1
                 running.lost.append((group, index))
             case _:
-                raise _malformed(f"a record of the kind {type(record).__name__} is out of place")
+                raise _malformed_error(f"a record of the kind {type(record).__name__} is out of place")
 
-    def _finish(self, running: _Round) -> Outcome:
+    def _finish(self, running: _RunningRound) -> Outcome:
         header = running.header
         if len(running.cut_ids) < len(header.groups) or running.entries != running.entries_total:
-            raise _malformed("it is incomplete")
+            raise _malformed_error("it is incomplete")
         instant, is_full = Instant.of(header), not header.is_incremental
         self._cut_ids = {}
         self._copy.commit(instant, running.replaced)
         self.is_damaged &= not is_full
         self._copy.delete_dead()
-        self._cut_ids, self._round, self._broken = running.cut_ids, None, None
+        self._cut_ids, self._round, self._interrupted_round = running.cut_ids, None, None
         self._plan_pause(running)
         has_changed = is_full or running.base[METADATA_GROUP] != header.groups[METADATA_GROUP].index
         size_bytes = running.kept.size_bytes + self._size_bytes
         return Outcome(instant, is_full, has_changed, size_bytes, tuple(running.lost))
 
-    def _plan_pause(self, running: _Round) -> None:
+    def _plan_pause(self, running: _RunningRound) -> None:
         """The work for a full copy says nothing about that for the next round."""
         header = running.header
         is_idle = running.base == [cut.index for cut in header.groups]
@@ -287,26 +287,26 @@ def _refusal(header: Header, instant: Instant | None, newest: int) -> str:
     return ""
 
 
-def _kept(header: Header, base: list[int], held: PartialCopy | None) -> PartialCopy:
+def _reusable_copy(header: Header, base: list[int], held: PartialCopy | None) -> PartialCopy:
     """What the round of this header builds on."""
     kept = PartialCopy(header.lineage, not header.is_incremental, ())
     indexes = {gid: index for gid, index in enumerate(header.kept) if index}
     if indexes and held is not None and (held.lineage, held.is_full) == (kept.lineage, kept.is_full):
         kept = held
     if not indexes.items() <= {(gid, received.index) for gid, received in enumerate(kept.groups)}:
-        raise _malformed("it builds on entries that the standby lacks")
+        raise _malformed_error("it builds on entries that the standby lacks")
     cuts = enumerate(header.groups)
     groups = [Received(max(base[gid], indexes.get(gid, 0)), cut.index, cut.incarnation) for gid, cut in cuts]
     return kept._replace(groups=tuple(groups))
 
 
-def _count(running: _Round, group: int, indexes: list[int]) -> None:
+def _count(running: _RunningRound, group: int, indexes: list[int]) -> None:
     for index in indexes:
         if not running.newest[group] < index <= running.header.groups[group].index:
-            raise _malformed(f"entry {index} of group {group} is out of order")
+            raise _malformed_error(f"entry {index} of group {group} is out of order")
         running.newest[group] = index
     running.entries += len(indexes)
 
 
-def _malformed(why: str) -> BackupFailed:
+def _malformed_error(why: str) -> BackupFailed:
     return BackupFailed(f"the primary's answer is not a round, because {why}: check its address")

@@ -37,7 +37,7 @@ CHALLENGES_MAX = 1024
 
 _CLAIM = struct.Struct(f">IIB{CHALLENGE_BYTES}s")
 _ANSWER = struct.Struct(">I")
-_CALLER, _CALLED = b"warren 1: caller", b"warren 1: called"
+_CALLER_LABEL, _CALLEE_LABEL = b"warren 1: caller", b"warren 1: called"
 """The side that makes a proof. All parts of a proof have fixed lengths, so that two different proofs never cover the
 same bytes."""
 
@@ -67,7 +67,7 @@ def make_claim(node: int, target: int, lane: int) -> bytes:
 
 
 def prove_call(secret: bytes, challenge: bytes, claim: bytes) -> bytes:
-    return hmac.digest(secret, _CALLER + challenge + claim, "sha256")
+    return hmac.digest(secret, _CALLER_LABEL + challenge + claim, "sha256")
 
 
 def verify_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes, proof: bytes) -> int | None:
@@ -80,7 +80,7 @@ def verify_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes, 
 
 
 def _prove_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes) -> bytes:
-    return hmac.digest(secret, _CALLED + challenge + claim + answer, "sha256")
+    return hmac.digest(secret, _CALLEE_LABEL + challenge + claim + answer, "sha256")
 
 
 class PeerAuthenticator:

@@ -115,20 +115,20 @@ class _TaskWriter:
 
     def __init__(self, call: grpc.aio.StreamStreamCall[bytes, pb.HelloReply]) -> None:
         self._call = call
-        self._writing: asyncio.Task[None] | None = None
+        self._write_task: asyncio.Task[None] | None = None
         self.is_writing = True  # only `is_writable` knows better
 
     def is_writable(self) -> bool:
-        return self._writing is None or self._writing.done()
+        return self._write_task is None or self._write_task.done()
 
     def begin_write(self, message: bytes) -> None:
         if self._call.done():
             raise ConnectionResetError("the stream has ended")
-        self._writing = asyncio.create_task(self._write(message))
+        self._write_task = asyncio.create_task(self._write(message))
 
     async def writable(self) -> None:
-        while self._writing is not None and not self._writing.done():
-            await asyncio.wait([self._writing])
+        while self._write_task is not None and not self._write_task.done():
+            await asyncio.wait([self._write_task])
 
     async def _write(self, message: bytes) -> None:
         with contextlib.suppress(*CONNECTION_ERRORS):  # then the call is done, which the next write finds

@@ -77,34 +77,35 @@ class Dialer:
         self._node = node
         self._on_refused = on_refused
         self._progress = asyncio.Event()  # a look-up or a probe has ended, or there is more to probe
-        self._resolver = Resolver(host, self._resolved)
-        self._reached = ""  # where the peer answered last
-        self._caller = ""  # from where it has called this node
+        self._resolver = Resolver(host, self._on_resolved)
+        self._last_good_address = ""  # where the peer answered last
+        self._caller_address = ""  # from where it has called this node
         self._hint = ""  # from where it has called another node
-        self._wrong: set[str] = set()  # those of the three above at which somebody else answers
+        self._wrong_addresses: set[str] = set()  # those of the three above at which somebody else answers
         self._attempt: _Attempt | None = None
         self._logged_error = ""
 
     def move(self, host: str, port: int) -> None:
         """The peer has another address from now on."""
         self.host, self.port = host, port
-        self._resolver = Resolver(host, self._resolved)
-        self._wrong.clear()
+        self._resolver = Resolver(host, self._on_resolved)
+        self._wrong_addresses.clear()
         if self._attempt is not None:
             self._attempt.failures.clear()
             self._resolver.refresh()
 
     def called_from(self, address: str) -> bool:
         """The peer has called this node from an IP address. Returns whether the address is new."""
-        is_new, self._caller = address != self._caller, address
-        self._wrong = set() if is_new else self._wrong - {address}  # it may have been fixed since
+        is_new, self._caller_address = address != self._caller_address, address
+        # It may have been fixed since.
+        self._wrong_addresses = set() if is_new else self._wrong_addresses - {address}
         return is_new
 
     def seen_at(self, address: str) -> bool:
         """The peer has called another node from an IP address. Returns whether the address is new."""
         is_new, self._hint = address != self._hint, address
         if is_new:
-            self._wrong.clear()
+            self._wrong_addresses.clear()
         return is_new
 
     def probe_again(self) -> None:
@@ -118,7 +119,7 @@ class Dialer:
 
     async def probe_reached(self) -> ProbeResult:
         """Probe the address at which the peer answered last. If that refuses, the process that answered has ended."""
-        return await probe_port(self._reached, self.port)
+        return await probe_port(self._last_good_address, self.port)
 
     async def dial(self, connect: Callable[[str], Awaitable[T]], timeout_ms: int) -> T:
         """Call `connect` with one open address after the other, and return its first result. One call at a time.
@@ -144,13 +145,13 @@ class Dialer:
                 except NotThePeerError as error:
                     attempt.failures[address] = error
                     if address in self._fallbacks():
-                        self._wrong.add(address)
+                        self._wrong_addresses.add(address)
                 except CONNECTION_ERRORS as error:
                     attempt.failures[address] = None
                     _logger.debug("node %d at %s: %r", self._node, address, error)
                 else:
-                    self._reached = address
-                    self._wrong.discard(address)
+                    self._last_good_address = address
+                    self._wrong_addresses.discard(address)
                     return result
                 # Otherwise one silent address would use up the time of all others.
                 attempt.end_s += loop.time() - began_s
@@ -181,7 +182,7 @@ class Dialer:
         for address in addresses:
             if address not in attempt.probes:
                 probe = attempt.probes[address] = asyncio.create_task(probe_port(address, self.port))
-                probe.add_done_callback(partial(self._probed, address))
+                probe.add_done_callback(partial(self._on_probed, address))
         untried = [each for each in addresses if each not in attempt.failures]
         return next((each for each in untried if attempt.probe_result(each) is ProbeResult.OPEN), "")
 
@@ -198,22 +199,26 @@ class Dialer:
         for address in resolved:
             if (failure := attempt.failures.get(address)) is not None:
                 return failure
-        is_unknown = not self._reached or self._reached in self._wrong
+        is_unknown = not self._last_good_address or self._last_good_address in self._wrong_addresses
         results = {attempt.probe_result(each) for each in resolved} - {ProbeResult.UNUSABLE}
         if is_unknown and results == {ProbeResult.REFUSED}:
             self._on_refused()
         return UnreachableError()
 
     def _fallbacks(self) -> list[str]:
-        known = dict.fromkeys([self._caller, self._hint, self._reached])
-        return [each for each in known if each not in ("", *self._wrong, *self._resolver.addresses)]
+        known = dict.fromkeys([self._caller_address, self._hint, self._last_good_address])
+        return [each for each in known if each not in ("", *self._wrong_addresses, *self._resolver.addresses)]
 
-    def _probed(self, address: str, probe: asyncio.Task[ProbeResult]) -> None:
+    def _on_probed(self, address: str, probe: asyncio.Task[ProbeResult]) -> None:
         self._progress.set()
-        if address == self._reached and not probe.cancelled() and probe.result() is ProbeResult.REFUSED:
+        if (
+            address == self._last_good_address
+            and not probe.cancelled()
+            and probe.result() is ProbeResult.REFUSED
+        ):
             self._on_refused()
 
-    def _resolved(self) -> None:
+    def _on_resolved(self) -> None:
         error = self._resolver.error
         if error and error != self._logged_error:
             _logger.warning("cannot resolve the name %r of node %d: %s", self.host, self._node, error)

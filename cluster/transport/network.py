@@ -33,7 +33,7 @@ class Network:
         self._events = events
         self._identity = identity
         self._is_started = False
-        self._closing: set[asyncio.Task[None]] = set()
+        self._closing_tasks: set[asyncio.Task[None]] = set()
         self.connections: dict[int, PeerConnection] = {}
         self._server = PeerServer(
             identity,
@@ -66,8 +66,8 @@ class Network:
             connection = self.connections.pop(node)
             connection.cancel()
             closing = asyncio.create_task(connection.close())
-            self._closing.add(closing)
-            closing.add_done_callback(self._closing.discard)
+            self._closing_tasks.add(closing)
+            closing.add_done_callback(self._closing_tasks.discard)
         events = replace(self._events, down=self._connection_down)
         for node, (host, port) in sorted(peers.items()):
             if node not in self.connections:
@@ -107,7 +107,7 @@ class Network:
     async def close(self) -> None:
         self._is_started = False
         await asyncio.gather(
-            *[connection.close() for connection in self.connections.values()], *self._closing
+            *[connection.close() for connection in self.connections.values()], *self._closing_tasks
         )
         await self._server.close()
 

@@ -256,7 +256,7 @@ class PeerConnection:
         """The control lane shows at once that the peer has gone. An end of the bulk lane shows at its next write."""
         tasks = [
             asyncio.create_task(_write(streams.control, streams.control_queue)),
-            asyncio.create_task(_ended(streams.control)),
+            asyncio.create_task(_await_stream_end(streams.control)),
             asyncio.create_task(streams.bulk.run()),
         ]
         try:
@@ -296,6 +296,6 @@ async def _write(call: Call, lane: SendQueue) -> None:
         await call.write(to_bytes(lane.take()))
 
 
-async def _ended(call: Call) -> None:
+async def _await_stream_end(call: Call) -> None:
     """Return or raise when the stream has ended. After the reply to the hello, nothing else ever comes on it."""
     await call.read()

@@ -106,7 +106,7 @@ class PeerServicer:
             return
         raw: Any
         sender, boot, receiver = hello.node, hello.boot, self._identity.node
-        async with self._greeted(hello, context) as is_accepted:
+        async with self._answer_hello(hello, context) as is_accepted:
             while is_accepted and isinstance(raw := await context.read(), bytes):
                 if sender not in self._peers or self._boots[sender] != boot:
                     return  # it was removed or replaced, and the reply to its next hello tells it so
@@ -145,7 +145,7 @@ class PeerServicer:
             self._warn(f"did not admit {name} at {_ip_address(context.peer())}", reply.rejection)
 
     @asynccontextmanager
-    async def _greeted(self, hello: pb.Hello, context: Context) -> AsyncIterator[bool]:
+    async def _answer_hello(self, hello: pb.Hello, context: Context) -> AsyncIterator[bool]:
         """Reply to the hello of a peer. Gives whether it is accepted; then its stream counts as open meanwhile."""
         if hello.node not in self._peers and is_of_own_cluster(self._identity, hello):
             # The caller may be a member whose address is unknown.

@@ -27,7 +27,7 @@ from node.session.interfaces import BAD_CREDENTIALS, CheckLogin
 
 logger = logging.getLogger(__name__)
 
-UNCHECKED: Final = ("EXTERNAL", "ANONYMOUS")
+PASSWORDLESS_MECHANISMS: Final = ("EXTERNAL", "ANONYMOUS")
 """The mechanisms of SASL without a password. The user only has to exist."""
 BUSY: Final = TryLater("its login was not checked, because too many others wait or have failed")
 ANSWERS_PER_TURN_MAX: Final = 100
@@ -58,7 +58,7 @@ class Authenticator:
             running_max=TOKENS_MAX, running_per_address_max=TOKENS_PER_ADDRESS_MAX
         )
         self._token_throttle = LoginThrottle()
-        self._due: deque[tuple[_Reply, Answer]] = deque()
+        self._due_replies: deque[tuple[_Reply, Answer]] = deque()
 
     def close(self) -> None:
         """Cancel the checks that have not begun."""
@@ -92,10 +92,12 @@ class Authenticator:
         """
         conn, mechanism, user, password, address, vhost, client_id = request
         reply = partial(_report, result, conn, mechanism, address)
-        if mechanism in UNCHECKED and not user:
+        if mechanism in PASSWORDLESS_MECHANISMS and not user:
             reply("it wants to log in with a certificate and has shown none")
         else:
-            login = Login(user, None if mechanism in UNCHECKED else password, address, vhost, client_id)
+            login = Login(
+                user, None if mechanism in PASSWORDLESS_MECHANISMS else password, address, vhost, client_id
+            )
             self._check(login, partial(is_connected, conn), reply)
 
     def _check(self, login: Login, is_wanted: Callable[[], bool], reply: _Reply) -> None:
@@ -134,7 +136,7 @@ class Authenticator:
             if backend != "oauth2":
                 return None
             return await self._check_token(self._tokens, password, login, is_wanted) or BUSY
-        if backend != "internal" or self._passwords.is_hopeless(user, password):
+        if backend != "internal" or self._passwords.is_known_to_fail(user, password):
             return None
         verdict = self._passwords.check(user, password, login.address, is_wanted)
         return _answer_of(
@@ -166,16 +168,16 @@ class Authenticator:
             self._reply_soon(reply, answer or BUSY)
 
     def _reply_soon(self, reply: _Reply, answer: Answer) -> None:
-        if not self._due:
+        if not self._due_replies:
             asyncio.get_running_loop().call_soon(self._send_replies)
-        self._due.append((reply, answer))
+        self._due_replies.append((reply, answer))
 
     def _send_replies(self) -> None:
         loop = asyncio.get_running_loop()
-        for _ in range(min(len(self._due), ANSWERS_PER_TURN_MAX)):
-            reply, answer = self._due.popleft()
+        for _ in range(min(len(self._due_replies), ANSWERS_PER_TURN_MAX)):
+            reply, answer = self._due_replies.popleft()
             loop.call_soon(reply, answer)  # each by itself, so that one that raises loses no other
-        if self._due:
+        if self._due_replies:
             loop.call_soon(self._send_replies)
 
 

@@ -10,7 +10,7 @@ from typing import NamedTuple
 from node.auth.remote.backend import Account, Backend, Login
 from node.auth.remote.http_service import HttpService
 from node.auth.remote.server import RemoteServer
-from node.config.auth_backends import Step
+from node.config.auth_backends import BackendPair
 from node.config.settings import Config
 from node.session.access.token_scopes import Identity, TryLater
 from node.session.interfaces import BAD_CREDENTIALS
@@ -31,7 +31,7 @@ class LocalBackends(NamedTuple):
 class BackendChain:
     """`servers` are by the names of their backends."""
 
-    def __init__(self, steps: Sequence[Step], servers: Mapping[str, RemoteServer]) -> None:
+    def __init__(self, steps: Sequence[BackendPair], servers: Mapping[str, RemoteServer]) -> None:
         self._steps = steps
         self._servers = servers
 
@@ -43,14 +43,16 @@ class BackendChain:
         """If one backend could not decide, the client is told to try later: its password may be right."""
         refusal = BAD_CREDENTIALS
         for step in self._steps:
-            answer = await self._try(step, login, local)
+            answer = await self._try_backend(step, login, local)
             if isinstance(answer, Identity):
                 return answer
             if answer not in (None, BAD_CREDENTIALS) and not isinstance(refusal, TryLater):
                 refusal = answer or refusal
         return refusal
 
-    async def _try(self, step: Step, login: Login, local: LocalBackends) -> Identity | str | None:
+    async def _try_backend(
+        self, step: BackendPair, login: Login, local: LocalBackends
+    ) -> Identity | str | None:
         account: Account | Identity | str | None
         if step.authn in self._servers:
             account = await self._servers[step.authn].log_in(login)

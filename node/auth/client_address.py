@@ -19,7 +19,7 @@ def is_loopback(host: str | None) -> bool:
     if host and ":" not in host and "127." not in host:  # a fleet has more addresses than the cache
         return False
     try:
-        address = ipaddress.ip_address(_bare(host or ""))
+        address = ipaddress.ip_address(_strip_brackets_and_zone(host or ""))
     except ValueError:
         return False
     address = getattr(address, "ipv4_mapped", None) or address
@@ -36,7 +36,7 @@ def network_of(host: str) -> str:
     if host.replace(".", "").isdigit():
         return host
     try:
-        address = ipaddress.ip_address(_bare(host))
+        address = ipaddress.ip_address(_strip_brackets_and_zone(host))
     except ValueError:
         return host
     if isinstance(address, ipaddress.IPv4Address):
@@ -46,6 +46,6 @@ def network_of(host: str) -> str:
     return str(ipaddress.IPv6Network((address, 64), strict=False))
 
 
-def _bare(host: str) -> str:
+def _strip_brackets_and_zone(host: str) -> str:
     """An IPv6 address without brackets and without the name of an interface."""
     return host.strip("[]").partition("%")[0]

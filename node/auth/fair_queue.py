@@ -34,7 +34,7 @@ class FairQueue(Generic[T]):
         self._weights: dict[str, int] = {}  # of `_jobs`
         self._weight = 0
         self._turns: deque[str] = deque()  # once each: the addresses that have a job and may start it
-        self._running: Counter[str] = Counter()
+        self._running_by_address: Counter[str] = Counter()
         self._tasks: set[asyncio.Task[T]] = set()
 
     def close(self) -> None:
@@ -61,7 +61,7 @@ class FairQueue(Generic[T]):
             return result
         if address not in self._jobs:
             self._jobs[address], self._weights[address] = deque(), 0
-            if self._running[address] < self._running_per_address_max:
+            if self._running_by_address[address] < self._running_per_address_max:
                 self._turns.append(address)
         self._jobs[address].append(_Job(work, is_wanted, weight, result))
         self._weights[address] += weight
@@ -75,7 +75,7 @@ class FairQueue(Generic[T]):
             job = self._take_wanted(address)
             if job is not None:
                 self._start(address, job)
-            if address in self._jobs and self._running[address] < self._running_per_address_max:
+            if address in self._jobs and self._running_by_address[address] < self._running_per_address_max:
                 self._turns.append(address)
 
     def _take_wanted(self, address: str) -> _Job[T] | None:
@@ -94,16 +94,16 @@ class FairQueue(Generic[T]):
     def _start(self, address: str, job: _Job[T]) -> None:
         task = asyncio.create_task(job.work())
         self._tasks.add(task)
-        self._running[address] += 1
+        self._running_by_address[address] += 1
         task.add_done_callback(lambda _: self._finish(address, job, task))
 
     def _finish(self, address: str, job: _Job[T], task: "asyncio.Task[T]") -> None:
         self._tasks.remove(task)
-        if address in self._jobs and self._running[address] == self._running_per_address_max:
+        if address in self._jobs and self._running_by_address[address] == self._running_per_address_max:
             self._turns.append(address)
-        self._running[address] -= 1
-        if not self._running[address]:
-            del self._running[address]
+        self._running_by_address[address] -= 1
+        if not self._running_by_address[address]:
+            del self._running_by_address[address]
         if task.cancelled():
             job.result.cancel()
         elif not job.result.cancelled():

@@ -50,7 +50,7 @@ class PasswordChecks:
         self._metadata = metadata
         self._key = secrets.token_bytes(32)
         self._accepted: OrderedDict[str, bytes] = OrderedDict()  # by user, the digest of its login
-        self._rejected: OrderedDict[bytes, None] = OrderedDict()  # digests, oldest first
+        self._rejected_cache: OrderedDict[bytes, None] = OrderedDict()  # digests, oldest first
         self._guesses = LoginThrottle()  # by address and user
         self._repeats = LoginThrottle()  # by address and digest
         self._checks: dict[bytes, _Check] = {}  # in flight, by digest
@@ -74,7 +74,7 @@ class PasswordChecks:
         if digest in self._checks:
             return self._join(self._checks[digest], is_wanted)
         address, now_s = network_of(address), asyncio.get_running_loop().time()
-        if digest in self._rejected:
+        if digest in self._rejected_cache:
             # It is no guess. So devices with an old password take no turns from those with the new one.
             wait_s = self._repeats.wait_s(address, digest.hex(), now_s)
             return asyncio.create_task(asyncio.sleep(wait_s, False)) if wait_s else False
@@ -88,16 +88,16 @@ class PasswordChecks:
         waiters = [is_wanted]
         task = asyncio.create_task(self._check_later(user, password, address, wait_s, waiters))
         self._checks[digest] = _Check(task, waiters)
-        task.add_done_callback(lambda _: self._end(digest))
+        task.add_done_callback(lambda _: self._end_check(digest))
         return task
 
-    def is_hopeless(self, user: str, password: str) -> bool:
+    def is_known_to_fail(self, user: str, password: str) -> bool:
         """Whether the user has no stored password, or this one is known to be wrong."""
         record = self._metadata().accounts.user(user)
         return (
             record is None
             or not record.password_hash
-            or self._digest(record, user, password) in self._rejected
+            or self._digest(record, user, password) in self._rejected_cache
         )
 
     def _join(self, check: _Check, is_wanted: Callable[[], bool]) -> "asyncio.Future[bool | None] | None":
@@ -107,7 +107,7 @@ class PasswordChecks:
         check.waiters.append(is_wanted)
         return check.task
 
-    def _end(self, digest: bytes) -> None:
+    def _end_check(self, digest: bytes) -> None:
         self._joined_count -= len(self._checks.pop(digest).waiters) - 1
 
     async def _check_later(
@@ -134,9 +134,9 @@ class PasswordChecks:
         if is_right:
             self._accept(user, digest)
         else:
-            self._rejected[digest] = None
-            if len(self._rejected) > REJECTED_CACHE_MAX:
-                self._rejected.popitem(last=False)
+            self._rejected_cache[digest] = None
+            if len(self._rejected_cache) > REJECTED_CACHE_MAX:
+                self._rejected_cache.popitem(last=False)
         return is_right
 
     def _accept(self, user: str, digest: bytes) -> None:

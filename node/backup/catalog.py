@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Set
 from typing import NamedTuple
 
-from node.backup.errors import BackupError, Damaged, ObjectLocked
+from node.backup.errors import BackupError, DamagedBackup, ObjectLocked
 from node.backup.manifest import (
     ENCRYPTED_SUFFIX,
     MANIFEST_NAME,
@@ -44,7 +44,7 @@ class Catalog:
         """Raises Damaged or NewerFormat."""
         data = self.target.read(manifest_name(backup_id))
         if data is None:
-            raise Damaged(f"{manifest_name(backup_id)} is missing")
+            raise DamagedBackup(f"{manifest_name(backup_id)} is missing")
         return decode(data, backup_id)
 
     def choose(self, wanted: str) -> str:
@@ -69,7 +69,7 @@ class Catalog:
         """
         rivals: list[Manifest] = []
         for backup_id in reversed(self.ids):
-            with contextlib.suppress(Damaged, NewerFormat):
+            with contextlib.suppress(DamagedBackup, NewerFormat):
                 manifest = self.manifest(backup_id)
                 if not any(_supersedes(newer, manifest) for newer in rivals):
                     rivals.append(manifest)
@@ -102,7 +102,7 @@ def _supersedes(newer: Manifest, older: Manifest) -> bool:
     return number_of(newer.id) > number_of(older.id) and newer.descends_from(older)
 
 
-class Pruned(NamedTuple):
+class PruneResult(NamedTuple):
     """Ids, newest first. `others` are of other lineages, and the store protects the `retained`."""
 
     deleted: list[str]
@@ -110,16 +110,16 @@ class Pruned(NamedTuple):
     others: list[str]
 
 
-def delete_old(target: Target, *, lineage: str, keep: int) -> Pruned:
+def delete_old(target: Target, *, lineage: str, keep: int) -> PruneResult:
     """Delete the manifests before the newest `keep` intact ones of a lineage. Needs the lock.
 
     Backups of other lineages stay: the empty cluster that has replaced a lost one must not delete its backups.
     """
     catalog = Catalog(target)
-    pruned, kept = Pruned([], [], []), 0
+    pruned, kept = PruneResult([], [], []), 0
     for backup_id in reversed(catalog.ids):
         is_expired = kept >= keep
-        with contextlib.suppress(Damaged):
+        with contextlib.suppress(DamagedBackup):
             if catalog.manifest(backup_id).lineage != lineage:
                 pruned.others.append(backup_id)
                 continue
@@ -146,7 +146,7 @@ def delete_unused_parts(target: Target) -> None:
     for backup_id in catalog.ids:
         try:
             used.update(part.name for part in catalog.manifest(backup_id).parts())
-        except Damaged:
+        except DamagedBackup:
             unknown_up_to = number_of(backup_id)
     for name in catalog.files:
         found = PART_NAME.fullmatch(name)

@@ -5,7 +5,7 @@ class BackupError(Exception):
     """A backup cannot be taken or used; the text is the one line that the user sees. Exit code 1."""
 
 
-class Damaged(BackupError):
+class DamagedBackup(BackupError):
     """A file of a backup is missing, or is not what was written."""
 
 
@@ -13,5 +13,5 @@ class ObjectLocked(BackupError):
     """A retention policy of the store forbids to delete or replace a file for now."""
 
 
-class Dropped(BackupError):
+class StreamDropped(BackupError):
     """The stream of a cut has ended while it waited for the target. A new cut can build on what is stored."""

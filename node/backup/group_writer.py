@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from cluster.backup.stream import Position
 from cluster.types import Entry
-from node.backup.errors import Damaged
+from node.backup.errors import DamagedBackup
 from node.backup.manifest import Group, Part
 from node.backup.parts import PartReader, PartWriter, Row
 from node.backup.targets.target import Target
@@ -52,13 +52,13 @@ class GroupWriter:
         self._position = position
         self._base = base
         self._rows = PartWriter(target, f"{prefix}-rows", recipients)
-        self._live = PartWriter(target, f"{prefix}-live", recipients)
+        self._live_index_writer = PartWriter(target, f"{prefix}-live", recipients)
         self._entries = PartWriter(target, f"{prefix}-entries", recipients)
         self._lasts = [part.last for part in base.parts]
         self._live_counts = [0] * len(base.parts)
-        self._lost_before = set(base.lost)
-        self._lost: list[int] = []
-        self._awaited = 0  # live entries that no part has yet
+        self._lost_in_base = set(base.lost)
+        self._lost_indexes: list[int] = []
+        self._awaited_entry_count = 0  # live entries that no part has yet
 
     def add_rows(self, rows: Iterable[Row]) -> None:
         for key, value in rows:
@@ -66,27 +66,27 @@ class GroupWriter:
 
     def add_live(self, indexes: Iterable[int]) -> None:
         for index in indexes:
-            self._live.add_index(index)
+            self._live_index_writer.add_index(index)
             place = bisect_left(self._lasts, index)
-            if index in self._lost_before:
-                self._lost.append(index)
+            if index in self._lost_in_base:
+                self._lost_indexes.append(index)
             elif place < len(self._lasts) and self._base.parts[place].first <= index:
                 self._live_counts[place] += 1
             else:
-                self._awaited += 1
+                self._awaited_entry_count += 1
 
     def add_entries(self, entries: Iterable[Entry]) -> None:
         for entry in entries:
             self._entries.add_entry(entry)
-            self._awaited -= 1
+            self._awaited_entry_count -= 1
 
     def add_lost(self, index: int) -> None:
-        self._lost.append(index)
-        self._awaited -= 1
+        self._lost_indexes.append(index)
+        self._awaited_entry_count -= 1
 
     def flush(self) -> None:
         """Free the buffers, because the stream goes on with another group."""
-        for writer in (self._rows, self._live, self._entries):
+        for writer in (self._rows, self._live_index_writer, self._entries):
             writer.flush()
 
     def stored(self) -> Base:
@@ -94,15 +94,15 @@ class GroupWriter:
         if not self._entries.parts:
             return self._base
         since = self._entries.parts[-1].last
-        lost = sorted(index for index in {*self._base.lost, *self._lost} if index <= since)
+        lost = sorted(index for index in {*self._base.lost, *self._lost_indexes} if index <= since)
         return Base(since, (*self._base.parts, *self._entries.parts), tuple(lost))
 
     def finish(self) -> Group:
         """Call it when the stream has ended. Raises Damaged if a part of the base is."""
         self.flush()
-        if self._awaited:
-            raise Damaged(f"{self._awaited} log entries that hold messages are missing")
-        kept = self._needed() if self._is_encrypted else self._repack()
+        if self._awaited_entry_count:
+            raise DamagedBackup(f"{self._awaited_entry_count} log entries that hold messages are missing")
+        kept = self._needed_parts() if self._is_encrypted else self._repack()
         position = self._position
         return Group(
             index=position.index,
@@ -112,15 +112,15 @@ class GroupWriter:
             incarnation=position.incarnation,
             messages=position.messages,
             rows=tuple(self._rows.parts),
-            live=tuple(self._live.parts),
+            live=tuple(self._live_index_writer.parts),
             entries=tuple(sorted([*kept, *self._entries.parts], key=lambda part: part.first)),
-            lost=tuple(self._lost),
+            lost=tuple(self._lost_indexes),
         )
 
     def _repack(self) -> list[Part]:
         """Copy the live entries out of wasteful parts, so that these can be deleted one day. Returns the others."""
         kept: list[Part] = []
-        live = self._reader.indexes(self._live.parts)
+        live = self._reader.indexes(self._live_index_writer.parts)
         wanted = 0
         for parts, is_wasteful in self._runs():
             if not is_wasteful:
@@ -138,7 +138,7 @@ class GroupWriter:
     def _runs(self) -> Iterator[tuple[list[Part], bool]]:
         """The needed parts in order, and whether they are worth copying."""
         for is_small, neighbours in groupby(
-            self._needed(), lambda part: part.records_bytes < SMALL_PART_BYTES
+            self._needed_parts(), lambda part: part.records_bytes < SMALL_PART_BYTES
         ):
             run = list(neighbours)
             if is_small and len(run) >= SMALL_PARTS_MAX:
@@ -146,7 +146,7 @@ class GroupWriter:
             else:
                 yield from (([part], part.dead * 2 >= part.records) for part in run)
 
-    def _needed(self) -> list[Part]:
+    def _needed_parts(self) -> list[Part]:
         """The parts of the base that have a live entry, as the new manifest describes them."""
         counted = zip(self._base.parts, self._live_counts, strict=True)
         return [

@@ -13,7 +13,7 @@ from typing import Any, NamedTuple
 import pyrage
 
 from node.backup import ssh_keys
-from node.backup.errors import Damaged
+from node.backup.errors import DamagedBackup
 from node.config.settings import ConfigError
 
 _PUBLIC = "age1"
@@ -75,7 +75,7 @@ class Identities:
         try:
             decrypted: bytes = pyrage.decrypt(data, list(self._keys.values()))
         except pyrage.DecryptError as error:
-            raise Damaged(f"{name} cannot be decrypted ({error})") from None
+            raise DamagedBackup(f"{name} cannot be decrypted ({error})") from None
         return decrypted
 
 

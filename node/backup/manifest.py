@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal
 from pydantic import AfterValidator, BaseModel, ConfigDict, Field, NonNegativeInt, ValidationError
 
 from cluster.replication.version import UNRELEASED
-from node.backup.errors import BackupError, Damaged
+from node.backup.errors import BackupError, DamagedBackup
 
 FORMAT = 2
 PLAIN_FORMAT = 1
@@ -41,7 +41,7 @@ class Part(_Frozen):
     Attributes:
         size_bytes: of the file, as is `sha256`.
         records_bytes: of its records, before compression.
-        etag: what the target has said of the file; see `Stored`.
+        etag: what the target has said of the file; see `StoredFile`.
         first: the index of the first record, and `last` that of the last one. 0 for rows.
         dead: how many of its entries were no longer live at the cut of the manifest that lists it.
     """
@@ -188,17 +188,17 @@ def decode(data: bytes, backup_id: str) -> Manifest:
             )
         is_intact = fields.pop("sha256") == _checksum(fields)
     except (ValueError, TypeError, KeyError, RecursionError):
-        raise Damaged(f"{name} is no manifest") from None
+        raise DamagedBackup(f"{name} is no manifest") from None
     if not is_intact:
-        raise Damaged(f"{name} does not match its checksum")
+        raise DamagedBackup(f"{name} does not match its checksum")
     try:
         manifest = Manifest.model_validate(fields)
     except ValidationError as error:
-        raise Damaged(f"{name} has no valid {'.'.join(map(str, error.errors()[0]['loc']))}") from None
+        raise DamagedBackup(f"{name} has no valid {'.'.join(map(str, error.errors()[0]['loc']))}") from None
     if manifest.id != backup_id:
-        raise Damaged(f"{name} is the manifest of {manifest.id}")
+        raise DamagedBackup(f"{name} is the manifest of {manifest.id}")
     if any(part.is_encrypted != bool(manifest.recipients) for part in manifest.parts()):
-        raise Damaged(f"{name} lists files that are not encrypted as it says")
+        raise DamagedBackup(f"{name} lists files that are not encrypted as it says")
     return manifest
 
 

@@ -6,7 +6,7 @@ import zlib
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from cluster.types import Entry
-from node.backup.errors import Damaged
+from node.backup.errors import DamagedBackup
 from node.backup.keys import Identities, encrypt
 from node.backup.manifest import ENCRYPTED_SUFFIX, Group, Part
 from node.backup.targets.target import Target
@@ -34,7 +34,7 @@ class PartWriter:
         self._prefix = prefix
         self._recipients = recipients
         self._buffer = bytearray()
-        self._records = self._first = self._last = 0
+        self._records = self._first_index = self._last_index = 0
 
     def add_row(self, key: bytes, value: bytes) -> None:
         self._add(0, _ROW.pack(len(key), len(value)) + key, value)
@@ -48,8 +48,8 @@ class PartWriter:
 
     def _add(self, index: int, head: bytes, data: bytes) -> None:
         if not self._records:
-            self._first = index
-        self._last = index
+            self._first_index = index
+        self._last_index = index
         self._records += 1
         self._buffer += head
         self._buffer += data
@@ -75,8 +75,8 @@ class PartWriter:
                 compression="zlib" if is_compressed else "none",
                 records_bytes=records_bytes,
                 records=self._records,
-                first=self._first,
-                last=self._last,
+                first=self._first_index,
+                last=self._last_index,
             )
         )
         self._records = 0
@@ -107,11 +107,11 @@ class PartReader:
         """The file as it is stored, checked."""
         data = self._target.read(part.name)
         if data is None:
-            raise Damaged(f"{part.name} is missing")
+            raise DamagedBackup(f"{part.name} is missing")
         if len(data) != part.size_bytes:
-            raise Damaged(f"{part.name} has {len(data)} bytes, not {part.size_bytes}")
+            raise DamagedBackup(f"{part.name} has {len(data)} bytes, not {part.size_bytes}")
         if hashlib.sha256(data).hexdigest() != part.sha256:
-            raise Damaged(f"{part.name} does not match its checksum")
+            raise DamagedBackup(f"{part.name} does not match its checksum")
         self._on_read(len(data))
         return data
 
@@ -145,7 +145,7 @@ class PartReader:
         except zlib.error:
             records = b""
         if len(records) != part.records_bytes:
-            raise Damaged(f"{part.name} does not have the records that the manifest describes")
+            raise DamagedBackup(f"{part.name} does not have the records that the manifest describes")
         return records
 
 
@@ -156,5 +156,5 @@ def live_entries(reader: PartReader, group: Group) -> Iterator[Entry]:
         if index not in lost:
             entry = next((each for each in stored if each.index >= index), None)
             if entry is None or entry.index != index:
-                raise Damaged(f"no file has the log entry {index}, which {group.live[0].name} lists")
+                raise DamagedBackup(f"no file has the log entry {index}, which {group.live[0].name} lists")
             yield entry

@@ -3,7 +3,7 @@
 from typing import Protocol
 
 
-class Progress(Protocol):
+class ProgressReporter(Protocol):
     def begin(self, step: str, total: int) -> None:
         """A step begins. Only the share of `total` that is done is shown, so any unit will do."""
 

@@ -53,7 +53,7 @@ def read_private(block: re.Match[str], source: str, ask: AskPassphrase) -> tuple
     except ImportError:
         raise ConfigError(f"{source} has an SSH key, which needs `pip install cryptography bcrypt`") from None
     load = forms.load_ssh_private_key if block[1].startswith("OPENSSH") else forms.load_pem_private_key
-    pem, problem = _tidy(block), f"is damaged, or is not {KINDS}"
+    pem, problem = _normalize_pem(block), f"is damaged, or is not {KINDS}"
     try:
         with warnings.catch_warnings(action="ignore"):  # of DSA, which the age library refuses anyway
             try:
@@ -72,7 +72,7 @@ def read_private(block: re.Match[str], source: str, ask: AskPassphrase) -> tuple
     return public.decode(), private
 
 
-def _tidy(block: re.Match[str]) -> bytes:
+def _normalize_pem(block: re.Match[str]) -> bytes:
     """Variables and YAML indent the lines, join them, or spell their ends with a backslash."""
     body = re.sub(r"\\[rn]", "\n", block[2])
     headers = _PEM_HEADER.findall(body)

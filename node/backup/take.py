@@ -12,12 +12,12 @@ from typing import Protocol
 import node
 from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
 from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
-from node.backup.errors import BackupError, Damaged, Dropped
+from node.backup.errors import BackupError, DamagedBackup, StreamDropped
 from node.backup.group_writer import Base, GroupWriter, count_worth_keeping
 from node.backup.keys import name_of
 from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
 from node.backup.parts import PartReader
-from node.backup.progress import Progress
+from node.backup.progress import ProgressReporter
 from node.backup.targets.target import Target
 
 CUTS_MAX = 5
@@ -41,7 +41,7 @@ class Source(Protocol):
 def take_backup(
     source: Source,
     target: Target,
-    progress: Progress,
+    progress: ProgressReporter,
     *,
     is_full: bool = False,
     keep: int | None = None,
@@ -63,12 +63,12 @@ def take_backup(
             previous = None if is_full else _previous(catalog, keys, progress)
             try:
                 manifest = _copy(source, catalog, previous, keys, progress)
-            except Damaged as error:
+            except DamagedBackup as error:
                 progress.note(f"cannot build on the previous backup: {error}; taking a full one")
                 delete_unfinished(Catalog(target))
                 manifest = _copy(source, catalog, None, keys, progress)
             require_lock()
-            _settle(Catalog(target), manifest)
+            _reconcile_parts(Catalog(target), manifest)
         except BaseException:
             target.stop_waiting()
             with contextlib.suppress(BackupError):  # then the next backup deletes them
@@ -97,12 +97,12 @@ def _check_target(catalog: Catalog, recipients: Sequence[str] | None) -> None:
         )
 
 
-def _previous(catalog: Catalog, recipients: tuple[str, ...], progress: Progress) -> Manifest | None:
+def _previous(catalog: Catalog, recipients: tuple[str, ...], progress: ProgressReporter) -> Manifest | None:
     """The backup to build on. It has the same keys, so that each key of a manifest opens all its parts."""
     for backup_id in reversed(catalog.ids):
         try:
             previous = catalog.manifest(backup_id)
-        except Damaged as error:
+        except DamagedBackup as error:
             progress.note(f"backup {backup_id} is damaged: {error}; the new one does not need it")
             continue
         if previous.recipients == recipients:
@@ -119,7 +119,7 @@ def _copy(
     catalog: Catalog,
     previous: Manifest | None,
     recipients: tuple[str, ...],
-    progress: Progress,
+    progress: ProgressReporter,
 ) -> Manifest:
     """A node, or a proxy before it, may not wait as long as the target takes. Then a new cut sends only the rest."""
     bases = _bases(catalog, previous, progress) if previous else {}
@@ -140,7 +140,7 @@ def _copy(
             progress.begin("copying", sum(position.entries for position in header.groups))
             try:
                 _store(records, writers, progress)
-            except Dropped as error:
+            except StreamDropped as error:
                 if cuts == CUTS_MAX:
                     raise
                 progress.note(f"{error}; going on with a new cut, which keeps the messages that are stored")
@@ -156,7 +156,7 @@ def _finish(
     header: Header,
     writers: list[GroupWriter],
     recipients: tuple[str, ...],
-    progress: Progress,
+    progress: ProgressReporter,
 ) -> Manifest:
     progress.begin("repacking", len(writers))
     groups = []
@@ -188,7 +188,7 @@ def _writers(
     ]
 
 
-def _settle(catalog: Catalog, manifest: Manifest) -> None:
+def _reconcile_parts(catalog: Catalog, manifest: Manifest) -> None:
     """Make sure that the target has the parts of a manifest, and none that only an earlier cut needed."""
     names = {part.name for part in manifest.parts()}
     if missing := names - catalog.files.keys():
@@ -196,12 +196,12 @@ def _settle(catalog: Catalog, manifest: Manifest) -> None:
     delete_unfinished(catalog, sparing=names)
 
 
-def _bases(catalog: Catalog, previous: Manifest, progress: Progress) -> dict[int, Base]:
+def _bases(catalog: Catalog, previous: Manifest, progress: ProgressReporter) -> dict[int, Base]:
     progress.begin("checking", sum(part.size_bytes for group in previous.groups for part in group.entries))
     return {number: _base(catalog, group, progress) for number, group in enumerate(previous.groups)}
 
 
-def _base(catalog: Catalog, group: Group, progress: Progress) -> Base:
+def _base(catalog: Catalog, group: Group, progress: ProgressReporter) -> Base:
     """The parts of a group up to the first that is damaged, or not worth keeping. The node sends the rest again."""
     reader, parts = PartReader(catalog.target), group.entries
     count = count_worth_keeping(parts) if parts and parts[0].is_encrypted else len(parts)
@@ -209,7 +209,7 @@ def _base(catalog: Catalog, group: Group, progress: Progress) -> Base:
         if not part.etag or catalog.files.get(part.name) != (part.size_bytes, part.etag):
             try:
                 reader.read(part)
-            except Damaged as error:
+            except DamagedBackup as error:
                 progress.note(
                     f"{error}: earlier backups that need it are damaged; the new one copies it again"
                 )
@@ -220,7 +220,7 @@ def _base(catalog: Catalog, group: Group, progress: Progress) -> Base:
     return Base(since, parts[:count], tuple(index for index in group.lost if index <= since))
 
 
-def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Progress) -> None:
+def _store(records: Iterator[Record], writers: list[GroupWriter], progress: ProgressReporter) -> None:
     writer = writers[0]
     for record in records:
         assert not isinstance(record, Header)
@@ -240,7 +240,7 @@ def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Prog
                 progress.advance(1)
 
 
-def _apply_retention(target: Target, lineage: str, keep: int, progress: Progress) -> None:
+def _apply_retention(target: Target, lineage: str, keep: int, progress: ProgressReporter) -> None:
     deleted, retained, others = delete_old(target, lineage=lineage, keep=keep)
     delete_unused_parts(target)
     if deleted:

@@ -5,11 +5,11 @@ from typing import NamedTuple
 
 from cluster.replication.checkpoint import GroupState, restore
 from cluster.types import METADATA_GROUP
-from node.backup.errors import BackupError, Damaged
+from node.backup.errors import BackupError, DamagedBackup
 from node.backup.keys import Identities, name_of
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
-from node.backup.progress import Progress
+from node.backup.progress import ProgressReporter
 from node.backup.targets.target import Target
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
@@ -26,7 +26,9 @@ class Contents(NamedTuple):
         return f"{messages} in {self.queues:,} queue{'s' * (self.queues != 1)}"
 
 
-def verify(target: Target, manifest: Manifest, progress: Progress, identities: Identities) -> Contents:
+def verify(
+    target: Target, manifest: Manifest, progress: ProgressReporter, identities: Identities
+) -> Contents:
     """Read every file of a backup. The state of one group is in memory at a time. Raises Damaged or BackupError."""
     version = max(group.version for group in manifest.groups)
     if version > QueueMachine.version:
@@ -64,13 +66,13 @@ def _verify_group(reader: PartReader, number: int, group: Group, queues: dict[in
     try:
         restore(rows, group.index, GroupState(machine))
     except Exception as error:  # malformed rows may raise anything
-        raise Damaged(f"the state of group {number} does not load ({error!r})") from error
+        raise DamagedBackup(f"the state of group {number} does not load ({error!r})") from error
     while machine.is_counting:
         machine.count_more()
     live = machine.live()
     found = sum(entry.index in live for entry in live_entries(reader, group))
     if missing := len(live) - found - sum(index in live for index in group.lost):
-        raise Damaged(f"group {number} lacks {missing} of the log entries that hold its messages")
+        raise DamagedBackup(f"group {number} lacks {missing} of the log entries that hold its messages")
     if isinstance(machine, MetadataMachine):
         return 0
     sealed = [uid for uid in machine.stored_queues() if machine.is_sealed(uid) and uid not in queues]
@@ -79,7 +81,7 @@ def _verify_group(reader: PartReader, number: int, group: Group, queues: dict[in
     return sum([sum(machine.waiting(uid)) for uid in machine.ended_uids()])
 
 
-def verify_files(target: Target, manifest: Manifest, progress: Progress, intact: Set[str]) -> None:
+def verify_files(target: Target, manifest: Manifest, progress: ProgressReporter, intact: Set[str]) -> None:
     """Compare the files of a backup with their checksums, but for those named in `intact`. Raises Damaged."""
     parts = [part for part in manifest.parts() if part.name not in intact]
     progress.begin("verifying", sum(part.size_bytes for part in parts))

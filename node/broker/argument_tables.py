@@ -124,11 +124,11 @@ def term(value: Any) -> str:
     if isinstance(value, field_types.Decimal):
         return f"{{{value.scale},{value.value}}}"
     if isinstance(value, dict):
-        return "[" + ",".join(f'{{<<"{key}">>,{_typed(item)}}}' for key, item in value.items()) + "]"
+        return "[" + ",".join(f'{{<<"{key}">>,{_typed_term(item)}}}' for key, item in value.items()) + "]"
     if isinstance(value, list):
-        return "[" + ",".join(f"{{{_typed(item)}}}" for item in value) + "]"
+        return "[" + ",".join(f"{{{_typed_term(item)}}}" for item in value) + "]"
     return str(value)
 
 
-def _typed(value: Any) -> str:
+def _typed_term(value: Any) -> str:
     return f"{field_types.type_name(value)},{term(value)}"

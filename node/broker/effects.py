@@ -26,7 +26,7 @@ class Rejection(Enum):
     TAKEN_BACK = "taken back"  # prepare: a consumer no longer holds its delivery
 
 
-class Pending(IntEnum):
+class PendingSupply(IntEnum):
     """What a consumer may expect of its queue, beyond what is assigned to it."""
 
     NOTHING = 0
@@ -124,7 +124,7 @@ class Reply(NamedTuple):
     value: Any
 
 
-class Probed(NamedTuple):
+class QueueProbed(NamedTuple):
     """Another node probes whether this node has a transient queue. The reply is the command `commands.answer`."""
 
     origin: int
@@ -239,7 +239,7 @@ class Rewound(NamedTuple):
     consumer: int
 
 
-class Dated(NamedTuple):
+class DeliveryTimes(NamedTuple):
     """The times of the messages in the next `Deliver` of a stream's reader, if that has asked for them.
 
     Args:
@@ -252,8 +252,8 @@ class Dated(NamedTuple):
     times: list[tuple[int, int]]
 
 
-class TurnChanged(NamedTuple):
-    """A member of a group must begin or stop reading. The group waits for `answer_turn`; see streams/groups.py.
+class ActiveConsumerChanged(NamedTuple):
+    """A member of a group must begin or stop reading. The group waits for `answer_activation`; see streams/groups.py.
 
     Or a consumer of a queue is, or is not, the single active one. That needs no answer, and may be repeated.
     """
@@ -262,7 +262,7 @@ class TurnChanged(NamedTuple):
     is_active: bool
 
 
-class Traced(NamedTuple):
+class TracedDelivery(NamedTuple):
     """A traced message is assigned to a consumer of this node, or no longer; see node/broker/queues/observer.py.
 
     These come first among the effects of an entry. A replica that has missed the message's arrival has none.
@@ -288,7 +288,7 @@ class Traced(NamedTuple):
     trace_flag: bytes
 
 
-class Challenged(NamedTuple):
+class LivenessChallenge(NamedTuple):
     """The consumer `newcomer` of the node `origin` waits until this node vouches for `consumer`, or ends it."""
 
     consumer: int
@@ -296,7 +296,7 @@ class Challenged(NamedTuple):
     newcomer: int
 
 
-class Vouched(NamedTuple):
+class LivenessConfirmed(NamedTuple):
     """The node that was challenged for a newcomer has answered. It may be meant for an earlier process."""
 
     newcomer: int
@@ -343,7 +343,7 @@ class SessionOpened(NamedTuple):
     stale_ids: StaleIds | None = None
 
 
-class Rope:
+class ChunkedReply:
     """A reply of bytes for another node, in pieces. The relay joins them, and that node gets bytes.
 
     Each replica keeps such replies for a while (outbox.py). The pieces are its own retained messages, not copies.
@@ -368,7 +368,7 @@ class TakenOver(NamedTuple):
     is_deleted: bool = False
 
 
-class AskedToLeave(NamedTuple):
+class TakeoverRequested(NamedTuple):
     """The connection `newcomer` of the node `origin` waits until `connection` gives up its stored session.
 
     Args:
@@ -390,7 +390,7 @@ class Inbound(NamedTuple):
     count: int  # type: ignore[assignment]  # tuple.count is not used
 
 
-class Announced(NamedTuple):
+class PeerAnnouncement(NamedTuple):
     """What the node `origin` has sent to this node by the command `announce`."""
 
     origin: int
@@ -402,16 +402,16 @@ QueueEffect = (
     | Deliver
     | DeliverMany
     | Cancelled
-    | Probed
+    | QueueProbed
     | Recall
     | Rewound
-    | Dated
-    | TurnChanged
-    | Traced
-    | Challenged
-    | Vouched
+    | DeliveryTimes
+    | ActiveConsumerChanged
+    | TracedDelivery
+    | LivenessChallenge
+    | LivenessConfirmed
     | TakenOver
-    | AskedToLeave
+    | TakeoverRequested
     | Inbound
-    | Announced
+    | PeerAnnouncement
 )

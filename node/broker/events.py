@@ -22,7 +22,7 @@ INTERNAL_USER = "rmq-internal"
 """The actor of what the broker does by itself."""
 HEADERS_BYTES_MAX = 3800
 """With so many bytes of headers, an event fits into the smallest frame that a client may ask for: 4096 bytes."""
-OMITTED = "omitted_headers"
+OMITTED_HEADERS_KEY = "omitted_headers"
 _PERSISTENT = 2
 
 
@@ -39,12 +39,12 @@ def is_event_exchange(vhost: str, exchange: str) -> bool:
 
 
 def event_properties(event: Event, now_ms: int) -> BasicProperties:
-    """The properties of the message. Headers that are too large, or that AMQP cannot encode, are named in `OMITTED`."""
+    """The properties of the message. `OMITTED_HEADERS_KEY` names the headers that are too large or not encodable."""
     headers: Table = {"timestamp_in_ms": Long(now_ms)}
     sizes: dict[str, int] = {}
     for name, value in event.headers.items():
         try:
-            headers[name] = _widened(value)
+            headers[name] = _widen_integers(value)
             sizes[name] = len(encode_table({name: headers[name]}))
         except ValueError:
             sizes[name] = HEADERS_BYTES_MAX + 1
@@ -55,16 +55,16 @@ def event_properties(event: Event, now_ms: int) -> BasicProperties:
         headers.pop(largest, None)
         omitted.append(largest)
     if omitted:
-        headers[OMITTED] = omitted
+        headers[OMITTED_HEADERS_KEY] = omitted
     return BasicProperties(headers=headers, delivery_mode=_PERSISTENT, timestamp=now_ms // 1000)
 
 
-def _widened(value: Any) -> Any:
+def _widen_integers(value: Any) -> Any:
     """Every integer has 64 bits: a Java listener casts it to Long."""
     if isinstance(value, dict):
-        return {key: _widened(each) for key, each in value.items()}
+        return {key: _widen_integers(each) for key, each in value.items()}
     if isinstance(value, list):
-        return [_widened(each) for each in value]
+        return [_widen_integers(each) for each in value]
     return Long(value) if isinstance(value, int) and not isinstance(value, bool) else value
 
 
@@ -75,16 +75,16 @@ def pid(node_name: str, session_id: int) -> str:
 
 def table_terms(table: Mapping[str, FieldValue]) -> list[str]:
     """A field table as events show it, a text for each field: `{<<"x-max-length">>,signedint,5}`."""
-    return [f"{{{_binary(name)},{_typed(value)}}}" for name, value in table.items()]
+    return [f"{{{_binary(name)},{_typed_term(value)}}}" for name, value in table.items()]
 
 
-def _typed(value: FieldValue) -> str:
+def _typed_term(value: FieldValue) -> str:
     if isinstance(value, str | bytes):
         term = _binary(value)
     elif isinstance(value, dict):
         term = f"[{','.join(table_terms(value))}]"
     elif isinstance(value, list):
-        term = f"[{','.join([f'{{{_typed(each)}}}' for each in value])}]"
+        term = f"[{','.join([f'{{{_typed_term(each)}}}' for each in value])}]"
     elif isinstance(value, Decimal):
         term = f"{{{value.scale},{value.value}}}"
     else:

@@ -139,16 +139,16 @@ def _retention(value: Any, arguments: Arguments) -> str | None:
     return _text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
 
 
-def _expecting(check: Check, expected: str) -> Check:
+def _with_error_text(check: Check, expected: str) -> Check:
     """For Warren's own arguments, whose errors need not be RabbitMQ's terms."""
     return lambda value, arguments: check(value, arguments) and f'"expected {expected}"'
 
 
 def _switch(value: Any, _: Arguments) -> str | None:
-    return '"expected true or false"' if truth_of(value) is None else None
+    return '"expected true or false"' if parse_boolean(value) is None else None
 
 
-def truth_of(value: Any) -> bool | None:
+def parse_boolean(value: Any) -> bool | None:
     """RabbitMQ's deduplication plugin takes a value of any type, so its users also send texts and numbers."""
     text = str(int(value)) if isinstance(value, int) else value.lower() if isinstance(value, str) else ""
     return {"true": True, "1": True, "false": False, "0": False}.get(text)
@@ -200,10 +200,10 @@ def _filter_size(value: Any, arguments: Arguments) -> str | None:
     return _not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
 
 
-_COUNT = _expecting(_positive, "an integer from 1; for no limit, leave it out")
-_KEY = _expecting(_order_by, f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
-_WINDOW = _expecting(_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
-_TRUTH = _expecting(_boolean, "true or false")
+_COUNT = _with_error_text(_positive, "an integer from 1; for no limit, leave it out")
+_KEY = _with_error_text(_order_by, f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
+_WINDOW = _with_error_text(_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
+_BOOLEAN_CHECK = _with_error_text(_boolean, "true or false")
 _TIMEOUT_ACTION = _one_of("cancel", "release", otherwise='"expected cancel or release"')
 _STRATEGY = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
 _OVERFLOW = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
@@ -289,7 +289,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-key-delivery-rate", _rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
         _online(
             "x-quorum-priorities",
-            _expecting(_boolean, "true or false"),
+            _with_error_text(_boolean, "true or false"),
             "has_quorum_priorities",
             Behaviour.RELEASE_1_1,
         ),
@@ -300,7 +300,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _online("x-dedup-window", _WINDOW, "dedup_window", Behaviour.RELEASE_1_1),
         _online("x-dedup-max", _dedup_max, "dedup_ids_max", Behaviour.RELEASE_1_1),
         _online(UNIQUE, _switch, "is_unique", Behaviour.RELEASE_1_1),
-        _online(UNLIMITED_RETURNS, _TRUTH, "has_unlimited_returns", Behaviour.RELEASE_1_1),
+        _online(UNLIMITED_RETURNS, _BOOLEAN_CHECK, "has_unlimited_returns", Behaviour.RELEASE_1_1),
     )
 }
 STREAM_SETTINGS = frozenset(
@@ -590,7 +590,7 @@ def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
         }
     )
     if UNIQUE in arguments:
-        settings = replace(settings, is_unique=bool(truth_of(settings.is_unique)))
+        settings = replace(settings, is_unique=bool(parse_boolean(settings.is_unique)))
     return _without_conflicts(settings)
 
 

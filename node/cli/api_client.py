@@ -90,7 +90,7 @@ def encode_path(path: Sequence[str], query: Mapping[str, str] | None, *, safe: s
     return f"{where}?{urlencode(query, safe=safe, errors='surrogateescape')}" if query else where
 
 
-def given(fields: Mapping[str, Any]) -> dict[str, Any]:
+def without_unset(fields: Mapping[str, Any]) -> dict[str, Any]:
     """Without those of the options that the user has left out."""
     return {name: value for name, value in fields.items() if value is not None}
 

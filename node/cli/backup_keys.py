@@ -17,7 +17,7 @@ RECIPIENTS_VARIABLE = "WARREN_BACKUP_RECIPIENTS"
 IDENTITY_VARIABLE = "WARREN_BACKUP_IDENTITY"
 IDENTITY_FILE_VARIABLE = "WARREN_BACKUP_IDENTITY_FILE"
 KEY_FILE_BYTES_MAX = 1 << 20
-_ENCRYPTED = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----")
+_ENCRYPTED_PREFIXES = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE-----")
 
 
 def read_recipients(given: Sequence[str], files: Sequence[str]) -> tuple[str, ...]:
@@ -62,7 +62,7 @@ def _read(file: str, option: str) -> str:
             raw = stream.read(KEY_FILE_BYTES_MAX + 1)
     except OSError as error:
         raise ConfigError(f"{option}: cannot read {file!r}: {describe(error)}") from None
-    if raw.startswith(_ENCRYPTED):
+    if raw.startswith(_ENCRYPTED_PREFIXES):
         raise ConfigError(f"{option}: {file!r} is encrypted itself: give what `age -d` makes of it")
     if len(raw) > KEY_FILE_BYTES_MAX:
         raise ConfigError(f"{option}: {file!r} is too large for a file of keys")

@@ -11,17 +11,17 @@ from typing import Any
 
 from cluster.backup.stream import BackupFailed, Header, Position, Record, read_records
 from node.backup.catalog import LATEST, Catalog, delete_backup
-from node.backup.errors import BackupError, Damaged, Dropped
+from node.backup.errors import BackupError, DamagedBackup, StreamDropped
 from node.backup.keys import Identities, name_of
 from node.backup.manifest import Group, Manifest, NewerFormat
-from node.backup.progress import Progress
+from node.backup.progress import ProgressReporter
 from node.backup.take import take_backup
 from node.backup.targets.address import open_target
 from node.backup.targets.target import Target
 from node.cli.api_client import ApiClient
 from node.cli.backup_keys import read_identities, read_recipients, write_new_identity
 from node.cli.http_client import RequestError
-from node.cli.output import counted, print_line, print_note, show_json, show_list
+from node.cli.output import format_count, print_line, print_note, show_json, show_list
 from node.cli.progress_line import ProgressLine
 from node.config.settings import ConfigError
 
@@ -55,7 +55,7 @@ def _create(options: argparse.Namespace) -> None:
     warn_of_lost(manifest)
     encryption = f"; encrypted to {', '.join(map(name_of, recipients))}" if recipients else ""
     print_line(
-        f"backup {manifest.id}: {_kind(manifest)}, {counted(manifest.messages, 'message')}; "
+        f"backup {manifest.id}: {_kind(manifest)}, {format_count(manifest.messages, 'message')}; "
         f"wrote {_size(manifest.added_bytes)} of "
         f"{_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
         f"publishers waited {manifest.pause_ms} ms{encryption}"
@@ -89,7 +89,7 @@ def _list(options: argparse.Namespace) -> None:
 def _item(catalog: Catalog, backup_id: str) -> dict[str, Any]:
     try:
         manifest = catalog.manifest(backup_id)
-    except (Damaged, NewerFormat) as error:
+    except (DamagedBackup, NewerFormat) as error:
         return {"id": backup_id, "error": str(error)}
     missing = next((part.name for part in manifest.parts() if part.name not in catalog.files), None)
     return {
@@ -115,7 +115,7 @@ def _verify(options: argparse.Namespace) -> None:
     identities = read_identities(options.identity)
     catalog = Catalog(open_noting(options.target))
     chosen = catalog.choose(options.backup or LATEST)
-    if not options.backup and (doubt := describe_doubt(catalog)):
+    if not options.backup and (doubt := describe_ambiguous_latest(catalog)):
         print_note(doubt)
     warn_of_unfinished(catalog)
     intact: set[str] = set()
@@ -130,7 +130,7 @@ def _verify(options: argparse.Namespace) -> None:
                 else:
                     verify_files(catalog.target, manifest, progress, intact)
                     result = f"all checksums match{_describe_unopened(manifest, identities)}"
-        except Damaged as error:
+        except DamagedBackup as error:
             failures.append(describe_damage(catalog, backup_id, error))
         else:
             intact.update(part.name for part in manifest.parts())
@@ -174,10 +174,10 @@ def open_noting(address: str) -> Target:
     return open_target(address, ProgressLine().note)
 
 
-def describe_doubt(catalog: Catalog) -> str:
+def describe_ambiguous_latest(catalog: Catalog) -> str:
     """Empty if the newest backup is the one to restore."""
     choices = [
-        f"{each.id} (cluster {each.cluster_name}, id {each.cluster_id[:8]}, {counted(each.messages, 'message')})"
+        f"{each.id} (cluster {each.cluster_name}, id {each.cluster_id[:8]}, {format_count(each.messages, 'message')})"
         for each in catalog.rivals()
     ]
     if not choices:
@@ -188,7 +188,7 @@ def describe_doubt(catalog: Catalog) -> str:
     )
 
 
-def describe_damage(catalog: Catalog, backup_id: str, error: Damaged) -> str:
+def describe_damage(catalog: Catalog, backup_id: str, error: DamagedBackup) -> str:
     return f"backup {backup_id} in {catalog.target} is damaged: {error}"
 
 
@@ -216,7 +216,7 @@ def _size(size_bytes: int) -> str:
 class ApiSource:
     """A running cluster as the source of a backup, through the HTTP API of any node."""
 
-    def __init__(self, api: ApiClient, progress: Progress) -> None:
+    def __init__(self, api: ApiClient, progress: ProgressReporter) -> None:
         self._api = api
         self._progress = progress
 
@@ -246,7 +246,7 @@ class ApiSource:
                 has_waited |= time.monotonic() - handed_at >= LONG_WAIT_S
         except (BackupFailed, OSError, http.client.HTTPException) as error:
             reason = "the connection has ended" if isinstance(error, http.client.IncompleteRead) else error
-            kind = Dropped if has_waited else BackupError
+            kind = StreamDropped if has_waited else BackupError
             raise kind(f"the backup from {self._api.target.where} broke off: {reason}") from error
 
     def record(self, manifest: Manifest) -> None:

@@ -120,7 +120,7 @@ def open_request(
             response = error
         with response:
             if response.status == 401 and _origin(response.url) != _origin(target.where):
-                raise _redirected(target.where, response.url)
+                raise _redirect_error(target.where, response.url)
             yield response
     except (OSError, ValueError, http.client.HTTPException) as error:
         # The text may come from another program on that port, and end with a line feed.
@@ -150,7 +150,7 @@ class _Redirects(urllib.request.HTTPRedirectHandler):
     ) -> urllib.request.Request | None:
         if req.get_method() != "GET" or _origin(newurl)[0] not in ("http", "https"):
             fp.close()
-            raise _redirected(req.full_url, newurl)
+            raise _redirect_error(req.full_url, newurl)
         request = super().redirect_request(req, fp, code, msg, headers, newurl)
         login = req.get_header("Authorization")
         if request is not None and login is not None and _origin(newurl) == _origin(req.full_url):
@@ -165,7 +165,7 @@ def _origin(url: str) -> tuple[str, str]:
     return parts.scheme, parts.netloc.rpartition("@")[2].lower().removesuffix(default_port)
 
 
-def _redirected(url: str, new_url: str) -> RequestError:
+def _redirect_error(url: str, new_url: str) -> RequestError:
     old, new = ["://".join(_origin(each)) for each in (url, new_url)]
     return RequestError(
         f"{old} redirects to {new}, and no password or change is sent along a redirect: "

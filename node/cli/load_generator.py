@@ -84,7 +84,7 @@ class LoadClient(asyncio.Protocol):
 
     def __init__(self, pair: "Pair") -> None:
         self._pair = pair
-        self._rest = b""
+        self._unparsed_input = b""
         self._received: asyncio.Queue[Method | None] = asyncio.Queue()
         self.transport: Any = None
 
@@ -132,9 +132,9 @@ class LoadClient(asyncio.Protocol):
         self._pair.end("the node has closed a connection")
 
     def data_received(self, data: bytes) -> None:
-        data = self._rest + data
+        data = self._unparsed_input + data
         items, consumed = scan(data, 0, RUN_BYTES_MAX)
-        self._rest = data[consumed:]
+        self._unparsed_input = data[consumed:]
         confirmed, stamps = 0, []
         for item in items:
             if item[0] == BODY:

@@ -78,7 +78,7 @@ def cell(value: object) -> str:
     return str(value)
 
 
-def counted(number: int, noun: str, spec: str = ",") -> str:
+def format_count(number: int, noun: str, spec: str = ",") -> str:
     """Such as "1 message" and "2,000 messages". `spec` formats the number."""
     return f"{number:{spec}} {noun}{'s' * (number != 1)}"
 

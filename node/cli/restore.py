@@ -6,16 +6,16 @@ from typing import NamedTuple
 
 from cluster.backup.stream import Position
 from node.backup.catalog import LATEST, Catalog
-from node.backup.errors import BackupError, Damaged
+from node.backup.errors import BackupError, DamagedBackup
 from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
 from node.backup.verify import Contents, verify
 from node.cli.backup_keys import read_identities
 from node.cli.backups import (
+    describe_ambiguous_latest,
     describe_damage,
     describe_decryption,
-    describe_doubt,
     open_noting,
     warn_of_lost,
     warn_of_unfinished,
@@ -71,11 +71,11 @@ def _verify(address: str, wanted: str | None, identity_files: Sequence[str]) -> 
     try:
         with ProgressLine() as progress:
             manifest = catalog.manifest(backup_id)
-            if backup_id != wanted and (doubt := describe_doubt(catalog)):
+            if backup_id != wanted and (doubt := describe_ambiguous_latest(catalog)):
                 raise BackupError(doubt)
             contents = verify(catalog.target, manifest, progress, identities)
             return VerifiedBackup(catalog, manifest, contents, identities)
-    except Damaged as error:
+    except DamagedBackup as error:
         advice = "; choose another one with --backup" if len(catalog.ids) > 1 else ""
         raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
 
@@ -87,18 +87,18 @@ def _load(config: Config, backup: VerifiedBackup) -> None:
         progress.begin("restoring", manifest.size_bytes)
         reader = PartReader(catalog.target, progress.advance, identities)
         try:
-            groups = [_restored(reader, group) for group in manifest.groups]
+            groups = [_read_group(reader, group) for group in manifest.groups]
             source = f"backup {manifest.id} of cluster {manifest.cluster_name}, id {manifest.cluster_id[:8]}"
             restore(config, groups, (*manifest.ancestors, manifest.cut), source)
         except RestoreRefused as error:
             raise BackupError(str(error)) from error
-        except Damaged as error:
+        except DamagedBackup as error:
             raise BackupError(describe_damage(catalog, manifest.id, error)) from error
     warn_of_lost(manifest)
     decryption = describe_decryption(manifest, identities)
     print_line(f"restored backup {manifest.id} into {config.data}: {contents}{decryption}")
 
 
-def _restored(reader: PartReader, group: Group) -> RestoredGroup:
+def _read_group(reader: PartReader, group: Group) -> RestoredGroup:
     position = Position(group.index, group.term, group.ts, group.version)
     return RestoredGroup(position, reader.rows(group.rows), live_entries(reader, group))

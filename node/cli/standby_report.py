@@ -1,7 +1,7 @@
 """Puts the answer of `GET /api/standby` into words, for `warren standby`, `warren status` and `warren dev`."""
 
-from node.cli.output import Item, counted
-from node.cli.times import format_moment, format_span
+from node.cli.output import Item, format_count
+from node.cli.times import format_local_time, format_span
 
 
 def role_line(site: Item) -> str:
@@ -10,11 +10,11 @@ def role_line(site: Item) -> str:
         return f"standby of {site['following']['primary']}, {describe_copy(site['following'])}"
     if site["role"] == "retired":
         retirement = site["retirement"]
-        return f"retired for {retirement['successor']} since {format_moment(retirement['since_ms'])}"
+        return f"retired for {retirement['successor']} since {format_local_time(retirement['since_ms'])}"
     if not site["standbys"]:
         return "primary without a standby"
     ages = ", ".join(f"{each['name']} is {format_age(each['age_ms'])} behind" for each in site["standbys"])
-    return f"primary with {counted(len(site['standbys']), 'standby')}: {ages}"
+    return f"primary with {format_count(len(site['standbys']), 'standby')}: {ages}"
 
 
 def describe_copy(following: Item) -> str:
@@ -67,7 +67,7 @@ def advice_for_retired(retirement: Item) -> str:
 
 
 def format_instant(copy: Item) -> str:
-    return f"{format_moment(copy['instant_ms'])} ({format_age(copy['age_ms'])} old)"
+    return f"{format_local_time(copy['instant_ms'])} ({format_age(copy['age_ms'])} old)"
 
 
 def format_age(age_ms: int) -> str:

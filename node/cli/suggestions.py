@@ -5,7 +5,7 @@ import re
 from collections.abc import Collection, Mapping, Sequence
 from typing import TypeAlias
 
-from node.cli.rabbitmq_tools.ctl import SHORT
+from node.cli.rabbitmq_tools.ctl import SHORT_OPTIONS
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS
 from node.cli.rabbitmq_tools.ctl_lists import LISTS
 
@@ -69,7 +69,7 @@ def suggest_commands(words: Sequence[str], tree: Tree, *, is_root: bool) -> list
 
 def suggest_option(option: str, options: Collection[str]) -> str | None:
     """A short option is read as rabbitmqctl reads it."""
-    name = SHORT.get(option) or option.lstrip("-").lower().replace("_", "-")
+    name = SHORT_OPTIONS.get(option) or option.lstrip("-").lower().replace("_", "-")
     meant = closest(name, [each.removeprefix("--") for each in options if each.startswith("--")])
     return meant and f"--{meant}"
 

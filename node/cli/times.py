@@ -6,9 +6,7 @@ import re
 from collections.abc import Sequence
 from typing import Final
 
-MOMENT_HELP: Final = (
-    "an age such as 90m or 2d, or a time such as 09:30, 'yesterday 22:00' or 2026-03-01T09:30Z"
-)
+TIME_HELP: Final = "an age such as 90m or 2d, or a time such as 09:30, 'yesterday 22:00' or 2026-03-01T09:30Z"
 
 _UNITS_S: Final = {"s": 1, "min": 60, "m": 60, "h": 3_600, "d": 86_400, "D": 86_400, "w": 7 * 86_400}
 _AGE_PART: Final = re.compile(f"([0-9]{{1,12}})({'|'.join(_UNITS_S)}) ?")
@@ -19,7 +17,7 @@ _TIME: Final = re.compile(
 )
 
 
-def moment_ms(text: str, now: dt.datetime | None = None) -> int:
+def parse_time_ms(text: str, now: dt.datetime | None = None) -> int:
     """An argparse type: ms since 1970. A time without a zone is local, and one without a day is today's."""
     now = now or dt.datetime.now(dt.UTC)
     if text == "now" or _AGE.fullmatch(text):
@@ -31,7 +29,7 @@ def moment_ms(text: str, now: dt.datetime | None = None) -> int:
         moment = _parse_time(text, now)
         moment_s, other_s = moment.timestamp(), moment.replace(fold=1).timestamp()
     except (ValueError, OverflowError):
-        raise argparse.ArgumentTypeError(f"{text!r} is not {MOMENT_HELP}") from None
+        raise argparse.ArgumentTypeError(f"{text!r} is not {TIME_HELP}") from None
     if moment_s != other_s:
         raise argparse.ArgumentTypeError(f"the clocks change at {text!r}: add the zone, such as +01:00")
     return max(round(moment_s * 1000), 0)
@@ -48,8 +46,8 @@ def _parse_time(text: str, now: dt.datetime) -> dt.datetime:
     return dt.datetime.combine(now.astimezone(time.tzinfo).date() - dt.timedelta(day == "yesterday"), time)
 
 
-def format_moment(ms: int) -> str:
-    """Local time with its zone, which `moment_ms` reads back."""
+def format_local_time(ms: int) -> str:
+    """Local time with its zone, which `parse_time_ms` reads back."""
     return dt.datetime.fromtimestamp(ms // 1000, dt.UTC).astimezone().isoformat()
 
 

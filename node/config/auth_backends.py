@@ -7,7 +7,7 @@ REMOTE_BACKENDS: Final = ("ldap", "http")
 BACKENDS: Final = ("internal", "oauth2", *REMOTE_BACKENDS)
 
 
-class Step(NamedTuple):
+class BackendPair(NamedTuple):
     """One place in the chain: `authn` checks who a user is, and `authz` has the permissions."""
 
     authn: str
@@ -17,15 +17,15 @@ class Step(NamedTuple):
         return self.authn if self.authn == self.authz else f"{self.authn}+{self.authz}"
 
 
-def parse_steps(value: object) -> tuple[Step, ...]:
+def parse_steps(value: object) -> tuple[BackendPair, ...]:
     """Read `ldap+internal,internal`, or a list of such items. Raises ValueError with the reason."""
     items = value if isinstance(value, list | tuple) else str(value).split(",")
     return tuple(parse_step(text) for item in items if (text := str(item).strip()))
 
 
-def parse_step(text: str) -> Step:
+def parse_step(text: str) -> BackendPair:
     authn, plus, authz = [part.strip() for part in text.partition("+")]
-    step = Step(authn, authz if plus else authn)
+    step = BackendPair(authn, authz if plus else authn)
     if not set(step) <= set(BACKENDS):
         raise ValueError(f"{text!r} is none of {', '.join(BACKENDS)}, and no pair such as ldap+internal")
     if step.authz == "oauth2" != step.authn:

@@ -13,7 +13,7 @@ DEPTH_MAX = 32
 _WORD = re.compile(
     r"""\s+|%.*|("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|<<|>>|\#\{|=>|\d+\#\w+|\$\\?.|-?\w[\w@]*(?:\.\d+(?:[eE][-+]?\d+)?)?|\S)"""
 )
-_CLOSING = {"[": "]", "{": "}", "#{": "}"}
+_CLOSING_BRACKETS = {"[": "]", "{": "}", "#{": "}"}
 _ESCAPE = re.compile(r"\\([0-7]{1,3}|x[0-9A-Fa-f]{2}|.)", re.DOTALL)
 _ESCAPED = dict(zip("bdefnrstv", "\b\x7f\x1b\f\n\r \t\v", strict=True))
 
@@ -55,8 +55,8 @@ def _term(words: deque[str], depth: int) -> Term:
     if depth > DEPTH_MAX:
         raise ValueError(f"it is nested deeper than {DEPTH_MAX} levels")
     word = words.popleft()
-    if word in _CLOSING:
-        items = _items(words, _CLOSING[word], depth + 1)
+    if word in _CLOSING_BRACKETS:
+        items = _items(words, _CLOSING_BRACKETS[word], depth + 1)
         return tuple(items) if word == "{" else items
     if word == "<<":
         parts = list(iter(words.popleft, ">>"))  # such as "text"/utf8

@@ -24,7 +24,7 @@ from node.config.addresses import (
     parse_networks,
     parse_peers,
 )
-from node.config.auth_backends import Step, check_url, parse_steps
+from node.config.auth_backends import BackendPair, check_url, parse_steps
 from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
 from node.config.primary_urls import PrimaryAccount, account_in, parse_primary_urls
@@ -68,7 +68,7 @@ NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_n
 OriginsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_origins)]
 TargetsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_link_targets)]
 PrimaryField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_primary_urls)]
-StepsField = Annotated[tuple[Step, ...], NoDecode, BeforeValidator(parse_steps)]
+StepsField = Annotated[tuple[BackendPair, ...], NoDecode, BeforeValidator(parse_steps)]
 TableField = Annotated[dict[str, str], NoDecode, BeforeValidator(_parse_table)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 

@@ -16,7 +16,7 @@ class PrimaryAccount(NamedTuple):
 def parse_primary_urls(value: object) -> tuple[str, ...]:
     """Read `https://user:password@host:15671,https://other:15671`, or a list of such items. Raises ValueError."""
     items = value if isinstance(value, list | tuple) else str(value).split(",")
-    urls = tuple(dict.fromkeys(_checked(text) for item in items if (text := str(item).strip())))
+    urls = tuple(dict.fromkeys(_validate_url(text) for item in items if (text := str(item).strip())))
     if len(set(_accounts_in(urls))) > 1:
         raise ValueError(
             "names different accounts: its URLs are those of one primary, so one account will do"
@@ -37,7 +37,7 @@ def without_account(url: str) -> str:
     return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"
 
 
-def _checked(text: str) -> str:
+def _validate_url(text: str) -> str:
     advice = "in a password, write / ? # and , as %2F %3F %23 and %2C, or use standby_password"
     try:
         url = urlsplit(check_url(text, "https", "http"))

@@ -36,7 +36,7 @@ _FOR_OTHERS = re.compile(
     r"|PORT_(AMQP|HTTP|STREAM|(WEB_)?(MQTT|STOMP))_\d)"
 )
 _Value = TypeVar("_Value")
-_Former = dict[tuple[str, str], str]
+_FormerSecretValues = dict[tuple[str, str], str]
 """What earlier releases read from the file of a secret, by the name of the setting and its value."""
 _FILE = "_file"
 SECRETS = (
@@ -84,7 +84,7 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
     """
     from_file = _read(file) if file else {}
     _reject_unknown(file, from_file)
-    former: _Former = {}
+    former: _FormerSecretValues = {}
     config = _build(file, from_file, flags, former)
     notes = [*_notes_on_values(file, from_file, flags), *_notes_on_variables()]
     if config.disk_free_bytes_min >= config.store_size_bytes_max:
@@ -110,7 +110,7 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
 
 
 def _build(
-    file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str], former: _Former
+    file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str], former: _FormerSecretValues
 ) -> Config:
     def in_file(name: str) -> str:
         return f"{file}: {name}"
@@ -198,7 +198,7 @@ def _notes_on_variables() -> Iterator[str]:
 
 
 def _with_secrets(
-    given: Mapping[str, _Value], spell: Callable[[str], str], former: _Former
+    given: Mapping[str, _Value], spell: Callable[[str], str], former: _FormerSecretValues
 ) -> dict[str, _Value | str]:
     """Read the secrets whose files are named.
 
@@ -224,7 +224,7 @@ def _with_secrets(
     return settings
 
 
-def _secrets_of_variables(former: _Former) -> dict[str, str]:
+def _secrets_of_variables(former: _FormerSecretValues) -> dict[str, str]:
     """The secrets that variables name a file for; the other variables are read by pydantic."""
     names = [name for name in SECRETS if os.environ.get(_variable(name + _FILE))]
     given = {each: os.environ.get(_variable(each), "") for name in names for each in (name, name + _FILE)}

@@ -23,13 +23,13 @@ class AnswerOrder(Generic[Id, Outcome]):
         oldest_seq: the first number that is not answered.
     """
 
-    __slots__ = ("_done", "_send", "_waiting", "next_seq", "oldest_seq")
+    __slots__ = ("_done_ranges", "_send", "_waiting_ranges", "next_seq", "oldest_seq")
 
     def __init__(self, send: Callable[[int, list[Id], Outcome], None]) -> None:
         self._send = send
         self.next_seq = self.oldest_seq = 1
-        self._waiting: deque[tuple[int, int, list[Id]]] = deque()  # runs: first number, kind, ids
-        self._done: dict[int, tuple[int, Outcome]] = {}  # the last number of a range, by its first
+        self._waiting_ranges: deque[tuple[int, int, list[Id]]] = deque()  # runs: first number, kind, ids
+        self._done_ranges: dict[int, tuple[int, Outcome]] = {}  # the last number of a range, by its first
 
     def close(self) -> None:
         """Send no more, and let go of the sender."""
@@ -38,27 +38,27 @@ class AnswerOrder(Generic[Id, Outcome]):
     def expect(self, kind: int, ids: list[Id]) -> int:
         """The next requests wait for `finish`. Returns the number of the first."""
         first = self.next_seq
-        self._waiting.append((first, kind, ids))
+        self._waiting_ranges.append((first, kind, ids))
         self.next_seq += len(ids)
         return first
 
     def answer(self, kind: int, ids: list[Id], outcome: Outcome) -> None:
         """The next requests wait only for those before them."""
-        if self._waiting:
+        if self._waiting_ranges:
             self.finish(self.expect(kind, ids), self.next_seq - 1, outcome)
         else:
             self._send(kind, ids, outcome)
 
     def finish(self, first: int, last: int, outcome: Outcome) -> None:
-        self._done[first] = (last, outcome)
-        while self.oldest_seq in self._done:
-            last, outcome = self._done.pop(self.oldest_seq)
+        self._done_ranges[first] = (last, outcome)
+        while self.oldest_seq in self._done_ranges:
+            last, outcome = self._done_ranges.pop(self.oldest_seq)
             while self.oldest_seq <= last:
-                first, kind, ids = self._waiting[0]
+                first, kind, ids = self._waiting_ranges[0]
                 start, end = self.oldest_seq - first, last + 1 - first
                 if end >= (count := len(ids)):
                     end = count
-                    self._waiting.popleft()
+                    self._waiting_ranges.popleft()
                 self.oldest_seq = first + end
                 self._send(kind, ids[start:end], outcome)
 
@@ -66,5 +66,5 @@ class AnswerOrder(Generic[Id, Outcome]):
         """None: no request with this number waits."""
         if not self.oldest_seq <= seq < self.next_seq:
             return None
-        first, _, ids = self._waiting[bisect_right(self._waiting, seq, key=itemgetter(0)) - 1]
+        first, _, ids = self._waiting_ranges[bisect_right(self._waiting_ranges, seq, key=itemgetter(0)) - 1]
         return ids[seq - first]

@@ -41,9 +41,9 @@ class State(Enum):
 
 
 HANDSHAKE, LOGGING_IN, OPEN, LEAVING, CLOSING, CLOSED = State  # enum attribute access is slow
-ENDED: Final = (CLOSING, CLOSED)
+ENDED_STATES: Final = (CLOSING, CLOSED)
 """The states in which the node sends nothing more."""
-ENDING: Final = (LEAVING, *ENDED)
+ENDING_STATES: Final = (LEAVING, *ENDED_STATES)
 """The states in which no request of the client counts."""
 
 
@@ -56,11 +56,13 @@ class Rule(NamedTuple):
 
 
 RULES: Final = {
-    HANDSHAKE: Rule((HANDSHAKE, LOGGING_IN, *ENDING), HANDSHAKE_TIMEOUT_MS, "handshake_timeout"),
-    LOGGING_IN: Rule((HANDSHAKE, OPEN, *ENDING), LOGIN_TIMEOUT_MS, "the login could not be checked in time"),
-    OPEN: Rule(ENDING),
-    LEAVING: Rule(ENDED, LEAVING_TIMEOUT_MS, "the last frames could not be completed in time"),
-    CLOSING: Rule(ENDED, CLOSE_TIMEOUT_MS),
+    HANDSHAKE: Rule((HANDSHAKE, LOGGING_IN, *ENDING_STATES), HANDSHAKE_TIMEOUT_MS, "handshake_timeout"),
+    LOGGING_IN: Rule(
+        (HANDSHAKE, OPEN, *ENDING_STATES), LOGIN_TIMEOUT_MS, "the login could not be checked in time"
+    ),
+    OPEN: Rule(ENDING_STATES),
+    LEAVING: Rule(ENDED_STATES, LEAVING_TIMEOUT_MS, "the last frames could not be completed in time"),
+    CLOSING: Rule(ENDED_STATES, CLOSE_TIMEOUT_MS),
     CLOSED: Rule((CLOSED,)),
 }
 
@@ -141,7 +143,7 @@ class ProtocolConnection(ABC, Generic[Event]):
     # What the subclass of a protocol does
 
     @abstractmethod
-    def _shake_hands(self, data: bytes, offset: int, events: EventsOf[Event]) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: EventsOf[Event]) -> int:
         """Parse one step of the handshake, and return the offset behind it. An AmqpError aborts the connection.
 
         An incomplete step goes into the buffer, and counts as parsed.
@@ -152,7 +154,7 @@ class ProtocolConnection(ABC, Generic[Event]):
         """Parse all complete frames behind the handshake, and put the rest into the buffer. It may raise likewise."""
 
     @abstractmethod
-    def _say_farewell(self, error: AmqpError | None) -> int:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
         """Write the last frames, in the words of the present state. Returns how long the socket stays open."""
 
     def is_bare_handshake(self, _data: bytes, /) -> bool:
@@ -224,7 +226,7 @@ class ProtocolConnection(ABC, Generic[Event]):
             return
         data, offset = self._buffer.take(data), 0
         while self.state is HANDSHAKE and offset < len(data):  # what follows a step may have to wait
-            offset = self._shake_hands(data, offset, events)
+            offset = self._parse_handshake(data, offset, events)
         if self.state in (LEAVING, CLOSING) and not self._discards_input:
             self._read(data[offset:], events)
         elif not self._discards_input and offset < len(data):
@@ -294,7 +296,7 @@ class ProtocolConnection(ABC, Generic[Event]):
         assert state in RULES[self.state].successors, (self.state, state)
         self.state = state
         self._deadline_ms = min(self.now_ms + (timeout_ms or RULES[state].timeout_ms), NEVER_MS)
-        if state in ENDED:
+        if state in ENDED_STATES:
             self._heartbeats.begin(0, self.now_ms, send_ms=0)
             self._release()
             self.may_expand = _always  # otherwise it and its session keep each other in memory for a while
@@ -331,7 +333,7 @@ class ProtocolConnection(ABC, Generic[Event]):
 
     def fail(self, error: AmqpError) -> None:
         """Close the connection with an error now, and emit no event."""
-        if self.state not in ENDED:
+        if self.state not in ENDED_STATES:
             self._close(error)
 
     def lose(self) -> None:
@@ -341,7 +343,7 @@ class ProtocolConnection(ABC, Generic[Event]):
 
     def _leave(self, error: AmqpError | None, events: EventsOf[Event]) -> None:
         """Close once the session has answered all earlier events. The first reason counts."""
-        if self.state not in ENDING:
+        if self.state not in ENDING_STATES:
             self._enter(LEAVING)
             self._error = error
             events.append(ConnectionClosing(error))
@@ -353,7 +355,7 @@ class ProtocolConnection(ABC, Generic[Event]):
     def _close(self, error: AmqpError | None) -> None:
         if isinstance(error, ResourceError) and self.partial_bytes:
             self._discard_input()  # to find its answer, the node would keep a frame of each client that it refuses
-        if wait_ms := self._say_farewell(error):
+        if wait_ms := self._write_close_frames(error):
             self._enter(CLOSING, wait_ms)
         else:
             self.lose()

@@ -20,7 +20,8 @@ class ArrivalTimes:
         self._directory = directory
         self._store = store
         self._metadata = metadata
-        self._kept: dict[int, tuple[tuple[int, ...], int]] = {}  # by uid: the command read last, and its time
+        # By uid: the command read last, and its time.
+        self._cached_times: dict[int, tuple[tuple[int, ...], int]] = {}
         # By uid: its group and its last move, and a time of that log after which no entry has copies of its messages.
         self._copied_until: dict[int, tuple[tuple[int, int], int]] = {}
 
@@ -34,15 +35,18 @@ class ArrivalTimes:
         if stay == (group, move.id) and ts > until_ts:
             return ts
         command = (group, index, command_offset, ts)
-        if uid not in self._kept or self._kept[uid][0] != command:
+        if uid not in self._cached_times or self._cached_times[uid][0] != command:
             try:
                 found = commands.find(self._store.entry_nowait(group, index).data, command_offset, record, 1)
             except (KeyError, DamagedRow, ReadPending):
                 return 0
-            if len(self._kept) >= KEPT_MAX:
-                self._kept.clear()
+            if len(self._cached_times) >= KEPT_MAX:
+                self._cached_times.clear()
                 self._copied_until.clear()
-            self._kept[uid] = command, arrival_ms(found.data, found.command_offset, ts) if found.data else 0
+            self._cached_times[uid] = (
+                command,
+                arrival_ms(found.data, found.command_offset, ts) if found.data else 0,
+            )
             if found.data and found.data[found.command_offset] != KIND_ENQUEUE_COPIED:
                 self._copied_until[uid] = (group, move.id), ts
-        return self._kept[uid][1]
+        return self._cached_times[uid][1]

@@ -40,7 +40,7 @@ A line of JSON for each record follows, in zlib.
 """
 DROPS_MAX: Final = 64
 """Runs of pages that are dropped in one step."""
-UPKEEP_MS: Final = 60_000
+MAINTENANCE_MS: Final = 60_000
 
 
 class _Cut(NamedTuple):
@@ -63,13 +63,13 @@ class Archiver:
         self._shards = shards
         self._log = log
         self._is_running = False
-        self._upkeep_ms = 0
+        self._maintenance_ms = 0
 
     def start_pass(self) -> None:
         node = self._node
         if self._is_running or not self._is_in_charge():
             return
-        is_upkeep_due = self._has_sections() and node.now_ms() >= self._upkeep_ms
+        is_upkeep_due = self._has_sections() and node.now_ms() >= self._maintenance_ms
         if is_upkeep_due or self._due_stream() is not None:
             self._is_running = True
             self._requests.run(self._run, is_upkeep_due)
@@ -90,7 +90,7 @@ class Archiver:
         """Invariant: a record leaves its outbox only when its stream has it."""
         try:
             if is_upkeep_due:
-                self._upkeep_ms = self._node.now_ms() + UPKEEP_MS
+                self._maintenance_ms = self._node.now_ms() + MAINTENANCE_MS
                 yield from self._follow_settings(task)
             while self._is_in_charge() and (stream := self._due_stream()) is not None:
                 last_id, page = self._page(stream)

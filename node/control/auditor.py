@@ -9,10 +9,10 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.commands import ADMINISTRATOR, PREFIXES, Actor, Detail
 from node.broker.metadata.audit.facts import Fact
-from node.broker.metadata.audit.trail import Audited, Record, stored_fields
+from node.broker.metadata.audit.trail import AuditLogEffect, Record, stored_fields
 from node.broker.metadata.audit.wording import log_line
 from node.broker.metadata.changes import ChangeKind, Parts, clear_parameter, decode_commands, request_id_of
-from node.broker.metadata.founding import FOUNDING
+from node.broker.metadata.founding import FOUNDING_PARAMETER
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.audit_archiver import Archiver
@@ -23,7 +23,7 @@ from node.session.interfaces import LINK
 from node.session.pending_requests import NoReply, Script, Task
 
 RETRY_MS: Final = 1_000
-UNAUDITED: Final = frozenset(
+UNAUDITED_COMMANDS: Final = frozenset(
     (
         *(
             ChangeKind.COUNT_CONNECTION,
@@ -56,11 +56,11 @@ class Auditor:
 
     def attribute(self, parts: Parts) -> Parts:
         """Prefix a command of the metadata with its actor: the client that waits for its reply, or else the broker."""
-        if not parts or parts[-1][0] in UNAUDITED:
+        if not parts or parts[-1][0] in UNAUDITED_COMMANDS:
             return parts
         if not self.is_recording:
             return self._only_log(parts)
-        return parts if parts[0][0] == ChangeKind.ACTOR else audit.by(self._actor_of(parts)) + parts
+        return parts if parts[0][0] == ChangeKind.ACTOR else audit.actor_prefix(self._actor_of(parts)) + parts
 
     def _actor_of(self, parts: Parts) -> Actor:
         waiter = self._requests.waiter(request_id_of(parts[-1]))
@@ -89,7 +89,7 @@ class Auditor:
             self._log(stored_fields(Fact(*detail[:4]), actor, detail), detail.text)
         return tuple([part for part in parts if part[0] not in PREFIXES])
 
-    def on_audited(self, audited: Audited) -> None:
+    def on_audited(self, audited: AuditLogEffect) -> None:
         self._log(audited.record, audited.text)
 
     def _log(self, record: Record, request: str) -> None:
@@ -98,13 +98,13 @@ class Auditor:
 
     def note_eventually(self, actor: Actor, detail: Detail) -> None:
         """Record a change that must not wait for the metadata. It is lost if this process ends first."""
-        self._requests.run(self._note, actor, detail)
+        self._requests.run(self._submit_record, actor, detail)
 
-    def _note(self, task: Task, actor: Actor, detail: Detail) -> Script:
+    def _submit_record(self, task: Task, actor: Actor, detail: Detail) -> Script:
         while True:
             with suppress(NoReply):
                 yield from task.ask(
-                    METADATA_GROUP, lambda number: audit.by(actor) + audit.note(number, detail)
+                    METADATA_GROUP, lambda number: audit.actor_prefix(actor) + audit.note(number, detail)
                 )
                 return
             yield from task.sleep(RETRY_MS)
@@ -116,20 +116,20 @@ class Auditor:
             self._archiver.start_pass()
         if not (self._node.leads(METADATA_GROUP) and self.is_recording):
             return
-        self._note_founding()
+        self._record_founding()
         if before is not None and before.revision != roster.revision:
             self._note_members(before, roster)
 
-    def _note_founding(self) -> None:
+    def _record_founding(self) -> None:
         """Each pass tries it until the row is gone. A repetition changes no row, and so leaves no record."""
         metadata = self._node.metadata
-        if (founding := metadata.parameters.get(*FOUNDING)) is None:
+        if (founding := metadata.parameters.get(*FOUNDING_PARAMETER)) is None:
             return
         cause = founding.value["cause"]
         if (predecessor := metadata.standbys.predecessor) is not None:
             cause += f", by a {'planned' if predecessor.is_planned else 'forced'} switch"
-        prefixes = audit.by(Actor(self._node.node_name)) + audit.detailed(Detail(cause=cause))
-        self._node.submit(METADATA_GROUP, prefixes + clear_parameter(0, *FOUNDING))
+        prefixes = audit.actor_prefix(Actor(self._node.node_name)) + audit.detail_prefix(Detail(cause=cause))
+        self._node.submit(METADATA_GROUP, prefixes + clear_parameter(0, *FOUNDING_PARAMETER))
 
     def _note_members(self, before: Roster, roster: Roster) -> None:
         actor, causes = Actor(self._node.node_name), {each.name: each.departure for each in roster.tombstones}

@@ -10,10 +10,10 @@ from cluster.backoff import Backoff
 
 GAIN_RATIO: Final = 0.75
 """A copy gains if what comes is at most this share of what it gets done."""
-EASE_RATIO: Final = 0.125
+UNTHROTTLE_RATIO: Final = 0.125
 """Below this share, the limit is lifted on trial."""
-TRIAL_MS_MIN: Final = 10_000
-TRIAL_MS_MAX: Final = 3_600_000
+THROTTLE_MS_MIN: Final = 10_000
+THROTTLE_MS_MAX: Final = 3_600_000
 """The least time for which a limit lasts. It doubles with each, or the trials could undo all gains."""
 SAMPLE_MS: Final = 500
 STUCK_MS_MIN: Final = 2_000
@@ -24,13 +24,13 @@ BYTES_PER_S_MIN: Final = 16 << 10
 
 
 class Convergence:
-    """Of one copy. All `sent_bytes` count from its beginning. `futile_rounds` are those that have not shrunk."""
+    """Of one copy. All `sent_bytes` count from its beginning. `rounds_without_progress` have not shrunk."""
 
     def __init__(self) -> None:
-        self.futile_rounds = 0
-        self._halvings = 0  # 0: there is no limit
-        self._steady_rounds = 0  # have begun since `_halvings` changed
-        self._trial = Backoff(TRIAL_MS_MIN, TRIAL_MS_MAX)
+        self.rounds_without_progress = 0
+        self._rate_halvings = 0  # 0: there is no limit
+        self._steady_rounds = 0  # have begun since `_rate_halvings` changed
+        self._unthrottle_backoff = Backoff(THROTTLE_MS_MIN, THROTTLE_MS_MAX)
         self._round = self._sample = (0, 0)  # `sent_bytes` and the time at their beginning
         self._last_round_bytes = self._sent_bytes = self._bytes_per_s = 0
         self._progress_ms = self._gap_ms = 0
@@ -39,7 +39,9 @@ class Convergence:
         """Bytes a second for all publishers together. 0: there is none."""
         is_stuck = now_ms - self._progress_ms > min(max(2 * self._gap_ms, STUCK_MS_MIN), STUCK_MS_MAX)
         return (
-            0 if is_stuck or not self._halvings else max(self._bytes_per_s >> self._halvings, BYTES_PER_S_MIN)
+            0
+            if is_stuck or not self._rate_halvings
+            else max(self._bytes_per_s >> self._rate_halvings, BYTES_PER_S_MIN)
         )
 
     def begin_round(self, sent_bytes: int, now_ms: int) -> None:
@@ -55,10 +57,12 @@ class Convergence:
         if now_ms - self._sample[1] < SAMPLE_MS:
             return
         self._measure(self._sample, sent_bytes, now_ms)
-        if not self._halvings and added > GAIN_RATIO * done:
+        if not self._rate_halvings and added > GAIN_RATIO * done:
             self._halve(now_ms)
-        elif added <= EASE_RATIO * done and now_ms - self._round[1] >= self._trial.delay_ms:
-            self._lift_if_due(now_ms)
+        elif (
+            added <= UNTHROTTLE_RATIO * done and now_ms - self._round[1] >= self._unthrottle_backoff.delay_ms
+        ):
+            self._unthrottle_if_due(now_ms)
 
     def end_round(self, sent_bytes: int, now_ms: int) -> None:
         """The copy has not caught up."""
@@ -66,9 +70,9 @@ class Convergence:
         if self._sample == self._round:
             self._measure(self._round, sent_bytes, now_ms)
         if 0 < GAIN_RATIO * self._last_round_bytes < size_bytes:
-            self.futile_rounds += 1
+            self.rounds_without_progress += 1
             if (
-                not self._halvings or self._steady_rounds > 1
+                not self._rate_halvings or self._steady_rounds > 1
             ):  # a round's size shows the limit of the one before
                 self._halve(now_ms)
         self._last_round_bytes = size_bytes
@@ -76,7 +80,7 @@ class Convergence:
     def catch_up(self, now_ms: int) -> None:
         """Instead of `end_round`. The limit goes on, because the copy must stay close until it is put to use."""
         self._last_round_bytes = 0
-        self._lift_if_due(now_ms)
+        self._unthrottle_if_due(now_ms)
 
     def interrupt(self) -> None:
         """The copy waits for something else, so its next round says nothing about its speed."""
@@ -89,10 +93,10 @@ class Convergence:
         self._sample, self._progress_ms = (sent_bytes, now_ms), now_ms
 
     def _halve(self, now_ms: int) -> None:
-        if not self._halvings:
-            self._trial.start(now_ms)
-        self._halvings, self._steady_rounds = min(self._halvings + 1, HALVINGS_MAX), 0
+        if not self._rate_halvings:
+            self._unthrottle_backoff.start(now_ms)
+        self._rate_halvings, self._steady_rounds = min(self._rate_halvings + 1, HALVINGS_MAX), 0
 
-    def _lift_if_due(self, now_ms: int) -> None:
-        if self._trial.is_due(now_ms):
-            self._halvings = 0
+    def _unthrottle_if_due(self, now_ms: int) -> None:
+        if self._unthrottle_backoff.is_due(now_ms):
+            self._rate_halvings = 0

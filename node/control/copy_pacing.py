@@ -154,7 +154,7 @@ class ReplicaCopy:
         self._close_since_ms = 0
         self._count(group, sender)
         if self._index and (sender is None or sender.transfer != self._first):
-            self._judge(group.raft.last_index, now_ms)
+            self._evaluate_round(group.raft.last_index, now_ms)
         return True
 
     def _count(self, group: Group, sender: SnapshotSender | None) -> None:
@@ -170,7 +170,7 @@ class ReplicaCopy:
         self._index = max(self._index, progress.match_index)
         self._entry_bytes = progress.inflight_bytes // max(progress.next_index - 1 - progress.match_index, 1)
 
-    def _judge(self, last_index: int, now_ms: int) -> None:
+    def _evaluate_round(self, last_index: int, now_ms: int) -> None:
         if self._round is not None:
             first, last, began_ms = self._round
             self.convergence.observe(

@@ -10,7 +10,7 @@ from cluster.replication.group import Handle
 from cluster.roster import Departure
 from node.session.frontend import Frontend
 
-DRAINED = "the node leaves its cluster; connect to another node"
+DRAINED_CLOSE_REASON = "the node leaves its cluster; connect to another node"
 CLOSES_MAX = 50
 """Connections that one tick closes, so that the other nodes get a thousand logins a second at most."""
 
@@ -32,7 +32,7 @@ def drain_clients(
         return
     clients = [session for session in frontend.sessions() if not session.is_internal]
     for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
-        frontend.close(session.conn, DRAINED)
+        frontend.close(session.conn, DRAINED_CLOSE_REASON)
     pipelines = [group.pipeline for group in handles.values()]
     is_idle = not clients and all(pipeline.applied == pipeline.submitted for pipeline in pipelines)
     health.set_drained(is_drained=is_idle and not membership.leaves_last)

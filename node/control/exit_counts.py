@@ -9,7 +9,7 @@ from node.broker.queue_arguments import Settings
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.books import Departure, Exit
 
-COUNTED: Final = [each for each in Exit if each not in (Exit.ACKED, Exit.AUTO_ACKED, Exit.RETENTION)]
+COUNTED_EXITS: Final = [each for each in Exit if each not in (Exit.ACKED, Exit.AUTO_ACKED, Exit.RETENTION)]
 """All but the exits that most messages take, which must cost no call."""
 
 
@@ -35,7 +35,7 @@ class ExitCounts:
 
     def watch(self, group: int, machine: QueueMachine) -> None:
         """To watch a machine again changes nothing."""
-        machine.watch_exits(self._observers.setdefault(group, partial(self._count, group)), COUNTED)
+        machine.watch_exits(self._observers.setdefault(group, partial(self._count, group)), COUNTED_EXITS)
 
     def of(self, reason: Exit) -> int:
         return sum([count for key, count in self.counts.items() if key[0] is reason])

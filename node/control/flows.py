@@ -58,11 +58,12 @@ class QueueFlows:
         self._positions: dict[int, dict[int, tuple[int, int]]] = {}  # by shard and gateway: of its stream
         self._writers: dict[int, list[int]] = {}  # by shard with a backlog: the gateways that wrote lately
         self._subscribers: dict[int, dict[int, int]] = {}  # by uid and gateway: until when
-        self._awaiting: dict[int, None] = {}  # subscribers for which flows wait for an envelope
+        # Subscribers for which flows wait for an envelope.
+        self._subscribers_with_unsent: dict[int, None] = {}
         self._sent_ms = 0
         # As a gateway.
         self.arrived: list[dict[int, QueueFlow]] = []
-        self._subscribed: tuple[list[int], int] = ([], 0)  # uids, and when
+        self._last_subscription: tuple[list[int], int] = ([], 0)  # uids, and when
         messenger.on(Flows, self._receive_flows)
         messenger.on(FlowSubscription, self._receive_subscription)
         messenger.on(UnreadReport, self._receive_unread)
@@ -73,7 +74,7 @@ class QueueFlows:
         if self._backlogs or self._subscribers or self._writers:
             self._expire(now_ms)
         if lag_control.unread.by_uid or self._has_told_unread:
-            self._tell_unread()
+            self._report_unread_counts()
         if lag_control.unread.elsewhere:
             lag_control.unread.expire_reports(now_ms)
         self.report()
@@ -82,7 +83,9 @@ class QueueFlows:
         controlled = lag_control.controlled_uids
         for machine in self._queues.values() if controlled or was_controlling else ():
             machine.has_throttled_publishers = any(map(machine.has_queue, controlled))
-        if controlled and (controlled != self._subscribed[0] or now_ms - self._subscribed[1] >= RENEW_MS):
+        if controlled and (
+            controlled != self._last_subscription[0] or now_ms - self._last_subscription[1] >= RENEW_MS
+        ):
             self._subscribe(controlled, now_ms)
         self.is_urgent = bool(controlled or self._subscribers)
 
@@ -98,13 +101,13 @@ class QueueFlows:
         arrived, self.arrived = self.arrived, []
         for flows in arrived:
             self._lag_control.observe(flows)
-        if self._awaiting and self._directory.clock.now_ms - self._sent_ms >= PAUSE_MS:
-            self._messenger.release(self._awaiting)
-            self._awaiting, self._sent_ms = {}, self._directory.clock.now_ms
+        if self._subscribers_with_unsent and self._directory.clock.now_ms - self._sent_ms >= PAUSE_MS:
+            self._messenger.release(self._subscribers_with_unsent)
+            self._subscribers_with_unsent, self._sent_ms = {}, self._directory.clock.now_ms
 
     # -- unread deliveries -----------------------------------------------------------------------------
 
-    def _tell_unread(self) -> None:
+    def _report_unread_counts(self) -> None:
         """Other nodes get no flow of an exclusive queue, so they have no use for its count."""
         unread, counts = self._lag_control.unread, []
         for uid in unread.by_uid if self._metadata.version >= Behaviour.RELEASE_1_0 else ():
@@ -137,7 +140,7 @@ class QueueFlows:
             elif uid not in self._backlogs and uid not in self._subscribers:
                 continue
             receivers = dict.fromkeys(self._subscribers.get(uid, ()))
-            self._awaiting |= receivers
+            self._subscribers_with_unsent |= receivers
             if uid in self._backlogs:
                 if shard not in self._writers:
                     self._writers[shard] = self._find_writers(self._directory.groups[shard])
@@ -173,7 +176,7 @@ class QueueFlows:
         self.arrived.append(flows)
 
     def _subscribe(self, uids: list[int], now_ms: int) -> None:
-        self._subscribed = (uids, now_ms)
+        self._last_subscription = (uids, now_ms)
         for uid in uids:
             record = self._topology.queue_by_uid(uid)
             if record is not None and (gateway := self._directory.gateways.get(record.group)):

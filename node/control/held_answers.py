@@ -18,9 +18,9 @@ class HeldAnswers:
     def __init__(self, metadata: MetadataMachine, invalidations: Invalidations) -> None:
         self._metadata = metadata
         self._invalidations = invalidations
-        self._held: list[tuple[int, Reply]] = []
-        self._passed: list[Reply] = []
-        self._wanted = 0  # the highest index of those that are new
+        self._held_replies: list[tuple[int, Reply]] = []
+        self._released_replies: list[Reply] = []
+        self._wanted_index = 0  # the highest index of those that are new
         self.is_due = self._has_backlog = False
 
     def hold_replies(self, effects: list[object]) -> list[object]:
@@ -37,14 +37,14 @@ class HeldAnswers:
     def hold_request(self, request_id: int, index: int) -> None:
         """Answer a request that has no command, once an entry is settled."""
         if not self._hold(Reply(request_id, None), index):
-            self._passed.append(Reply(request_id, None))
+            self._released_replies.append(Reply(request_id, None))
             self.is_due = True
 
     def _hold(self, reply: Reply, index: int) -> bool:
         if self._invalidations.is_settled(index) and not (index and self._has_backlog):
             return False
-        self._held.append((index, reply))
-        self._wanted, self.is_due = max(self._wanted, index), True
+        self._held_replies.append((index, reply))
+        self._wanted_index, self.is_due = max(self._wanted_index, index), True
         return True
 
     def take_settled(self, applied: int) -> list[Reply]:
@@ -52,14 +52,14 @@ class HeldAnswers:
 
         That waits until this node has `applied` all of their entry.
         """
-        if not self._invalidations.is_settled(index := min(self._wanted, applied)):
+        if not self._invalidations.is_settled(index := min(self._wanted_index, applied)):
             self._invalidations.request(index)
         settled = self._invalidations.settled
-        replies = self._passed + [reply for index, reply in self._held if index <= settled]
-        self._held = [each for each in self._held if each[0] > settled]
-        self._passed = replies[RELEASED_MAX:]
-        self._has_backlog = bool(self._passed)
-        if self._wanted <= applied:
-            self._wanted = 0
-        self.is_due = self._has_backlog or self._wanted > 0
+        replies = self._released_replies + [reply for index, reply in self._held_replies if index <= settled]
+        self._held_replies = [each for each in self._held_replies if each[0] > settled]
+        self._released_replies = replies[RELEASED_MAX:]
+        self._has_backlog = bool(self._released_replies)
+        if self._wanted_index <= applied:
+            self._wanted_index = 0
+        self.is_due = self._has_backlog or self._wanted_index > 0
         return replies[:RELEASED_MAX]

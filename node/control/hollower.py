@@ -23,16 +23,16 @@ from node.broker.queues.hollowing.census import Census
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
 from node.broker.version import Behaviour
-from node.control.vacated_space import ThoroughPass, VacatedSpace
+from node.control.vacated_space import FullScan, VacatedSpace
 
 KEPT_PERCENT_MAX = 50
 FREED_BYTES_MIN = 256
 """An entry is replaced if it shrinks to that share, and by so much. So all its copies together are smaller than it."""
 ROUND_MS = 1_000
 """How often a shard may begin a round."""
-REST_MS_PER_QUEUE = 20
+PAUSE_MS_PER_QUEUE = 20
 """A census looks at every queue of its shard. So a shard with many waits for longer: about a thousand times as long."""
-FREED_BYTES_PER_REST_MS = 64
+FREED_BYTES_PER_PAUSE_MS = 64
 """A round that frees much has been worth its census, and shortens that wait."""
 ROUND_MS_MAX = 10_000
 """A round ends when it has read for so long."""
@@ -58,7 +58,7 @@ STEP_RUNS_MAX = 16_384
 
 
 @dataclass(slots=True)
-class _Round:
+class _CompactionRound:
     """`census` has what was live after the entry `as_of`. `made` waits for a checkpoint from then on."""
 
     as_of: int
@@ -80,12 +80,12 @@ class _Replica:
     machine: QueueMachine
     installs: int
     vacated: VacatedSpace
-    thorough: ThoroughPass = field(default_factory=ThoroughPass)
+    thorough: FullScan = field(default_factory=FullScan)
     candidates: Candidates = field(default_factory=Candidates)
-    round: _Round | None = None
+    round: _CompactionRound | None = None
     stop: int = 0
     credit_bytes: int = 0
-    rests_until_ms: int = 0
+    paused_until_ms: int = 0
     checkpoint: int = 0  # its index at `checked_ms`
     checked_ms: int = 0
 
@@ -126,7 +126,7 @@ class Hollower:
         replica = self._active.popleft()
         if not self._is_current(replica):
             return False
-        if replica.group.is_amid_entry:
+        if replica.group.is_mid_apply:
             self._active.append(replica)
             return False
         if replica.round is None:
@@ -189,8 +189,8 @@ class Hollower:
             and not group.installing
         )
 
-    def _begin(self, replica: _Replica) -> _Round | None:
-        if self._clock.now_ms < replica.rests_until_ms or replica.machine.is_counting:
+    def _begin(self, replica: _Replica) -> _CompactionRound | None:
+        if self._clock.now_ms < replica.paused_until_ms or replica.machine.is_counting:
             return None
         uses = replica.candidates.choose(replica.machine.live())
         if pinned := replica.machine.state_of(MoveStates).incoming.pinned_among(uses):
@@ -201,14 +201,14 @@ class Hollower:
         thorough = replica.candidates.never_examined([each for each in uses if each < replica.thorough.stop])
         if not thorough:
             replica.credit_bytes = min(replica.credit_bytes, CREDIT_BYTES_MAX)
-        return _Round(replica.group.applied, uses, census, deque(uses), thorough)
+        return _CompactionRound(replica.group.applied, uses, census, deque(uses), thorough)
 
-    def _step(self, replica: _Replica, work: _Round) -> bool:
+    def _step(self, replica: _Replica, work: _CompactionRound) -> bool:
         """Returns whether the round goes on."""
         if work.census.unvisited:
             work.census.visit(replica.machine.stored_queues(), STEP_RUNS_MAX)
             work.as_of = replica.group.applied
-            replica.rests_until_ms = self._clock.now_ms + REST_MS_PER_QUEUE * work.census.cost - ROUND_MS
+            replica.paused_until_ms = self._clock.now_ms + PAUSE_MS_PER_QUEUE * work.census.cost - ROUND_MS
         if work.census.unvisited or not work.census.scan(STEP_RUNS_MAX):
             return True
         if work.made:
@@ -224,7 +224,7 @@ class Hollower:
         self._read_more(replica, work)
         return bool(work.unread or work.made)
 
-    def _read_more(self, replica: _Replica, work: _Round) -> None:
+    def _read_more(self, replica: _Replica, work: _CompactionRound) -> None:
         live, until_bytes = replica.machine.live(), self.read_bytes + STEP_BYTES_MAX
         examined: dict[int, int] = {}
         pending: list[int] = []  # requested together, or a cold store would give one entry a tick
@@ -255,7 +255,7 @@ class Hollower:
         work.unread.extendleft(reversed(pending))
         replica.candidates.mark_examined(examined)
 
-    def _examine(self, replica: _Replica, work: _Round, entry: Entry) -> int:
+    def _examine(self, replica: _Replica, work: _CompactionRound, entry: Entry) -> int:
         """Returns how many spans it has handled."""
         size_bytes = len(entry.data)
         self.read_bytes += size_bytes
@@ -273,14 +273,14 @@ class Hollower:
             replica.earn(_credit_for(size_bytes - len(data), percent))
         return len(spans)
 
-    def _replace(self, replica: _Replica, work: _Round) -> None:
+    def _replace(self, replica: _Replica, work: _CompactionRound) -> None:
         live, write = replica.machine.live(), GroupWrite(replica.group.id)
         for entry, freed_bytes in work.made:
             if entry.index in live:  # otherwise it may be trimmed already, and the row would stay
                 write.live_rows.append(entry)
                 write.replaced += (entry.index,)
                 self.freed_bytes += freed_bytes
-                replica.rests_until_ms -= freed_bytes // FREED_BYTES_PER_REST_MS
+                replica.paused_until_ms -= freed_bytes // FREED_BYTES_PER_PAUSE_MS
         work.made = []
         if write.live_rows:
             replica.group.compactor.cut_changes.note_entries(hollowed=write.replaced)

@@ -44,10 +44,11 @@ class LeaderTaskRunner:
         self._requests = context.requests
         self._active, self._changed = active, changed
         self._due_ts: dict[int, int] = {}  # `QueueMachine.due_ts` of the groups that have a timer
-        self._backfilling: dict[int, None] = {}  # the groups with a `backfill_pending`
+        self._backfilling_groups: dict[int, None] = {}  # the groups with a `backfill_pending`
         self._backfills = Jobs(BACKFILLS, context.requests, directory)
         self._jobs: list[Jobs] = []
-        self._pending: dict[int, QueueMachine] = {}  # the groups that had tasks when they were last active
+        # The groups that had tasks when they were last active.
+        self._groups_with_tasks: dict[int, QueueMachine] = {}
         self.add(dead_letter_jobs(context))
         self.add(MERGES)
 
@@ -59,13 +60,13 @@ class LeaderTaskRunner:
         """Run the tasks that applied entries have left. Called in every turn."""
         for group in self._active:
             if group in self._queues and self._queues[group].has_leader_tasks:
-                self._pending[group] = self._queues[group]
-        if not self._pending:
+                self._groups_with_tasks[group] = self._queues[group]
+        if not self._groups_with_tasks:
             return
         led: dict[int, QueueMachine] = {}
-        for group, machine in list(self._pending.items()):
+        for group, machine in list(self._groups_with_tasks.items()):
             if not machine.has_leader_tasks or self._queues.get(group) is not machine:
-                del self._pending[group]
+                del self._groups_with_tasks[group]
             elif self._directory[group].leads:
                 led[group] = machine
         for jobs in self._jobs:
@@ -80,27 +81,29 @@ class LeaderTaskRunner:
     def tick(self) -> bool:
         """Returns whether the next ticks may have work, even if no group is active meanwhile."""
         has_jobs = False
-        if self._pending:
+        if self._groups_with_tasks:
             self.run()
             has_jobs = any(jobs.groups for jobs in self._jobs)
         for group in self._changed:
-            self._follow(group)
+            self._refresh_tasks(group)
         is_due_soon = self._fire_queue_timers() if self._due_ts else False
-        if self._backfilling or self._backfills.groups:
-            backfilled = {group: self._queues[group] for group in self._backfilling if self._leads(group)}
+        if self._backfilling_groups or self._backfills.groups:
+            backfilled = {
+                group: self._queues[group] for group in self._backfilling_groups if self._leads(group)
+            }
             self._backfills.step(backfilled)
             has_jobs = has_jobs or bool(backfilled)
         return is_due_soon or has_jobs
 
-    def _follow(self, group: int) -> None:
+    def _refresh_tasks(self, group: int) -> None:
         """Timers and backfills change only with the entries that a group applies."""
         self._due_ts.pop(group, None)
-        self._backfilling.pop(group, None)
+        self._backfilling_groups.pop(group, None)
         if (machine := self._queues.get(group)) is not None:
             if due_ts := machine.due_ts:
                 self._due_ts[group] = due_ts
             if machine.backfill_pending:
-                self._backfilling[group] = None
+                self._backfilling_groups[group] = None
 
     def _leads(self, group: int) -> bool:
         return group in self._queues and self._directory[group].leads

@@ -26,18 +26,25 @@ class MemoryReports:
         self._detector = detector
         self._messenger = messenger
         self._frontend = frontend
-        self._rooms: dict[int, Room] = {}
+        self._headroom_by_node: dict[int, Room] = {}
         messenger.on(MemoryReport, self._receive)
 
     def report(self, free_bytes: int, reserve_bytes: int) -> None:
         """Call this after each measurement. Nodes that join or leave do not count, as for the alarm."""
         own = Room(free_bytes, reserve_bytes)
         contacts = [node for node in self._detector.contacts if node in self._detector.peers]
-        self._rooms = {node: self._rooms[node] for node in contacts if node in self._rooms}
-        self._frontend.set_rooms(
-            own, [self._rooms.get(node, own) for node in contacts if self._detector.peers[node].is_active]
+        self._headroom_by_node = {
+            node: self._headroom_by_node[node] for node in contacts if node in self._headroom_by_node
+        }
+        self._frontend.set_headroom(
+            own,
+            [
+                self._headroom_by_node.get(node, own)
+                for node in contacts
+                if self._detector.peers[node].is_active
+            ],
         )
-        least_bytes = min([room.budget_bytes for room in (own, *self._rooms.values())])
+        least_bytes = min([room.budget_bytes for room in (own, *self._headroom_by_node.values())])
         self._windows.resize(least_bytes // (len(contacts) + 1))
         if self._metadata.version >= version.RELEASE_0_4:
             for node in contacts:
@@ -46,7 +53,7 @@ class MemoryReports:
     def room_of(self, node: int) -> Room:
         if node == self._detector.node:
             return self._frontend.context.memory.own_room
-        return self._rooms.get(node, UNMEASURED)
+        return self._headroom_by_node.get(node, UNMEASURED)
 
     def _receive(self, node: int, report: MemoryReport) -> None:
-        self._rooms[node] = Room(*report)
+        self._headroom_by_node[node] = Room(*report)

@@ -1,7 +1,7 @@
 """Finds out what holds the memory of a node (ADR 81).
 
 The survey follows the references from a root, so it meets all state, also that of a feature which knows nothing of it.
-What clients can multiply is `Counted`, and says its size. The rest is weighed object by object, and belongs to the
+What clients can multiply is `SelfSizing`, and says its size. The rest is weighed object by object, and belongs to the
 holder of its module. Of a large table only a sample is weighed, which bounds the work and the memory of a survey.
 """
 
@@ -19,7 +19,7 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
-from node.sizes import HOLDERS, Counted, CountedByOwner, Holder, Sizes
+from node.sizes import HOLDERS, CountedByOwner, Holder, SelfSizing, Sizes
 
 STEP_ITEMS: Final = 16
 """Objects that one step weighs, or items that it counts."""
@@ -30,12 +30,12 @@ CONNECTIONS_SAMPLE: Final = 32
 """Of the connections of one protocol and about one size."""
 
 _TABLES: Final = (dict, list, tuple, set, frozenset, deque)
-_SHARED: Final = (type, ModuleType, CodeType, FrameType, TracebackType, Enum, bool, type(None))
+_SHARED_TYPES: Final = (type, ModuleType, CodeType, FrameType, TracebackType, Enum, bool, type(None))
 _PLAIN_MODULES: Final = ("builtins", "collections", "functools", "itertools")
 _OF_CONNECTIONS: Final = (ClientSession, ClientChannel, ClientConsumer)
 
 
-class _Way(Enum):
+class _SizingMethod(Enum):
     SKIP = auto()
     ASK = auto()
     LEAF = auto()  # a text, a number, or an object of a library
@@ -52,18 +52,18 @@ class Survey:
         self.sizes = Sizes()
         self._root, self._sessions = root, sessions
         self._seen: set[int] = {id(self)}
-        self._met = 0  # by the present walk
-        self._exact: deque[tuple[Any, Holder, float]] = deque()
-        self._sampled: deque[tuple[Any, Holder, float]] = deque()  # each stands for so many others
+        self._object_count = 0  # by the present walk
+        self._exact_queue: deque[tuple[Any, Holder, float]] = deque()
+        self._sampled_queue: deque[tuple[Any, Holder, float]] = deque()  # each stands for so many others
 
     def steps(self) -> Iterator[None]:
         """`sizes` is complete after the last one."""
-        strata = yield from _strata(self._sessions)
+        strata = yield from _group_for_sampling(self._sessions)
         is_sampled = any(len(each) > CONNECTIONS_SAMPLE for each in strata)
-        self._exact.append((self._root, Holder.OTHER, 1))
+        self._exact_queue.append((self._root, Holder.OTHER, 1))
         yield from self._walk(skipped=_OF_CONNECTIONS if is_sampled else ())
         for stratum in strata if is_sampled else ():
-            self._met = 0
+            self._object_count = 0
             sample, share = _sample(stratum, len(stratum), CONNECTIONS_SAMPLE)
             self._seen.update(map(id, sample))
             for session in sample:
@@ -78,15 +78,15 @@ class Survey:
 
     def _walk(self, skipped: tuple[type, ...]) -> Iterator[None]:
         """What is reached without a sample comes first, so that a sampled item does not multiply what all share."""
-        sizes, seen, exact, sampled = self.sizes, self._seen, self._exact, self._sampled
+        sizes, seen, exact, sampled = self.sizes, self._seen, self._exact_queue, self._sampled_queue
         while exact or sampled or sizes.to_count or sizes.to_measure:
             exact += [(each, holder, 1) for each, holder in sizes.to_measure]
             sizes.to_measure.clear()
             if sizes.to_count and len(list(islice(sizes.to_count[0], STEP_ITEMS))) < STEP_ITEMS:
                 sizes.to_count.popleft()
-            met_max = self._met + SAMPLE_MAX // 2
+            met_max = self._object_count + SAMPLE_MAX // 2
             for _ in range(min(len(exact or sampled), STEP_ITEMS)):
-                if self._met > met_max:
+                if self._object_count > met_max:
                     break
                 each, holder, share = (exact or sampled).popleft()
                 if id(each) not in seen and not (skipped and issubclass(type(each), skipped)):
@@ -96,36 +96,38 @@ class Survey:
 
     def _weigh(self, each: Any, holder: Holder, share: float) -> None:
         kind: type = type(each)
-        way, own_holder, slots = _way_of(kind)
-        if way is _Way.SKIP:
+        way, own_holder, slots = _sizing_method_of(kind)
+        if way is _SizingMethod.SKIP:
             return
-        if way is _Way.ASK:
+        if way is _SizingMethod.ASK:
             each.count_memory(self.sizes)
             return
         holder = own_holder or holder
         self.sizes.by_holder[holder] += int(_allocated_bytes(each) * share)
-        if way is _Way.OBJECT:
-            self._follow(get_referents(each), holder, share)
-        elif way is _Way.FUNCTION:
-            self._follow(each.__closure__ or () if _is_own(each.__module__) else (), holder, share)
-        elif way is _Way.TABLE:
-            size_max = max(SAMPLE_MAX >> self._met // HALVING_OBJECTS, 1)
+        if way is _SizingMethod.OBJECT:
+            self._enqueue_unseen(get_referents(each), holder, share)
+        elif way is _SizingMethod.FUNCTION:
+            self._enqueue_unseen(each.__closure__ or () if _is_own(each.__module__) else (), holder, share)
+        elif way is _SizingMethod.TABLE:
+            size_max = max(SAMPLE_MAX >> self._object_count // HALVING_OBJECTS, 1)
             if isinstance(each, tuple):
                 size_max = SAMPLE_MAX  # mostly a record, whose fields are unlike
             for items in (each, each.values()) if isinstance(each, dict) else (each,):
                 sample, factor = _sample(items, len(each), size_max)
-                self._follow(sample, holder, share * factor)
+                self._enqueue_unseen(sample, holder, share * factor)
             if slots:
-                self._follow([getattr(each, name, None) for name in slots], holder, share)
+                self._enqueue_unseen([getattr(each, name, None) for name in slots], holder, share)
 
-    def _follow(self, objects: Iterable[object], holder: Holder, share: float) -> None:
-        seen, waiting = self._seen, self._exact if share == 1 else self._sampled
+    def _enqueue_unseen(self, objects: Iterable[object], holder: Holder, share: float) -> None:
+        seen, waiting = self._seen, self._exact_queue if share == 1 else self._sampled_queue
         new = [(each, holder, share) for each in objects if id(each) not in seen and each is not None]
         waiting += new
-        self._met += len(new)
+        self._object_count += len(new)
 
 
-def _strata(sessions: Iterable[ClientSession]) -> Generator[None, None, list[list[ClientSession]]]:
+def _group_for_sampling(
+    sessions: Iterable[ClientSession],
+) -> Generator[None, None, list[list[ClientSession]]]:
     """Group connections by protocol and size, so that a sample does not miss the one that has most."""
     strata: defaultdict[tuple[type, int], list[ClientSession]] = defaultdict(list)
     for number, session in enumerate(sessions, 1):
@@ -155,23 +157,27 @@ def _allocated_bytes(each: object) -> int:
 
 
 @cache
-def _way_of(kind: type) -> tuple[_Way, Holder | None, tuple[str, ...]]:
+def _sizing_method_of(kind: type) -> tuple[_SizingMethod, Holder | None, tuple[str, ...]]:
     """How to weigh the objects of a class, their holder, and the attributes of a table."""
-    if issubclass(kind, (*_SHARED, CountedByOwner, Survey)):
-        return _Way.SKIP, None, ()
+    if issubclass(kind, (*_SHARED_TYPES, CountedByOwner, Survey)):
+        return _SizingMethod.SKIP, None, ()
     if (
-        Counted in kind.__mro__
+        SelfSizing in kind.__mro__
     ):  # `issubclass` would leave a cache entry in each subclass of an abstract class
-        return _Way.ASK, None, ()
+        return _SizingMethod.ASK, None, ()
     if kind is FunctionType:
-        return _Way.FUNCTION, None, ()
+        return _SizingMethod.FUNCTION, None, ()
     own = next((base.__module__ for base in kind.__mro__ if _is_own(base.__module__)), "")
     if issubclass(kind, (str, bytes, int, float)) or not (own or kind.__module__ in _PLAIN_MODULES):
-        return _Way.LEAF, None, ()
+        return _SizingMethod.LEAF, None, ()
     if issubclass(kind, _TABLES):
         slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ())]
-        return _Way.TABLE, _holder_of(own), (*slots, "__dict__") if own and kind.__dictoffset__ else (*slots,)
-    return _Way.OBJECT, _holder_of(own), ()
+        return (
+            _SizingMethod.TABLE,
+            _holder_of(own),
+            (*slots, "__dict__") if own and kind.__dictoffset__ else (*slots,),
+        )
+    return _SizingMethod.OBJECT, _holder_of(own), ()
 
 
 def _is_own(module: str | None) -> bool:

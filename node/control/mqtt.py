@@ -46,12 +46,12 @@ class MqttLeader(Service):
         self._metadata = metadata
         self._shards = shards
         self._service = service
-        self._sweeping = Worker(service.context.requests, repeats=False)
+        self._sweep_worker = Worker(service.context.requests, repeats=False)
         self._swept: tuple[int, dict[int, int]] | None = None  # see `_sweep`
-        self._watched: list[int] = []
-        self._resting_passes = 0  # in which it looks only at the watched queues
-        self._unused: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
-        self._unused_before: dict[int, None] = {}
+        self._watched_queues: list[int] = []
+        self._passes_until_sweep = 0  # in which it looks only at the watched queues
+        self._unused_shares: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
+        self._previously_unused_shares: dict[int, None] = {}
 
     def start_pass(self) -> None:
         """Drop the state of deleted vhosts and, if the last sweep has ended, begin the next."""
@@ -62,21 +62,21 @@ class MqttLeader(Service):
             for uid in machine.state_of(MqttState).vhosts() if self._directory.handles[gid].leads else ():
                 if uid <= metadata.revision and metadata.vhosts.name_of(uid) is None:
                     self._directory[gid].submit(mqtt_commands.drop_vhost(uid))
-        self._sweeping.run(self._sweep)
+        self._sweep_worker.run(self._sweep)
 
     def _sweep(self, task: Task) -> Script:
         """Look at all queues if one may have come to a shard that is led here, and else only at the watched ones."""
-        self._unused_before, self._unused = self._unused, {}
+        self._previously_unused_shares, self._unused_shares = self._unused_shares, {}
         metadata, handles = self._metadata, self._directory.handles
         led = {gid: machine.queue_changes for gid, machine in self._shards.items() if handles[gid].leads}
-        edition, uids = (metadata.revision, led), self._watched
+        edition, uids = (metadata.revision, led), self._watched_queues
         is_whole, watched = not metadata.moves.active, []
-        if self._resting_passes:
-            self._resting_passes -= 1
+        if self._passes_until_sweep:
+            self._passes_until_sweep -= 1
             is_whole &= edition == self._swept
         elif edition != self._swept:
             uids = list(chain.from_iterable(map(metadata.topology.uids_in, led)))
-            self._resting_passes = len(uids) // SWEPT_PER_PASS
+            self._passes_until_sweep = len(uids) // SWEPT_PER_PASS
         for number, uid in enumerate(uids, 1):
             queue, record = metadata.subscribers.queue(uid), metadata.topology.queue_by_uid(uid)
             if queue is not None and record is not None and not self._ends_with_session(queue, record.group):
@@ -85,7 +85,7 @@ class MqttLeader(Service):
                     self._check(queue, record.group)
             if number % SWEPT_MAX == 0:
                 yield from task.next_tick()
-        self._swept, self._watched = edition if is_whole else None, watched
+        self._swept, self._watched_queues = edition if is_whole else None, watched
 
     def _ends_with_session(self, queue: SubscriberQueue, gid: int) -> bool:
         """Whether its shard will end it by itself, so that nobody need watch it."""
@@ -104,6 +104,6 @@ class MqttLeader(Service):
         elif not any(
             self._metadata.subscribers.persistent_members(queue.vhost, share) for share in queue.filters
         ):
-            self._unused[queue.uid] = None
-            if queue.uid in self._unused_before:
+            self._unused_shares[queue.uid] = None
+            if queue.uid in self._previously_unused_shares:
                 self._service.queue_expiry.suspect(queue.uid)

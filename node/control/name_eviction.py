@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from node.broker.effects import Rejection
 from node.broker.metadata.audit.commands import Actor, Detail
-from node.broker.queues.commands.forgetting import Remembered, Scan, forget
+from node.broker.queues.commands.forgetting import RememberedState, Scan, forget
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.auditor import Auditor
@@ -24,13 +24,16 @@ SHARE_RESERVES: Final = 2
 """Names may take so many times `Room.reserve_bytes`, 5 % of the memory, even if something else has filled it."""
 PAUSE_MS: Final = 60_000
 """Between two searches."""
-NOUNS: Final = {Remembered.STORED_OFFSETS: "stored offsets", Remembered.PUBLISHER_NAMES: "publishers' names"}
+NOUNS: Final = {
+    RememberedState.STORED_OFFSETS: "stored offsets",
+    RememberedState.PUBLISHER_NAMES: "publishers' names",
+}
 
 
 class _Table(NamedTuple):
     group: int
     uid: int
-    what: Remembered
+    what: RememberedState
 
 
 class NameEviction:
@@ -43,7 +46,7 @@ class NameEviction:
         self._auditor = auditor
         self._worker = Worker(context.requests, repeats=False)
         self._due_ms = 0
-        self.evicted: Counter[Remembered] = Counter()
+        self.evicted: Counter[RememberedState] = Counter()
 
     def start_pass(self) -> None:
         """Call this about once a second."""

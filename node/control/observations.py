@@ -7,7 +7,7 @@ from cluster.multiraft.directory import GroupDirectory
 from cluster.token_bucket import TokenBucket
 from node.broker.queues import commands
 from node.broker.queues.commands.hollow import Found
-from node.broker.queues.observer import Lost, Observations, Step
+from node.broker.queues.observer import LostMessages, Observations, TraceStep
 from node.message.ids import read_ids
 from node.session.tracing.notes import NO_DETAILS, Details, Note, span_of
 from node.session.tracing.ring import Source
@@ -16,9 +16,9 @@ from node.session.tracing.tracer import Tracer
 READS_PER_S_MAX: Final = 2_000
 READS_PER_TURN_MAX: Final = 200
 """Lost messages, or steps. A large message or entry counts for several."""
-PATIENCE_MS: Final = 5_000
+WAIT_MS_MAX: Final = 5_000
 """So long an observation waits for its entry to come from the disk, or for the metadata to have its queue."""
-_FORWARDED: Final[Details] = {"dead_lettered": True}
+_FORWARDED_DETAILS: Final[Details] = {"dead_lettered": True}
 
 
 class ObservationReader:
@@ -32,8 +32,8 @@ class ObservationReader:
         self._store = store
         self._tracer = tracer
         self._bucket = TokenBucket(READS_PER_S_MAX, 1000)
-        self._later_losses: list[Lost] = []  # until the next tick
-        self._later_steps: list[Step] = []
+        self._later_losses: list[LostMessages] = []  # until the next tick
+        self._later_steps: list[TraceStep] = []
         self._entry = (0, 0, b"")
 
     @property
@@ -79,7 +79,7 @@ class ObservationReader:
             if (source := self._tracer.source_of(uid)) is not None:
                 self._tracer.losses.skip(source, count, self._directory.clock.ts)
 
-    def _note_step(self, step: Step) -> None:
+    def _note_step(self, step: TraceStep) -> None:
         source, trace_flag = self._tracer.source_of(step.name[0]), step.trace_flag
         if source is None:
             if self._may_wait(step, step.name[0]):
@@ -96,7 +96,7 @@ class ObservationReader:
         note = Note(step.event, step.at_ms, trace_flag.ids, *source[:2], step.details, step.name, order, span)
         self._tracer.note(note, is_sampled=trace_flag.is_sampled)
 
-    def _note_losses(self, lost: Lost, budget: int) -> int:
+    def _note_losses(self, lost: LostMessages, budget: int) -> int:
         """Returns the cost. What exceeds the budget goes back."""
         index, command_offset, first, count = lost.span
         source, cost, done = self._tracer.source_of(lost.uid), 1, 0
@@ -127,10 +127,15 @@ class ObservationReader:
             )
         return cost
 
-    def _note_each(self, lost: Lost, source: Source, found: Found, budget: int) -> tuple[int, int]:
+    def _note_each(self, lost: LostMessages, source: Source, found: Found, budget: int) -> tuple[int, int]:
         """Returns how many it has noted, at least one, and their cost."""
         index, command_offset, first, _ = lost.span
-        details, offset, done, cost = _FORWARDED if lost.is_forwarded else NO_DETAILS, found.offset, 0, 0
+        details, offset, done, cost = (
+            _FORWARDED_DETAILS if lost.is_forwarded else NO_DETAILS,
+            found.offset,
+            0,
+            0,
+        )
         while done < found.messages and not (done and cost >= budget):
             ids, end = read_ids(found.data, offset)
             name = (lost.uid, index, command_offset, first + done)
@@ -145,6 +150,6 @@ class ObservationReader:
             raise KeyError(group)  # the replica has moved away
         return self._directory.entry_data(group, index)
 
-    def _may_wait(self, observation: Lost | Step, uid: int) -> bool:
+    def _may_wait(self, observation: LostMessages | TraceStep, uid: int) -> bool:
         """The metadata never learns of a queue whose uid has a special bit."""
-        return uid < commands.INBOX and self._directory.clock.ts < observation.at_ms + PATIENCE_MS
+        return uid < commands.INBOX and self._directory.clock.ts < observation.at_ms + WAIT_MS_MAX

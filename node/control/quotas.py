@@ -36,11 +36,11 @@ class StorageQuotas:
         self._messenger = messenger
         self._metadata = metadata
         self._queues = queues
-        self._reported: dict[int, Counter[str]] = {}  # by shard and vhost
+        self._reported_bytes: dict[int, Counter[str]] = {}  # by shard and vhost
         # By group, the oldest first: the state that was counted, and its bytes by vhost.
-        self._counted: dict[int, tuple[object, Counter[str]]] = {}
-        self._found: deque[dict[str, int]] = deque(maxlen=SETTLING_CHECKS)  # by the last checks
-        self._full: dict[str, int] = {}
+        self._counted_by_group: dict[int, tuple[object, Counter[str]]] = {}
+        self._recent_checks: deque[dict[str, int]] = deque(maxlen=SETTLING_CHECKS)  # by the last checks
+        self._full_vhosts: dict[str, int] = {}
         self._unsettled_checks = 0
         messenger.on(StoredBytes, self._receive)
 
@@ -51,15 +51,15 @@ class StorageQuotas:
 
     def check(self) -> dict[str, int]:
         """The vhosts that are full, with their quotas. As a leader, tell the gateways what is stored here."""
-        self._found.append(full := self._find_full())
+        self._recent_checks.append(full := self._find_full())
         if self._unsettled_checks:  # only what all recent checks have found changes a verdict
             self._unsettled_checks -= 1
             full = {
                 vhost: quota
-                for vhost, quota in (self._full | full).items()
-                if (any if vhost in self._full else all)(vhost in each for each in self._found)
+                for vhost, quota in (self._full_vhosts | full).items()
+                if (any if vhost in self._full_vhosts else all)(vhost in each for each in self._recent_checks)
             }
-        self._full = full
+        self._full_vhosts = full
         return full
 
     def _find_full(self) -> dict[str, int]:
@@ -69,13 +69,13 @@ class StorageQuotas:
             if STORED_BYTES in limits
         }
         if not limited:
-            self._reported.clear()
-            self._counted.clear()
+            self._reported_bytes.clear()
+            self._counted_by_group.clear()
             return {}
-        relayed = [each for shard, each in self._reported.items() if shard in self._directory.gateways]
+        relayed = [each for shard, each in self._reported_bytes.items() if shard in self._directory.gateways]
         self._recount(limited)
         stored: Counter[str] = Counter()
-        for by_vhost in chain(relayed, [by_vhost for _, by_vhost in self._counted.values()]):
+        for by_vhost in chain(relayed, [by_vhost for _, by_vhost in self._counted_by_group.values()]):
             stored.update(by_vhost)
         self._report()
         return {
@@ -87,7 +87,9 @@ class StorageQuotas:
     def _recount(self, limited: Container[str]) -> None:
         """Count the groups that have changed."""
         metadata, left = self._metadata, COUNTED_MAX
-        counted = self._counted = {gid: each for gid, each in self._counted.items() if gid in self._queues}
+        counted = self._counted_by_group = {
+            gid: each for gid, each in self._counted_by_group.items() if gid in self._queues
+        }
         for gid in [*[gid for gid in self._queues if gid not in counted], *counted]:
             machine, queue_count = self._queues[gid], len(metadata.topology.uids_in(gid))
             state = (id(machine), machine.changes, metadata.revision, queue_count)
@@ -105,11 +107,11 @@ class StorageQuotas:
     def _receive(self, node: int, stored: StoredBytes) -> None:
         handle = self._directory.handles.get(stored.group)
         if handle is not None and handle.leader == node:
-            self._reported[stored.group] = stored.by_vhost
+            self._reported_bytes[stored.group] = stored.by_vhost
 
     def _report(self) -> None:
         for shard, group in self._directory.groups.items():
-            if group.is_relayed and group.leads and shard in self._counted:
+            if group.is_relayed and group.leads and shard in self._counted_by_group:
                 for node in self._messenger.peers:
                     if not is_voter(group.configuration, node):
-                        self._messenger.send(node, StoredBytes(shard, self._counted[shard][1]))
+                        self._messenger.send(node, StoredBytes(shard, self._counted_by_group[shard][1]))

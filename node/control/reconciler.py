@@ -56,22 +56,22 @@ class Reconciler:
         self._metadata = metadata
         self._topology = metadata.topology
         self._queues = queues
-        self._ended = EndedQueues(directory, metadata, queues)
+        self._ended_queues = EndedQueues(directory, metadata, queues)
         self._passes = 0
-        self._resting_passes = 0
+        self._passes_to_skip = 0
         self._to_sync: deque[int] = deque()  # uids that `sync_queues` has yet to check
-        # By group: its `_edition` when its last sweep began, unless that has found something to do.
+        # By group: its `_queue_set_version` when its last sweep began, unless that has found something to do.
         self._swept: dict[int, tuple[int, int, int]] = {}
-        self._deleting: set[int] = set()  # uids of expired queues whose deletion is submitted
+        self._deleting_uids: set[int] = set()  # uids of expired queues whose deletion is submitted
         # By group: (epoch, position) in the command pipeline.
         self._last_submitted: dict[int, tuple[int, int]] = {}
 
     def start_pass(self) -> None:
         """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
-        self._ended.start_pass()
-        self._deleting.clear()
-        if self._resting_passes:
-            self._resting_passes -= 1
+        self._ended_queues.start_pass()
+        self._deleting_uids.clear()
+        if self._passes_to_skip:
+            self._passes_to_skip -= 1
             return
         self._passes += 1
         budget = DELETIONS_MAX
@@ -80,7 +80,7 @@ class Reconciler:
             if is_due or not self._directory[group].leads:
                 self._swept.pop(group, None)
             if self._directory[group].leads and self._is_caught_up(group):
-                edition = self._edition(group, machine)
+                edition = self._queue_set_version(group, machine)
                 if self._swept.get(group) != edition:
                     deleted = self._delete_orphans(group, machine, budget)
                     budget -= deleted
@@ -89,9 +89,9 @@ class Reconciler:
                         if budget and not (deleted or self._metadata.moves.active):
                             self._swept[group] = edition
         if budget == DELETIONS_MAX:
-            self._resting_passes = len(self._to_sync) // SWEPT_PER_PASS
+            self._passes_to_skip = len(self._to_sync) // SWEPT_PER_PASS
 
-    def _edition(self, group: int, machine: QueueMachine) -> tuple[int, int, int]:
+    def _queue_set_version(self, group: int, machine: QueueMachine) -> tuple[int, int, int]:
         """It changes with the queues that a group has or should have, and not with their messages."""
         return self._metadata.revision, len(self._topology.uids_in(group)), machine.queue_changes
 
@@ -123,7 +123,7 @@ class Reconciler:
 
     def on_queue_deleted(self, record: QueueRecord) -> bool:
         """The metadata has dropped a queue: delete it in its group too. Returns whether this node leads that group."""
-        self._deleting.discard(record.uid)
+        self._deleting_uids.discard(record.uid)
         # None: the transient group of a node that has left the cluster.
         group = self._directory.get(record.group)
         if group is None or not group.leads:
@@ -140,17 +140,17 @@ class Reconciler:
         for uid in uids:
             if not left:
                 break
-            left -= uid in self._deleting
-            if uid in self._deleting or not (uid & OUTSIDE_METADATA or self._is_creation_applied(uid)):
+            left -= uid in self._deleting_uids
+            if uid in self._deleting_uids or not (uid & OUTSIDE_METADATA or self._is_creation_applied(uid)):
                 continue
             record = self._topology.queue_by_uid(uid)
             if record is not None and record.group != group:
-                if self._drop_twin(group, uid):  # or it has just moved here
-                    self._deleting.add(uid)
+                if self._drop_stale_copy(group, uid):  # or it has just moved here
+                    self._deleting_uids.add(uid)
                 continue
-            if self._metadata.is_home_in_doubt(uid):
+            if self._metadata.is_shard_uncertain(uid):
                 continue
-            self._deleting.add(uid)
+            self._deleting_uids.add(uid)
             left -= 1
             if record is not None:
                 self._change(delete_ended(0, record, self._queues[group].messages_at_expiry(uid)))
@@ -172,9 +172,9 @@ class Reconciler:
             else:
                 self._submit(group, _delete_command(uid))
         strays = sorted((actual - desired) - set(extra))[: limit - len(orphans)]
-        return len(orphans) + sum([self._drop_twin(group, uid) for uid in strays])
+        return len(orphans) + sum([self._drop_stale_copy(group, uid) for uid in strays])
 
-    def _drop_twin(self, group: int, uid: int) -> bool:
+    def _drop_stale_copy(self, group: int, uid: int) -> bool:
         """Of a queue whose record names another group. Returns whether it may be one, though it must stay for now."""
         moves, state = self._metadata.moves, self._queues[group].state_of(MoveStates).get(uid)
         if not (move := moves.last(uid).id) or move < state.move:

@@ -31,15 +31,15 @@ UPGRADE_CHECK_MS: Final = 1_000
 """Between two looks at a shard whose version has no clock to stop."""
 
 
-class Retiring:
+class RetirementController:
     """Attributes: on_change: is called when a retirement has begun or is cleared."""
 
     def __init__(self, frontend: Frontend, handles: Mapping[int, Handle]) -> None:
         self._frontend = frontend
         self._context = frontend.context
         self._handles = handles
-        self._followed: Retirement | None = None
-        self._told = (0, True)  # the shards: the id of a retirement, and whether it is cleared
+        self._current_retirement: Retirement | None = None
+        self._sent_to_shards = (0, True)  # the shards: the id of a retirement, and whether it is cleared
         self.on_change: Callable[[], None] = lambda: None
         self.follow()
 
@@ -47,7 +47,7 @@ class Retiring:
     def is_quiet(self) -> bool:
         """Whether this node is retired, has closed its clients, and the groups have applied all that these sent."""
         return (
-            self._followed is not None
+            self._current_retirement is not None
             and all(session.ended for session in self._frontend.sessions())
             and not self._context.consumers.ack_batcher.by_group
             and all(each.pipeline.applied == each.pipeline.submitted for each in self._handles.values())
@@ -57,9 +57,9 @@ class Retiring:
         """Call this when the metadata has changed, before any effect of the same turn reaches a client."""
         self._tell_shards()
         retirement = self._context.node.metadata.standbys.retirement
-        if retirement == self._followed:
+        if retirement == self._current_retirement:
             return
-        self._followed = retirement
+        self._current_retirement = retirement
         self._frontend.set_retired(is_retired=retirement is not None)
         if retirement is not None:
             text = f"the cluster {retirement.text}; connect to that"
@@ -74,15 +74,15 @@ class Retiring:
         standbys = self._context.node.metadata.standbys
         fence = standbys.retirement if standbys.is_fenced else None
         news = (standbys.cleared_id, True) if fence is None else (fence.id, False)
-        if news != self._told:
-            self._told = news
+        if news != self._sent_to_shards:
+            self._sent_to_shards = news
             for shard in [group for group in self._handles if group != METADATA_GROUP]:
                 Worker(self._context.requests).run(self._tell_shard, shard)
 
     def _tell_shard(self, task: Task, shard: int) -> Script:
         while not self._context.node.has_version(shard, Behaviour.RELEASE_1_1):
             yield from task.sleep(UPGRADE_CHECK_MS)
-        retirement_id, is_cleared = self._told
+        retirement_id, is_cleared = self._sent_to_shards
         yield from task.ask(shard, note_retirement, retirement_id, is_cleared=is_cleared)
 
     def _close_clients(self, task: Task, retirement: Retirement, text: str) -> Script:
@@ -91,7 +91,7 @@ class Retiring:
         yield from task.sleep(ACKS_MS_MIN)
         while node.now_ms() < ends_ms and self._awaits_clients():
             yield from task.sleep(CHECK_MS)
-        if self._followed is retirement:
+        if self._current_retirement is retirement:
             self._frontend.close_all(text)
 
     def _awaits_clients(self) -> bool:

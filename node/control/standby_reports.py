@@ -24,7 +24,7 @@ class StandbyReports:
     def __init__(self, context: SessionContext) -> None:
         self._node = context.node
         self._instants: dict[int, int] = {}
-        self._saving = Worker(context.requests)
+        self._save_worker = Worker(context.requests)
 
     def standbys(self) -> list[Standby]:
         """Each with the newest instant that this node knows."""
@@ -42,23 +42,23 @@ class StandbyReports:
         known = self._instants = dict(self.instants())
         for uid, instant_ms in instants:
             known[uid] = max(instant_ms, known.get(uid, 0))
-        self._saving.run(self._save_when_due)
+        self._save_worker.run(self._save_when_due)
 
     def save(self) -> None:
         """Save them now, because the node stops."""
-        for saved in self._unsaved():
+        for saved in self._unsaved_standbys():
             self._save(saved)
 
     def _save_when_due(self, task: Task) -> Script:
-        while self._unsaved():
+        while self._unsaved_standbys():
             before = dict(self._instants)
             yield from task.sleep(SILENCE_MS)
-            for saved in self._unsaved() if self._node.leads(METADATA_GROUP) else ():
+            for saved in self._unsaved_standbys() if self._node.leads(METADATA_GROUP) else ():
                 instant_ms = self._instants[saved.uid]
                 if instant_ms == before.get(saved.uid) or instant_ms - saved.instant_ms >= UNSAVED_MS_MAX:
                     self._save(saved)
 
-    def _unsaved(self) -> list[Standby]:
+    def _unsaved_standbys(self) -> list[Standby]:
         records = self._node.metadata.standbys.records()
         return [each for each in records if self._instants.get(each.uid, 0) > each.instant_ms]
 

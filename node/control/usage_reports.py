@@ -53,7 +53,7 @@ class UsageReports:
         self._shards = shards
         self._disk = disk
         self._usage = usage
-        self._applied: dict[int, int] = {}  # by shard, at the last report
+        self._applied_at_last_report: dict[int, int] = {}  # by shard, at the last report
         self._reported_ms = directory.clock.now_ms
         self._sizes_due_ms = 0
         messenger.on(UsageReport, self._receive)
@@ -112,12 +112,15 @@ class UsageReports:
         """A new leader goes on from the figure of the last one."""
         groups, load, now_ms = self._directory.groups, self._usage.load, self._directory.clock.now_ms
         passed_ms, self._reported_ms = now_ms - self._reported_ms, now_ms
-        previous, self._applied = self._applied, {shard: groups[shard].applied for shard in self._shards}
+        previous, self._applied_at_last_report = (
+            self._applied_at_last_report,
+            {shard: groups[shard].applied for shard in self._shards},
+        )
         enqueued = {shard: machine.take_enqueued() for shard, machine in self._shards.items()}
         self._usage.own_messages_per_s = 1000 * sum(enqueued.values()) // max(passed_ms, 1)
         for shard, work in enqueued.items():
             if groups[shard].leads and shard in previous:
-                work += ENTRY_WEIGHT * max(self._applied[shard] - previous[shard], 0)
+                work += ENTRY_WEIGHT * max(self._applied_at_last_report[shard] - previous[shard], 0)
                 unchanged_ms = now_ms - passed_ms - self._usage.moved_ms.get(shard, -SMOOTHING_MS)
                 past_ms = min(max(unchanged_ms, 1), SMOOTHING_MS)
                 load[shard] = (load.get(shard, 0) * past_ms + work * 1000) // (past_ms + passed_ms)

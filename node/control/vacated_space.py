@@ -19,7 +19,7 @@ DELAY_MS_MAX = 60_000
 """After the last departure. A move that does not get on may wait for this very space."""
 
 
-class ThoroughPass(NamedTuple):
+class FullScan(NamedTuple):
     """It examines each entry below `stop` once. `vacated_bytes`: what it may find, as far as this process knows."""
 
     stop: int = 0
@@ -33,11 +33,11 @@ class VacatedSpace:
     def __init__(self, machine: QueueMachine, now_ms: int) -> None:
         states = machine.state_of(MoveStates)
         self._machine = machine
-        self._is_inherited = self._is_owed = bool(states.engine.departed)
+        self._is_inherited = self._is_scan_due = bool(states.engine.departed)
         self._seen_bytes = self._passed_bytes = 0  # values of `MoveStates.vacated_bytes`
         self._departed_ms = self._planned_ms = now_ms
 
-    def take_pass(self, now_ms: int, *, log: range, is_source: bool, free_bytes: int) -> ThoroughPass | None:
+    def take_pass(self, now_ms: int, *, log: range, is_source: bool, free_bytes: int) -> FullScan | None:
         """The pass that is due now, if any.
 
         Args:
@@ -47,15 +47,15 @@ class VacatedSpace:
         """
         total_bytes = self._machine.state_of(MoveStates).vacated_bytes
         if total_bytes != self._seen_bytes:
-            self._seen_bytes, self._departed_ms, self._is_owed = total_bytes, now_ms, True
+            self._seen_bytes, self._departed_ms, self._is_scan_due = total_bytes, now_ms, True
         if is_source:
             self._planned_ms = now_ms
         due_ms = min(
             max(self._planned_ms, self._departed_ms) + SERIES_GAP_MS, self._departed_ms + DELAY_MS_MAX
         )
-        if not self._is_owed or now_ms < due_ms:
+        if not self._is_scan_due or now_ms < due_ms:
             return None
-        self._is_owed = False
+        self._is_scan_due = False
         vacated_bytes, kept_bytes = (
             total_bytes - self._passed_bytes,
             sum(self._machine.stored_by_uid().values()),
@@ -64,4 +64,4 @@ class VacatedSpace:
             return None  # not worth reading all the rest yet
         self._passed_bytes, self._is_inherited = total_bytes, False
         percent = TIGHT_KEPT_PERCENT_MAX if free_bytes < 2 * vacated_bytes else KEPT_PERCENT_MAX
-        return ThoroughPass(log.stop if vacated_bytes else log.start, percent, vacated_bytes)
+        return FullScan(log.stop if vacated_bytes else log.start, percent, vacated_bytes)

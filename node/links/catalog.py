@@ -71,7 +71,7 @@ class Catalog:
         self.links: dict[LinkId, DesiredLink] = {}
         self._metadata = metadata
         self._entries: dict[Names, _Entry] = {}
-        self._searching: deque[_Entry] = deque()
+        self._searching_entries: deque[_Entry] = deque()
         self._changes: list[Change] = []
         self._parameters: Hashable = None
         self._topology: Hashable = None
@@ -79,7 +79,7 @@ class Catalog:
 
     def has_reached(self, index: int) -> bool:
         """Whether the changes that `step` has returned cover this entry of the metadata."""
-        return index <= min([self._applied, *[each.index for each in self._searching if each.search]])
+        return index <= min([self._applied, *[each.index for each in self._searching_entries if each.search]])
 
     def step(self, applied: int) -> list[Change]:
         """Follow the metadata, which is applied up to this entry, for a bounded time."""
@@ -92,12 +92,12 @@ class Catalog:
             for entry in self._entries.values():
                 self._follow_topology(entry)
         steps = 0
-        while self._searching and steps < STEPS_MAX:
-            search = self._searching[0].search
+        while self._searching_entries and steps < STEPS_MAX:
+            search = self._searching_entries[0].search
             if search is not None and (taken := next(search, 0)):
                 steps += taken
             else:
-                entry = self._searching.popleft()
+                entry = self._searching_entries.popleft()
                 entry.search = None
                 if search is not None:
                     self._follow_topology(entry)
@@ -114,7 +114,7 @@ class Catalog:
                     entry.search = None
                 entry = _Entry(parameter, record, [] if entry is None else entry.links)
                 entry.search = self._search(entry)
-                self._searching.appendleft(entry)  # an operator waits for it
+                self._searching_entries.appendleft(entry)  # an operator waits for it
             self._entries[names] = entry
         for entry in old.values():
             entry.search = None
@@ -124,7 +124,7 @@ class Catalog:
         is_behind = entry.search is None and entry.topology != self._topology
         if is_behind and KINDS[entry.parameter.component].follows_topology:
             entry.search = self._search(entry)
-            self._searching.append(entry)
+            self._searching_entries.append(entry)
 
     def _search(self, entry: _Entry) -> Iterator[int]:
         _, vhost, component, name, _ = entry.parameter

@@ -20,7 +20,7 @@ AHEAD_MS: Final = 3_000
 RATE_MS: Final = 1_000
 
 
-class Place(NamedTuple):
+class ResumePoint(NamedTuple):
     """All before `offset` has arrived, or is not wanted.
 
     Attributes:
@@ -43,14 +43,16 @@ class Place(NamedTuple):
     stops_at_gaps: bool | None = None
 
 
-def place_in(checkpoint: str) -> Place | None:
+def resume_point_in(checkpoint: str) -> ResumePoint | None:
     """None: it is the checkpoint of another kind of link, or there is none."""
     if not checkpoint.startswith('{"origin"'):
         return None
-    return Place(**{name: value for name, value in json.loads(checkpoint).items() if name in Place._fields})
+    return ResumePoint(
+        **{name: value for name, value in json.loads(checkpoint).items() if name in ResumePoint._fields}
+    )
 
 
-def _checkpoint_of(place: Place) -> str:
+def _checkpoint_of(place: ResumePoint) -> str:
     return json.dumps({name: value for name, value in place._asdict().items() if value is not None})
 
 
@@ -59,35 +61,35 @@ class Checkpointer:
 
     def __init__(self, start: LinkStart) -> None:
         self._start = start
-        self.place: Place | None = None
+        self.place: ResumePoint | None = None
         self._read_end = 0  # the offset behind the last that any connection has got
         self._inherited_end = 0  # earlier owners may have sent the offsets before this one
-        self._bound = self._saved_bound = (
-            0  # `Place.sent_end` as it is reported, and as the next owner would find it
+        self._send_limit = self._saved_send_limit = (
+            0  # `ResumePoint.sent_end` as it is reported, and as the next owner would find it
         )
         self._is_held_back = False
         self._rate = self._rate_end = self._rate_ms = (
             0  # offsets a second, up to this `_read_end` at this time
         )
         self._has_agreed = False
-        self._missed = 0
+        self._missed_count = 0
         self._last_miss = (0, "")  # when, and in words
 
     @property
     def is_upgraded(self) -> bool:
-        """Whether each possible owner knows `Place.incarnation` and `Place.sent_end`. Until then they stay None."""
+        """Whether each possible owner knows `ResumePoint.incarnation` and `sent_end`. Until then they stay None."""
         return self._start.node.metadata.version >= Behaviour.RELEASE_1_0
 
-    def find(self, origin: str) -> Place | None:
-        if self.place is None and (saved := self._saved(origin)):
+    def find(self, origin: str) -> ResumePoint | None:
+        if self.place is None and (saved := self._saved_point(origin)):
             self.place, self._has_agreed = saved, True
-            self._inherited_end = self._bound = saved.sent_end or 0
+            self._inherited_end = self._send_limit = saved.sent_end or 0
         return self.place
 
     def agree(self) -> bool:
         """Whether the next owner would know the sequence. Of two owners that begin at once, the saved one wins."""
         assert self.place is not None
-        if not self._has_agreed and (saved := self._saved(self.place.origin)):
+        if not self._has_agreed and (saved := self._saved_point(self.place.origin)):
             self.place, self._has_agreed = saved, True
         return self._has_agreed
 
@@ -105,7 +107,7 @@ class Checkpointer:
         return offset < self._inherited_end
 
     def note_missed(self, offsets: range, now_ms: int) -> None:
-        self._missed += len(offsets)
+        self._missed_count += len(offsets)
         self.note_loss(
             f"the stream dropped the offsets {offsets[0]} to {offsets[-1]} before they were read", now_ms
         )
@@ -116,11 +118,11 @@ class Checkpointer:
 
     def may_send(self, message: Message) -> bool:
         """Whether the next owner would count this message as doubtful. If not, it must wait for the next save."""
-        if not self._saved_bound < message.number <= self._read_end or not self.is_upgraded:
+        if not self._saved_send_limit < message.number <= self._read_end or not self.is_upgraded:
             return True
-        saved = self.place and self._saved(self.place.origin)
-        self._saved_bound = max(self._saved_bound, (saved and saved.sent_end) or 0)
-        self._is_held_back = message.number > self._saved_bound
+        saved = self.place and self._saved_point(self.place.origin)
+        self._saved_send_limit = max(self._saved_send_limit, (saved and saved.sent_end) or 0)
+        self._is_held_back = message.number > self._saved_send_limit
         return not self._is_held_back
 
     def complete(self, status: Status) -> Status:
@@ -130,22 +132,24 @@ class Checkpointer:
         if (place := self.place) is None:
             return status
         if status.state is State.STOPPED:
-            self._bound = max(self._read_end, self._inherited_end)
+            self._send_limit = max(self._read_end, self._inherited_end)
         else:
             self._raise_bound(place)
-        checkpoint = _checkpoint_of(place._replace(sent_end=self._bound if self.is_upgraded else None))
-        return replace(status, checkpoint=checkpoint, dropped=self._missed)
+        checkpoint = _checkpoint_of(place._replace(sent_end=self._send_limit if self.is_upgraded else None))
+        return replace(status, checkpoint=checkpoint, dropped=self._missed_count)
 
-    def _raise_bound(self, place: Place) -> None:
+    def _raise_bound(self, place: ResumePoint) -> None:
         """It also rises while a message waits for it: a deposed owner may have overwritten the last checkpoint."""
         now_ms = self._start.context.now_ms()
         if now_ms >= self._rate_ms + RATE_MS:
             self._rate = (self._read_end - self._rate_end) * RATE_MS // (now_ms - self._rate_ms)
             self._rate_end, self._rate_ms = self._read_end, now_ms
         ahead = AHEAD_MIN + self._rate * AHEAD_MS // RATE_MS
-        self._bound = max(self._bound + self._is_held_back, max(self._read_end, place.offset) + ahead)
+        self._send_limit = max(
+            self._send_limit + self._is_held_back, max(self._read_end, place.offset) + ahead
+        )
         self._is_held_back = False
 
-    def _saved(self, origin: str) -> Place | None:
-        saved = place_in(self._start.saved_checkpoint())
+    def _saved_point(self, origin: str) -> ResumePoint | None:
+        saved = resume_point_in(self._start.saved_checkpoint())
         return saved if saved is not None and saved.origin == origin else None

@@ -71,7 +71,7 @@ class Instance:
         self._guard = Guard(node.dialer, node.check_lease, is_outsider=is_outsider)
         self._link: RunningLink | None = None
         self._ended_ms: int | None = None
-        self._saved = LinkProgress()  # what the metadata has of `status`
+        self._saved_progress = LinkProgress()  # what the metadata has of `status`
         self._is_saving = False
         self._ticked_ms = node.core.now_ms()
         # Times, with the messages forwarded by then.
@@ -98,11 +98,14 @@ class Instance:
         if is_due:
             self._samples.append((now_ms, status.forwarded))
         self._report_state(now_ms)
-        is_changed = (status.doubtful, status.checkpoint) != (self._saved.doubtful, self._saved.checkpoint)
+        is_changed = (status.doubtful, status.checkpoint) != (
+            self._saved_progress.doubtful,
+            self._saved_progress.checkpoint,
+        )
         is_urgent = is_changed or self._link is None or status.remaining is not None
         if is_urgent or now_ms // SAVE_MS != last_ms // SAVE_MS:
             progress = self._progress
-            if not self._is_saving and (progress != self._saved or self._is_finished):
+            if not self._is_saving and (progress != self._saved_progress or self._is_finished):
                 self._core.frontend.context.requests.run(self._save, progress, owner=self)
 
     def stop(self, reason: Stop) -> None:
@@ -117,7 +120,7 @@ class Instance:
 
     def crash(self, error: InternalError) -> None:
         """Its progress may have been saved, and the counts must not be added twice."""
-        self._saved = self._progress._replace(remaining=None, checkpoint="")
+        self._saved_progress = self._progress._replace(remaining=None, checkpoint="")
         self._is_saving = False
         self._guard.fail(error)
 
@@ -143,7 +146,7 @@ class Instance:
 
     @property
     def unsaved(self) -> LinkProgress:
-        status, saved = self.status, self._saved
+        status, saved = self.status, self._saved_progress
         checkpoint = "" if status.checkpoint == saved.checkpoint else status.checkpoint
         return LinkProgress(
             status.forwarded - saved.forwarded,
@@ -245,4 +248,4 @@ class Instance:
             yield
         except NoReply:  # it may have been applied, and the counts must not be added twice
             progress = progress._replace(remaining=None, checkpoint="")
-        self._saved, self._is_saving = progress, False
+        self._saved_progress, self._is_saving = progress, False

@@ -67,7 +67,7 @@ class Leftovers:
             if (instance := each.instance) is not None:
                 instance.tick(now_ms)
                 if instance.is_over:
-                    self._attempted(each, instance, now_ms)
+                    self._on_attempt_ended(each, instance, now_ms)
                 elif not each.is_fresh and self._is_back(each.desired):
                     instance.abort()
             elif not (each.is_fresh or each.attempts or self._owns(each.desired)):
@@ -89,7 +89,7 @@ class Leftovers:
         else:
             del self._leftovers[leftover]
 
-    def _attempted(self, leftover: _Leftover, instance: Instance, now_ms: int) -> None:
+    def _on_attempt_ended(self, leftover: _Leftover, instance: Instance, now_ms: int) -> None:
         leftover.instance = None
         if instance.stop_reason is not Stop.DELETED:  # it was stopping already
             return

@@ -35,7 +35,7 @@ TAKE_OVER_MS: Final = 4 * TICK_MS
 
 NO_OWNER: Final = "no node runs it now: if that lasts, see `warren status`"
 NO_ROOM: Final = "its node is low on memory: it starts when there is room"
-HELD_BACK: Final = "its node has run out of memory, and holds it back: see the alarm out_of_memory"
+HELD_BACK_REASON: Final = "its node has run out of memory, and holds it back: see the alarm out_of_memory"
 WAIT_REPORT_MS: Final = 10_000
 """When links have waited for their budget for so long, the log says it."""
 
@@ -68,35 +68,35 @@ class LinkManager:
         self._catalog = Catalog(core.metadata)
         self._leftovers = Leftovers(self._node, self._catalog.links, self._owns)
         self._instances: dict[LinkId, Instance] = {}
-        self._waiting: dict[LinkId, DesiredLink] = {}  # for their start
-        self._refused: dict[LinkId, tuple[str, int]] = {}  # why they may not run, and since when
+        self._waiting_links: dict[LinkId, DesiredLink] = {}  # for their start
+        self._refused_links: dict[LinkId, tuple[str, int]] = {}  # why they may not run, and since when
         self._unled_ms: dict[int, int] = {}  # when this node was last seen not to lead a shard
         self._shards: frozenset[int] = frozenset()  # whose links it owns
         self._counted_ms: dict[int, int] = {}  # when the cluster was last seen to have so many shards
         self._shard_counts: tuple[int, ...] = (core.shard_count,)  # those of the last `TAKE_OVER_MS`
-        self._assigned: Hashable = None  # the inputs of the last `_assign`; None: it is due
+        self._last_assign_inputs: Hashable = None  # the inputs of the last `_assign`; None: it is due
         self._is_stopping = False
 
     def tick(self) -> None:
         """Call this every `TICK_MS`, between turns. Afterwards the core may have pending work."""
-        self._follow()
-        if not (self._instances or self._waiting or self._leftovers):
+        self._reconcile()
+        if not (self._instances or self._waiting_links or self._leftovers):
             return
         now_ms = self._core.now_ms()
         self._leftovers.tick(now_ms)
         self._serve_budget(now_ms)
         # Also for running links: a lazy follower would lose its lease at each change.
-        if self._core.frontend.context.metadata_sync.need() and self._waiting:
+        if self._core.frontend.context.metadata_sync.need() and self._waiting_links:
             self._start_some()
         for link, instance in list(self._instances.items()):
             instance.tick(now_ms)
             if instance.is_over:
                 del self._instances[link]
-                self._assigned = None
+                self._last_assign_inputs = None
 
     def rows(self) -> Iterator[Row]:
         """The links that this node owns, also the paused ones."""
-        self._follow()
+        self._reconcile()
         for link, desired in list(self._catalog.links.items()):
             if self._owns(desired):
                 seen = self._instances.get(link) or self._status_of(link)
@@ -110,9 +110,9 @@ class LinkManager:
 
     def is_behind(self, index: int) -> bool:
         """Whether a link here may still move messages by a state of the metadata that is older than this entry."""
-        self._follow()
+        self._reconcile()
         instances = [*self._instances.values(), *self._leftovers.instances()]
-        if (instances or self._waiting) and not self._catalog.has_reached(index):
+        if (instances or self._waiting_links) and not self._catalog.has_reached(index):
             return True
         return any(each.is_draining for each in instances)
 
@@ -123,7 +123,7 @@ class LinkManager:
     def stop(self) -> None:
         """Hand over all links, because the node stops. It needs ticks and its clients until it `is_stopped`."""
         self._is_stopping = True
-        self._follow()
+        self._reconcile()
 
     @property
     def is_stopped(self) -> bool:
@@ -163,12 +163,12 @@ class LinkManager:
         """Why no link starts now. Some do without spare room, because they may empty the queues that fill it."""
         guard = self._guard
         if guard.is_holding_back:
-            return HELD_BACK
+            return HELD_BACK_REASON
         return "" if guard.available(LINK) or len(self._instances) < guard.reserved(LINK) else NO_ROOM
 
     # -- what should run here
 
-    def _follow(self) -> None:
+    def _reconcile(self) -> None:
         changes = self._catalog.step(self._core.host.groups[METADATA_GROUP].applied)
         if not (changes or self._catalog.links or self._leftovers):
             return
@@ -177,8 +177,8 @@ class LinkManager:
             if old is not None and needs_cleanup(old, new):
                 self._leftovers.add(old, self._instances.pop(old.id, None))
         inputs = (self._shards, self._shard_counts, self._core.metadata.accounts_version)
-        if changes or inputs != self._assigned:
-            self._assigned = inputs
+        if changes or inputs != self._last_assign_inputs:
+            self._last_assign_inputs = inputs
             self._assign()
 
     def _led_shards(self) -> frozenset[int]:
@@ -206,7 +206,7 @@ class LinkManager:
 
     def _assign(self) -> None:
         metadata, links = self._core.metadata, self._catalog.links
-        refused, self._refused, self._waiting = self._refused, {}, {}
+        refused, self._refused_links, self._waiting_links = self._refused_links, {}, {}
         for link, desired in links.items():
             if desired.record is None or desired.record.is_paused or not self._owns(desired):
                 continue
@@ -214,21 +214,31 @@ class LinkManager:
             if not reason and desired.spec is not None:
                 reason = permissions.authors_refusal(metadata, desired.spec.authors)
             if not reason and link not in self._instances:
-                if len(self._instances) + len(self._waiting) < LINKS_MAX:
-                    self._waiting[link] = desired
+                if len(self._instances) + len(self._waiting_links) < LINKS_MAX:
+                    self._waiting_links[link] = desired
                 else:
                     reason = f"a node runs at most {LINKS_MAX} links: delete or pause some, or add nodes"
             if reason:
-                self._refused[link] = (reason, refused[link][1] if link in refused else self._core.now_ms())
-        if new := [link for link in self._refused if link not in refused]:
+                self._refused_links[link] = (
+                    reason,
+                    refused[link][1] if link in refused else self._core.now_ms(),
+                )
+        if new := [link for link in self._refused_links if link not in refused]:
             more = f" (and {len(new) - 1} more links)" if new[1:] else ""
-            self._node.report(Report(f"{new[0]}{more}: failed: {self._refused[new[0]][0]}", is_warning=True))
+            self._node.report(
+                Report(f"{new[0]}{more}: failed: {self._refused_links[new[0]][0]}", is_warning=True)
+            )
         for link, instance in self._instances.items():
             if stop := self._reason_to_stop(instance, links.get(link)):
                 instance.stop(stop)
 
     def _reason_to_stop(self, instance: Instance, desired: DesiredLink | None) -> Stop | None:
-        if desired is None or desired.record is None or desired.is_paused or desired.id in self._refused:
+        if (
+            desired is None
+            or desired.record is None
+            or desired.is_paused
+            or desired.id in self._refused_links
+        ):
             return Stop.PAUSED
         if instance.permissions != permissions.local_permissions(
             self._core.metadata, desired.record, desired.uris
@@ -238,19 +248,19 @@ class LinkManager:
 
     def _start_some(self) -> None:
         busy, started = self._leftovers.busy(), 0
-        for link, desired in list(self._waiting.items()):
+        for link, desired in list(self._waiting_links.items()):
             if started == STARTS_MAX or self._reason_to_wait():
                 break
             # The catalog may be some ticks behind the metadata.
             if link not in busy and self._core.metadata.links.get(*link[:3]) == desired.record:
-                self._instances[link] = Instance(self._node, self._waiting.pop(link))
+                self._instances[link] = Instance(self._node, self._waiting_links.pop(link))
                 self._guard.spend(LINK)
                 started += 1
 
     def _status_of(self, link: LinkId) -> Status:
-        if link not in self._refused:
-            return Status(reason=self._reason_to_wait() if link in self._waiting else "")
-        reason, since_ms = self._refused[link]
+        if link not in self._refused_links:
+            return Status(reason=self._reason_to_wait() if link in self._waiting_links else "")
+        reason, since_ms = self._refused_links[link]
         return Status(
             State.FAILED, since_ms, reason, reason, since_ms, stalled_ms=self._core.now_ms() - since_ms
         )

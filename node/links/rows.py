@@ -5,7 +5,7 @@ from typing import Any, Final
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import LinkProgress
 from node.links.catalog import DesiredLink
-from node.links.checkpointer import place_in
+from node.links.checkpointer import resume_point_in
 from node.links.instance import Instance
 from node.links.interfaces import State, Status
 
@@ -35,7 +35,7 @@ def link_row(
             (PAUSED, _why_paused(desired)) if desired.is_paused else (seen.state.value, seen.reason)
         )
     saved = metadata.links.progress(link[:3], link.within_parameter)
-    place = place_in(unsaved.checkpoint or saved.checkpoint)
+    place = resume_point_in(unsaved.checkpoint or saved.checkpoint)
     return {
         **link._asdict(),
         "node": node,

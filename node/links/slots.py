@@ -10,7 +10,7 @@ HOLD_MS_MAX: Final = 2_000
 
 class Slots:
     def __init__(self) -> None:
-        self._held: dict[object, int] = {}  # since when
+        self._held_since_ms: dict[object, int] = {}  # since when
         self._waiting: dict[object, Callable[[], None]] = {}
 
     def request(self, owner: object, begin: Callable[[], None], now_ms: int) -> None:
@@ -20,14 +20,16 @@ class Slots:
 
     def release(self, owner: object) -> None:
         """Give up a slot, or the wait for one."""
-        self._held.pop(owner, None)
+        self._held_since_ms.pop(owner, None)
         self._waiting.pop(owner, None)
 
     def serve(self, now_ms: int) -> None:
-        self._held = {
-            owner: since_ms for owner, since_ms in self._held.items() if now_ms < since_ms + HOLD_MS_MAX
+        self._held_since_ms = {
+            owner: since_ms
+            for owner, since_ms in self._held_since_ms.items()
+            if now_ms < since_ms + HOLD_MS_MAX
         }
-        while self._waiting and len(self._held) < SLOTS_MAX:
+        while self._waiting and len(self._held_since_ms) < SLOTS_MAX:
             owner = next(iter(self._waiting))
-            self._held[owner] = now_ms
+            self._held_since_ms[owner] = now_ms
             self._waiting.pop(owner)()

@@ -60,10 +60,10 @@ POLL_S = TICK_MS / 1000
 NOT_CURRENT = "no quorum responded, so nothing was changed"
 ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut off: repeat the request"
 NO_SUBJECT = Detail("shard", "changed")
-IMPORTED = Detail(cause="imported definitions")
+IMPORT_AUDIT_DETAIL = Detail(cause="imported definitions")
 
 Count = Callable[[Any], int]
-Imported = tuple[T, Command, charges.Charge]
+ImportCommand = tuple[T, Command, charges.Charge]
 """What a command of an import is about, the command, and the memory that it takes."""
 
 
@@ -155,7 +155,7 @@ class Administration:
         self,
         caller: Caller,
         text: str,
-        imported: Iterator[Imported[T]],
+        imported: Iterator[ImportCommand[T]],
         count: int,
         *,
         is_growth: bool = False,
@@ -168,7 +168,7 @@ class Administration:
         if count:
             await self.record(caller, Detail("definitions", "imported", text=text))
         had_links = bool(self._core.metadata.links)
-        prefix = audit.by(self._actor(caller)) + audit.detailed(IMPORTED)
+        prefix = audit.actor_prefix(self._actor(caller)) + audit.detail_prefix(IMPORT_AUDIT_DETAIL)
         refused: list[tuple[T, AmqpError]] = []
         for start in range(0, count, SUBMIT_BATCH_MAX):
             batch = list(islice(imported, SUBMIT_BATCH_MAX))
@@ -297,7 +297,7 @@ class Administration:
             reply = yield from task.ask(group, command)
             if not (isinstance(reply, Rejection) or reply is False):
                 detail = subject._replace(text=change, messages=count(reply) if count else subject.messages)
-                prefix = audit.by(self._actor(caller))
+                prefix = audit.actor_prefix(self._actor(caller))
                 yield from task.ask(METADATA_GROUP, lambda number: prefix + audit.note(number, detail))
             return reply
 
@@ -324,7 +324,7 @@ class Administration:
         return Actor(self._core.node_name, caller.name, caller.address, protocol, tag=tag)
 
     def _request_as(self, caller: Caller, detail: Detail, command: Command) -> asyncio.Future[object]:
-        prefix = audit.by(self._actor(caller)) + audit.detailed(detail)
+        prefix = audit.actor_prefix(self._actor(caller)) + audit.detail_prefix(detail)
         return self._request(METADATA_GROUP, lambda request_id: prefix + command(request_id), caller.name)
 
     async def submit_to_queue(
@@ -390,7 +390,7 @@ class Administration:
 
     def send(self, command: commands.Parts) -> None:
         """Submit a change that the configuration asks for, without waiting. It commits once there is a quorum."""
-        self._core.submit(METADATA_GROUP, audit.detailed(Detail(cause="the configuration")) + command)
+        self._core.submit(METADATA_GROUP, audit.detail_prefix(Detail(cause="the configuration")) + command)
         self._wake()
 
     async def await_metadata(self, timeout_s: float = METADATA_WAIT_S_MAX) -> bool:

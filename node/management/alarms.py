@@ -37,7 +37,7 @@ class LocalAlarm(NamedTuple):
 
 
 class Alarms:
-    """Evaluates the conditions on demand. Poll `active`, once in each round of the `Onsets`."""
+    """Evaluates the conditions on demand. Poll `active`, once in each round of the `ConditionStartTimes`."""
 
     def __init__(
         self,
@@ -51,7 +51,7 @@ class Alarms:
         self._health = health
         self._local_alarms = local_alarms
         self._disk_advice = DiskAdvice(core)
-        self._onsets = health.onsets
+        self._start_times = health.onsets
         self._affected: dict[tuple[int, int], dict[int, int]] = {}  # by corrupt entry: counts by uid
 
     def active(self) -> list[AlarmStatus]:
@@ -60,7 +60,7 @@ class Alarms:
     def _time_alarms(self) -> Iterator[AlarmStatus]:
         host = self._core.host
         clock = host.clock
-        if self._health.stalls.stands_still(host.node):
+        if self._health.stalls.was_recently_stalled(host.node):
             return  # the clocks that it reads are old by then
         if abs(clock.ahead_ms) > CLOSE_MS and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
             side = "ahead of" if clock.ahead_ms > 0 else "behind"
@@ -73,12 +73,12 @@ class Alarms:
             gid: host.directory.log_time(gid) - clock.ts for gid, group in host.groups.items() if group.leads
         }
         ahead = [str(gid) for gid, lead_ms in leads.items() if lead_ms > CLOSE_MS]
-        if ahead and clock.now_ms - self._onsets.note("time") > CLOCK_MS_MAX:
+        if ahead and clock.now_ms - self._start_times.note("time") > CLOCK_MS_MAX:
             text = (
                 f"the time in groups {', '.join(ahead)} is up to {max(leads.values()) // 1000} s ahead, because clocks "
                 "were wrong: until they have caught up, delays and TTLs last 2 % longer there"
             )
-            yield self._onsets.alarm("time", text)
+            yield self._start_times.alarm("time", text)
 
     def _state_alarms(self) -> Iterator[AlarmStatus]:
         now = self._core.host.clock.now_ms
@@ -92,10 +92,10 @@ class Alarms:
         yield from self._corruption_alarms()
         yield from self._internal_errors(now)
         if evictions := early_evictions(self._core):
-            yield self._onsets.alarm("dedup_window", evictions)
+            yield self._start_times.alarm("dedup_window", evictions)
         local = {name: text for name, check in self._local_alarms if (text := check())}
         for name, text in local.items():
-            yield self._onsets.alarm(name, text + (self._disk_advice.text() if name == "disk" else ""))
+            yield self._start_times.alarm(name, text + (self._disk_advice.text() if name == "disk" else ""))
         if "memory" not in local:
             yield from self._unfinished_messages()
 
@@ -107,7 +107,7 @@ class Alarms:
                 f"request or task concerned; internal errors since its start: {sum(faults.counts.values())}. Report "
                 "it with the traceback from the log; this alarm ends an hour after the last one, or with a restart"
             )
-            yield self._onsets.alarm("internal_error", text)
+            yield self._start_times.alarm("internal_error", text)
 
     def _unfinished_messages(self) -> Iterator[AlarmStatus]:
         frontend = self._core.frontend
@@ -122,7 +122,7 @@ class Alarms:
                 f"memory_bytes_max leaves for them: {waiting} connections wait for others to complete theirs; "
                 f"wait for them{closing}, or raise that setting"
             )
-            yield AlarmStatus("memory", text, self._onsets.note("unfinished messages"))
+            yield AlarmStatus("memory", text, self._start_times.note("unfinished messages"))
 
     def _recovery_alarms(self, now_ms: int) -> Iterator[AlarmStatus]:
         groups = self._core.host.groups
@@ -132,11 +132,11 @@ class Alarms:
         text = f"{recovering} of {len(groups)} groups are recovering lost data from the peers"
         outage = self._health.outage()
         # After a start, it takes a moment to reach the peers that run.
-        if outage.stopped and now_ms - self._onsets.note("healing") > LEADERLESS_MS_MAX:
+        if outage.stopped and now_ms - self._start_times.note("healing") > LEADERLESS_MS_MAX:
             text += f"; {outage.explain(list(outage.stopped))}"
         else:
             text += ": wait, and keep the other nodes running"
-        yield self._onsets.alarm("healing", text)
+        yield self._start_times.alarm("healing", text)
 
     def _corruption_alarms(self) -> Iterator[AlarmStatus]:
         """One alarm for corrupt messages whose repair is overdue, and one for those that are lost."""
@@ -227,7 +227,7 @@ class Alarms:
         peers, contacts = self._core.host.peers, self._core.host.health.detector.contacts
         by_absent: dict[str, list[int]] = {}
         for gid, group in self._core.host.handles.items():
-            if not group.leader and now - self._onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
+            if not group.leader and now - self._start_times.note("no leader", gid) > LEADERLESS_MS_MAX:
                 voters = group.configuration.voters
                 down = [self._names[voter] for voter in voters if voter in peers and voter not in contacts]
                 by_absent.setdefault(", ".join(down) or "none", []).append(gid)
@@ -236,6 +236,6 @@ class Alarms:
             is_stopped = any(gid in outage.stopped for gid in gids)
             advice = outage.remedy() if is_stopped else "a majority runs: check its network and its disks"
             text = f"{lacking(gids, 'leader')}; voters that cannot be reached: {absent}; {advice}"
-            since_ms = min([self._onsets.note("no leader", gid) for gid in gids])
+            since_ms = min([self._start_times.note("no leader", gid) for gid in gids])
             is_outage = any(node in outage.down for gid in gids for node in outage.stopped.get(gid, ()))
             yield AlarmStatus("no_leader", text, since_ms, self._health.down() if is_outage else ())

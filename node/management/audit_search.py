@@ -67,7 +67,7 @@ class AuditFilter(NamedTuple):
         return found
 
 
-class Found(NamedTuple):
+class SearchResult(NamedTuple):
     """`next_id`: the search goes on below it; 0: it is over."""
 
     records: list[Record]
@@ -76,7 +76,7 @@ class Found(NamedTuple):
 
 
 class AuditPages(ShardQuery, about="audit"):
-    """One `Found`, or from release 1.0 one for each stream.
+    """One `SearchResult`, or from release 1.0 one for each stream.
 
     Args:
         befores: the id below which each mixed stream is searched, and then that for the sections.
@@ -87,7 +87,7 @@ class AuditPages(ShardQuery, about="audit"):
     count: int
 
 
-async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: int) -> Found:
+async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: int) -> SearchResult:
     """The outboxes are read first: what has left them by then is in the streams."""
     trail = stats.local.core.metadata.audit
     outboxes = trail.outboxes.by_stream
@@ -97,11 +97,13 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     records += await wanted.select((row.text for uid, row in rows if uid < before), before, count + 1)
     query = AuditPages([AUDIT_SHARD], list(wanted), [*befores, before], count + 1)
     answers, unreachable = await stats.query_shards(query.shards, lambda _: query)
-    parts = [read_row(Found, row) for row in answers]
+    parts = [read_row(SearchResult, row) for row in answers]
     next_id = max([part.next_id for part in parts], default=0)
-    records = _newest(records + [record for part in parts for record in part.records], next_id)
+    records = _newest_records(records + [record for part in parts for record in part.records], next_id)
     is_complete = not unreachable and all(part.is_complete for part in parts)
-    return Found(records[:count], records[count - 1]["id"] if len(records) > count else next_id, is_complete)
+    return SearchResult(
+        records[:count], records[count - 1]["id"] if len(records) > count else next_id, is_complete
+    )
 
 
 def displaced(core: NodeCore, wanted: AuditFilter) -> dict[str, int]:
@@ -114,7 +116,7 @@ def displaced(core: NodeCore, wanted: AuditFilter) -> dict[str, int]:
     return found
 
 
-def _newest(records: list[Record], lowest_id: int = 0) -> list[Record]:
+def _newest_records(records: list[Record], lowest_id: int = 0) -> list[Record]:
     """Each once, because pages may overlap each other and the outboxes."""
     by_id = {each["id"]: each for each in records if each["id"] >= lowest_id}
     return [by_id[uid] for uid in sorted(by_id, reverse=True)]
@@ -148,28 +150,28 @@ class _StreamSearch:
         self._core = core
         self._machine = core.shards[AUDIT_SHARD]
         self._wanted = wanted
-        self._next: list[_Page] = []  # a heap, with one page of each stream
+        self._next_pages: list[_Page] = []  # a heap, with one page of each stream
         self._is_complete = True
 
-    async def run(self, befores: list[int], count: int) -> Found:
+    async def run(self, befores: list[int], count: int) -> SearchResult:
         for stream, uid in enumerate(AUDIT_STREAMS):
             if self._machine.has_queue(uid):
                 before = befores[min(stream, len(befores) - 1)]
                 await self._add_next(stream, await self._end_of(stream, before), before)
         records: list[Record] = []
-        left_bytes, first_rank = SEARCHED_BYTES_MAX, self._next[0].rank if self._next else 0
-        while self._next and (len(records) < count or -self._next[0].rank > records[-1]["id"]):
-            page = heapq.heappop(self._next)
+        left_bytes, first_rank = SEARCHED_BYTES_MAX, self._next_pages[0].rank if self._next_pages else 0
+        while self._next_pages and (len(records) < count or -self._next_pages[0].rank > records[-1]["id"]):
+            page = heapq.heappop(self._next_pages)
             if left_bytes <= 0 and page.rank > first_rank:  # so the cursor has moved
-                return Found(records, -page.rank, self._is_complete)
+                return SearchResult(records, -page.rank, self._is_complete)
             body = await self._read(page.stream, page.offset)
             head = MIXED_PAGE_HEAD if page.stream in MIXED_STREAMS else PAGE_HEAD
             text = zlib.decompress(body[head.size :]).decode() if body else ""
             left_bytes -= max(len(text), PAGE_BYTES_MIN)
             if found := await self._wanted.select(reversed(text.splitlines()), -page.rank, count):
-                records = _newest(records + found)[:count]
+                records = _newest_records(records + found)[:count]
             await self._add_next(page.stream, page.offset, page.lowest_id)
-        return Found(records, 0, self._is_complete)
+        return SearchResult(records, 0, self._is_complete)
 
     async def _end_of(self, stream: int, before: int) -> int:
         """An offset from which on no page has a lower id. The lowest ids of a stream's pages never fall."""
@@ -196,7 +198,7 @@ class _StreamSearch:
                 return
             if lowest_id < before:
                 above = before if stream in MIXED_STREAMS else PAGE_HEAD.unpack_from(body)[2] + 1
-                heapq.heappush(self._next, _Page(-min(above, before), stream, end, lowest_id))
+                heapq.heappush(self._next_pages, _Page(-min(above, before), stream, end, lowest_id))
                 return
 
     async def _read(self, stream: int, offset: int) -> bytes:

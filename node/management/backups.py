@@ -23,7 +23,7 @@ logger = logging.getLogger(__name__)
 
 ROUND_LOG_PERIOD_S = 600
 """A line about rounds is not repeated for so long."""
-GONE = "its client has gone, or has stopped reading"
+CLIENT_GONE_REASON = "its client has gone, or has stopped reading"
 
 
 class Backups:
@@ -110,7 +110,7 @@ class _Transfer:
     progress: asyncio.Event
     wake: Callable[[], None]
     ancestors: Sequence[Ancestor]
-    failure: str = GONE
+    failure: str = CLIENT_GONE_REASON
     sent_bytes: int = 0
     work_s: float = 0.0
 

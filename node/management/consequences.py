@@ -103,16 +103,16 @@ async def find_consequences(
     changed: list[tuple[QueueRecord, QueueRecord]] = []
     async for before, after in _records(core.metadata, proposal):
         if before.policy is not after.policy:
-            found += _named(before, after, _of_federation(core.metadata, before, after))
+            found += _to_consequences(before, after, _of_federation(core.metadata, before, after))
         if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
             if before.effective_arguments != after.effective_arguments:
                 changed.append((before, after))
         elif isinstance(before, ExchangeRecord) and isinstance(after, ExchangeRecord):
-            found += _named(before, after, _of_exchange(before, after))
+            found += _to_consequences(before, after, _of_exchange(before, after))
     reader = None if stats is None else await read_queues(stats, [before for before, _ in changed])
     for before, after in changed:
         held = reader.queue_stats(before) if reader is not None and reader.is_known(before) else None
-        found += _named(before, after, _of_queue(core, before, after, held))
+        found += _to_consequences(before, after, _of_queue(core, before, after, held))
         await yield_if_due()
     await clear_cooperatively(changed)
     return found
@@ -157,7 +157,7 @@ def _proposed_policies(
     return proposed
 
 
-def _named(before: _Record, after: _Record, findings: Iterable[_Finding]) -> Iterator[Consequence]:
+def _to_consequences(before: _Record, after: _Record, findings: Iterable[_Finding]) -> Iterator[Consequence]:
     kind = "queue" if isinstance(before, QueueRecord) else "exchange"
     for effect, text in findings:
         old, new, cause = before.policy, after.policy, ""

@@ -25,7 +25,7 @@ class _Kind(NamedTuple):
     unit: str = "messages"
 
 
-def _acked(machine: QueueMachine, uid: int) -> int:
+def _retained_acked_count(machine: QueueMachine, uid: int) -> int:
     history = machine.history_summary(uid)
     return history.messages if history is not None else 0
 
@@ -35,14 +35,14 @@ def _stream_mib(machine: QueueMachine, uid: int) -> int:
     return (stream.history.size_bytes + stream.history.head_bytes) >> 20 if stream is not None else 0
 
 
-def _delayed(machine: QueueMachine, uid: int) -> int:
+def _delayed_count(machine: QueueMachine, uid: int) -> int:
     return machine.waiting(uid)[0] if machine.stream(uid) is None else 0
 
 
 _KINDS: Final = (
-    _Kind("drop the acknowledged messages that queues retain", "replay --drop", _acked),
+    _Kind("drop the acknowledged messages that queues retain", "replay --drop", _retained_acked_count),
     _Kind("empty streams", "streams truncate --before-offset next", _stream_mib, "MiB"),
-    _Kind("remove delayed messages", "remove --state delayed --all", _delayed),
+    _Kind("remove delayed messages", "remove --state delayed --all", _delayed_count),
 )
 
 

@@ -11,7 +11,7 @@ from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
 from node.control.alarms import blocking_shortages
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import Onsets
+from node.management.onsets import ConditionStartTimes
 from node.management.stall_alarms import StallAlarms
 
 LINKING_MS_MAX = 30_000
@@ -45,7 +45,7 @@ class ClusterHealth:
         self._membership = membership
         self._handles = handles
         self._names = names
-        self.onsets = Onsets(health.clock)
+        self.onsets = ConditionStartTimes(health.clock)
         self.stalls = StallAlarms(
             health, names, self.onsets, can_drain=lambda nodes: self.outage().can_drain(nodes)
         )
@@ -112,7 +112,7 @@ class ClusterHealth:
             pair: since_ms
             for pair, since_ms in self._health.detector.broken.items()
             if active.issuperset(pair) or self._health.clock.now_ms - since_ms > LINKING_MS_MAX
-            if not any(map(self.stalls.stands_still, pair))
+            if not any(map(self.stalls.was_recently_stalled, pair))
         }
 
     def alarms(self) -> Iterator[AlarmStatus]:

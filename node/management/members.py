@@ -42,7 +42,7 @@ class Members:
         self._copied_by_all = 0  # as of `update_copied`
         queries.serve(CopiedBytes, lambda _: [self._copied_in_moves()])
         # Snapshot bytes received, and replicas, when there was last no move.
-        self._at_rest = (0, set(self._directory.groups))
+        self._baseline_before_moves = (0, set(self._directory.groups))
 
     def statuses(self) -> list[MemberStatus]:
         placements, handles = self._membership.roster.placements, self._directory.handles.values()
@@ -64,18 +64,18 @@ class Members:
                 votes_wanted=votes_wanted[node],
                 leads=leads[node],
                 leads_wanted=leads_wanted[node],
-                note=moves.silence(member, self._directory.clock.now_ms) or self._own_note(member),
+                note=moves.silence(member, self._directory.clock.now_ms) or self._profile_refusal_of(member),
             )
             for node, member in self._membership.roster.members.items()
         )
 
-    def _own_note(self, member: Member) -> str:
+    def _profile_refusal_of(self, member: Member) -> str:
         return self._membership.profile_refusal if member.id == self._membership.node else ""
 
     def moves(self) -> list[MoveStatus]:
         moves = Moves(self._membership, self._detector, self._directory.handles).in_flight()
         if not moves:
-            self._at_rest = (self._receivers.received_bytes, set(self._directory.groups))
+            self._baseline_before_moves = (self._receivers.received_bytes, set(self._directory.groups))
         return fold_moves([self._move(move) for move in moves])
 
     def _move(self, move: Move) -> MoveStatus:
@@ -97,7 +97,7 @@ class Members:
         """At least so many bytes has this node received for the moves in flight. None: there is no move."""
         if not self.moves():
             return None
-        received_bytes, groups = self._at_rest
+        received_bytes, groups = self._baseline_before_moves
         in_logs = sum(map(self._log_bytes, self._directory.groups.keys() - groups))
         return max(in_logs, self._receivers.received_bytes - received_bytes)
 

@@ -25,7 +25,7 @@ _SLOW_COPY = "look for the cause in the logs of the nodes that copy"
 
 
 class MembershipAlarms:
-    """Poll `active`, once in each round of the `Onsets`."""
+    """Poll `active`, once in each round of the `ConditionStartTimes`."""
 
     def __init__(
         self, membership: MembershipManager, monitor: HealthMonitor, members: Members, health: ClusterHealth
@@ -34,7 +34,7 @@ class MembershipAlarms:
         self._membership = membership
         self._monitor = monitor
         self._members = members
-        self._onsets = health.onsets
+        self._start_times = health.onsets
 
     def active(self) -> Iterator[AlarmStatus]:
         moves = self._members.moves()
@@ -42,9 +42,9 @@ class MembershipAlarms:
         yield from self._stuck_moves(moves)
         # A move may be the remedy.
         if not moves and (text := self._few_replicas()):
-            yield self._onsets.alarm("few_replicas", text)
-        if not moves and (text := self._crowding()):
-            yield self._onsets.alarm("placement", text)
+            yield self._start_times.alarm("few_replicas", text)
+        if not moves and (text := self._describe_shared_failure_domain()):
+            yield self._start_times.alarm("placement", text)
 
     def _active_members(self) -> list[Member]:
         return [member for member in self._membership.roster.members.values() if member.state is State.ACTIVE]
@@ -76,7 +76,7 @@ class MembershipAlarms:
         now_ms = self._monitor.clock.now_ms
         for move in moves:
             progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
-            since_ms = self._onsets.note("move", move.kind, move.node, progress)
+            since_ms = self._start_times.note("move", move.kind, move.node, progress)
             name = f"the {_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
             if move.waits_for and now_ms - since_ms > WAITING_MS_MAX:
                 yield AlarmStatus(
@@ -100,7 +100,7 @@ class MembershipAlarms:
             f"add nodes, or accept it with `warren replicas {nodes}`"
         )
 
-    def _crowding(self) -> str:
+    def _describe_shared_failure_domain(self) -> str:
         """Name a host or zone whose failure would stop groups that could survive the failure of a node."""
         members, placements = self._active_members(), self._membership.roster.placements
         for kind, count_min in DOMAINS_MIN.items():

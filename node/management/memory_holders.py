@@ -20,8 +20,8 @@ NAMED_PARTS: Final = 10
 NAME_SIZE_MAX: Final = 100
 SURVEYED_AT_START_MAX: Final = 5000
 """Queues."""
-REST_S_MIN: Final = 1.0
-REST_FACTOR: Final = 20
+SURVEY_PAUSE_S_MIN: Final = 1.0
+SURVEY_PAUSE_FACTOR: Final = 20
 """After a survey, so many times its work passes before the next. So surveys take a twentieth of the time at most."""
 SLICE_S_MAX: Final = 0.025
 RECENT_S: Final = 10.0
@@ -230,7 +230,7 @@ class MemoryHolders:
     async def _survey(self) -> None:
         """On a busy node, each turn of the event loop is long. With slices of a fixed size, no survey would end."""
         work_s, begun_s, slice_s = 0.0, time.thread_time(), TIME_SLICE_S
-        self._due_s = time.monotonic() + REST_S_MIN
+        self._due_s = time.monotonic() + SURVEY_PAUSE_S_MIN
         with suppress(OSError, MemoryError):  # no descriptor or no memory is left: the last survey stands
             for _ in self._steps():
                 if (paused_s := time.thread_time()) - begun_s >= slice_s:
@@ -238,7 +238,7 @@ class MemoryHolders:
                     await yield_to_loop()
                     begun_s = time.thread_time()
                     slice_s = min(max((begun_s - paused_s) / 2, TIME_SLICE_S), SLICE_S_MAX)
-        self._due_s = time.monotonic() + max(REST_S_MIN, REST_FACTOR * work_s)
+        self._due_s = time.monotonic() + max(SURVEY_PAUSE_S_MIN, SURVEY_PAUSE_FACTOR * work_s)
 
     def _steps(self) -> Iterator[None]:
         core = self._core

@@ -13,8 +13,8 @@ from node.session.clients.client import Row
 
 _LIMITS = ("fd_total", "sockets_total", "mem_limit")
 _FLAGS = ("mem_alarm", "disk_free_alarm")
-_SHOWN = ("name", "running", "os_pid", "uptime", "mem_used", "mem_limit", "sockets_used")
-SHARED = "disk_free"
+_SHOWN_FIELDS = ("name", "running", "os_pid", "uptime", "mem_used", "mem_limit", "sockets_used")
+NODE_WIDE_FIELD = "disk_free"
 """The one sampled number that is the same for all processes of a node. The others add up."""
 _ROLES = ("leader", "voter", "learner")
 
@@ -89,10 +89,10 @@ def fold_node_row(node: str, processes: list[Row]) -> Row:
         return processes[0]
     running = [each for each in processes if each["running"]]
     row = {**(running or processes)[0], "name": node}
-    row["processes"] = [{key: each[key] for key in _SHOWN if key in each} for each in processes]
+    row["processes"] = [{key: each[key] for key in _SHOWN_FIELDS if key in each} for each in processes]
     if not running:
         return row
-    for key in [key for key in row if f"{key}_details" in row and key != SHARED]:
+    for key in [key for key in row if f"{key}_details" in row and key != NODE_WIDE_FIELD]:
         row[key] = sum([each[key] for each in running])
         rate = sum([each[f"{key}_details"]["rate"] for each in running])
         row[f"{key}_details"] = {"rate": round(rate, 2)}

@@ -24,4 +24,4 @@ class ProtocolStats(NamedTuple):
     serve: Callable[[Queries, NodeCore, Administration, Callable[[int], str]], None]
 
 
-PROTOCOL_STATS: Final = (ProtocolStats(metrics, overview, queries.serve),)
+PROTOCOL_STATS: Final = (ProtocolStats(metrics, overview, queries.register_queries),)

@@ -32,13 +32,13 @@ Q = TypeVar("Q", bound=Query)
 N = TypeVar("N", bound=NamedTuple)
 Rows = Iterable[Any] | AsyncIterator[list[Any]]
 """What a handler returns: its rows, with None wherever it has worked without a result; or batches of its own size."""
-Keep = Callable[[Any], Any] | None
+RowReducer = Callable[[Any], Any] | None
 """Turns each row into something smaller as it comes, or into None to drop it."""
 Parts = list[bytes] | None
 """A peer's response; see `cluster.transport.network.Network.query`."""
 
 
-class Reported(NamedTuple):
+class ClusterRows(NamedTuple):
     """The rows of all nodes that responded, and the names of the others."""
 
     rows: list[Any]
@@ -68,10 +68,10 @@ class Queries:
         parts = await self._ask_peer(node, _encode(query))
         return None if parts is None else await _decode(parts)
 
-    async def ask_all(self, query: Query, keep: Keep = None) -> Reported:
+    async def ask_all(self, query: Query, keep: RowReducer = None) -> ClusterRows:
         """Ask all nodes at once. The rows of this one come first."""
         responses = asyncio.create_task(self._ask_peers(self._names, query, keep))
-        reported = Reported(await self._ask_self(query, keep), [])
+        reported = ClusterRows(await self._ask_self(query, keep), [])
         for name, rows in (await responses).items():
             if rows is None:
                 reported.unreachable.append(name)
@@ -94,8 +94,8 @@ class Queries:
             async for batch in self._answer(query):
                 yield json.dumps(batch).encode()
 
-    async def _ask_self(self, query: Query, keep: Keep = None) -> list[Any]:
-        return [row async for batch in self._answer(query) for row in await _kept(batch, keep)]
+    async def _ask_self(self, query: Query, keep: RowReducer = None) -> list[Any]:
+        return [row async for batch in self._answer(query) for row in await _reduce_rows(batch, keep)]
 
     async def _answer(self, query: Query) -> AsyncIterator[list[Any]]:
         rows = self._handlers[query.about][1](query)
@@ -117,7 +117,7 @@ class Queries:
         yield batch
 
     async def _ask_peers(
-        self, names: Mapping[int, str], query: Query, keep: Keep = None
+        self, names: Mapping[int, str], query: Query, keep: RowReducer = None
     ) -> dict[str, list[Any] | None]:
         """The responses are decoded one after the other, so that together they take one time slice."""
         request, peers = _encode(query), {node: name for node, name in names.items() if node != self._node}
@@ -164,15 +164,15 @@ def _encode(query: Query) -> bytes:
     return json.dumps(to_released({"about": query.about, **fields})).encode()
 
 
-async def _decode(parts: list[bytes], keep: Keep = None) -> list[Any]:
+async def _decode(parts: list[bytes], keep: RowReducer = None) -> list[Any]:
     rows: list[Any] = []
     for encoded in parts:
-        rows += await _kept(json.loads(encoded), keep)
+        rows += await _reduce_rows(json.loads(encoded), keep)
         await yield_if_due()
     return rows
 
 
-async def _kept(rows: list[Any], keep: Keep) -> list[Any]:
+async def _reduce_rows(rows: list[Any], keep: RowReducer) -> list[Any]:
     return (
         rows
         if keep is None

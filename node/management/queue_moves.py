@@ -10,7 +10,7 @@ from node.control.queue_moves.transfers import Activity, Transfer
 from node.core import NodeCore
 from node.management import membership_alarms
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import Onsets
+from node.management.onsets import ConditionStartTimes
 from node.management.queries import Queries
 
 Row = dict[str, Any]
@@ -45,7 +45,7 @@ class GivenUpMove(Query, about="given_up_move"):
     uid: int
 
 
-def serve(queries: Queries, core: NodeCore) -> None:
+def register_queries(queries: Queries, core: NodeCore) -> None:
     queries.serve(MoveProgress, lambda _query: _progress_rows(core))
     queries.serve(GivenUpMove, lambda query: _given_up_rows(core, query.uid))
 
@@ -73,7 +73,7 @@ async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) 
     ]
 
 
-def stuck_moves(core: NodeCore, onsets: Onsets) -> Iterator[AlarmStatus]:
+def stuck_moves(core: NodeCore, onsets: ConditionStartTimes) -> Iterator[AlarmStatus]:
     """An alarm for the oldest of those that this node leads."""
     stuck = []
     for transfer in core.transfers.running.values():

@@ -38,7 +38,7 @@ class QueuesIn(Query, about="queues in"):
     groups: list[int]
 
 
-def serve(queries: Queries, core: NodeCore, wake: Callable[[], None]) -> None:
+def register_queries(queries: Queries, core: NodeCore, wake: Callable[[], None]) -> None:
     def take_step(step: RecoveryStep) -> list[Reply]:
         reply = participant.answer(core.survivor, step, repairs)
         wake()

@@ -40,9 +40,9 @@ def serve_queries(
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())
     queries.serve(LinksBehind, partial(answer_behind, core, links))
-    queue_moves.serve(queries, core)
-    recovery.serve(queries, core, wake)
-    standbys.serve(queries, core)
+    queue_moves.register_queries(queries, core)
+    recovery.register_queries(queries, core, wake)
+    standbys.register_queries(queries, core)
     for protocol in PROTOCOL_STATS:
         protocol.serve(queries, core, managed.changes, managed.stats.local.name_of)
     queries.serve(MemoryUse, (holders or MemoryHolders(core)).answer)

@@ -7,7 +7,7 @@ from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import node_name_of
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import Onsets
+from node.management.onsets import ConditionStartTimes
 
 REPORT_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""
@@ -23,14 +23,14 @@ class StallAlarms:
         self,
         health: HealthMonitor,
         names: Mapping[int, str],
-        onsets: Onsets,
+        onsets: ConditionStartTimes,
         *,
         can_drain: Callable[[list[str]], bool],
     ) -> None:
         self._can_drain = can_drain
         self._health = health
         self._names = names
-        self._onsets = onsets
+        self._start_times = onsets
 
     @property
     def explains_isolation(self) -> bool:
@@ -45,7 +45,7 @@ class StallAlarms:
         report = self._reports().get(node)
         return report is not None and Health.STARVED in report.health
 
-    def stands_still(self, node: int) -> bool:
+    def was_recently_stalled(self, node: int) -> bool:
         """Whether a node has been behind lately. Then its links seem broken, and its clock seems wrong."""
         report = self._reports().get(node)
         return report is not None and (report.pause_ms >= LATE_MS or Health.STARVED in report.health)
@@ -65,7 +65,7 @@ class StallAlarms:
                     yield self._alarm(node, cause, report)
 
     def _alarm(self, node: int, cause: Health, report: HealthReport) -> AlarmStatus:
-        is_own, since_ms = node == self._health.detector.node, self._onsets.note("stall", node, cause)
+        is_own, since_ms = node == self._health.detector.node, self._start_times.note("stall", node, cause)
         name = f"this node ({self._names[node]})" if is_own else self._names[node]
         effect, drain = "no majority of the nodes would do better, so it stays in service", ""
         if Health.DEGRADED in report.health:

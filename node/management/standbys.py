@@ -9,7 +9,7 @@ from node.config.settings import Config
 from node.control.standby_reports import UNSAVED_MS_MAX
 from node.core import NodeCore
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import Onsets
+from node.management.onsets import ConditionStartTimes
 from node.management.queries import Queries
 
 
@@ -23,7 +23,7 @@ class HasClients(Query, about="has_clients"):
     """One row if the node has not finished the first step of a retirement."""
 
 
-def serve(queries: Queries, core: NodeCore) -> None:
+def register_queries(queries: Queries, core: NodeCore) -> None:
     def exchange(query: StandbyInstants) -> list[tuple[int, int]]:
         core.standby_reports.note(query.instants)
         return core.standby_reports.instants()
@@ -39,12 +39,12 @@ async def share_instants(queries: Queries, core: NodeCore) -> None:
 
 
 class StandbyStatus:
-    def __init__(self, config: Config, core: NodeCore, onsets: Onsets, cluster_id: str) -> None:
+    def __init__(self, config: Config, core: NodeCore, onsets: ConditionStartTimes, cluster_id: str) -> None:
         """`cluster_id` is that of backups and rounds. Clients see only a hash of it."""
         self._cluster_id = cluster_id
         self._config = config
         self._core = core
-        self._onsets = onsets
+        self._start_times = onsets
         self._started_ms = core.now_ms()
 
     def describe(self) -> dict[str, Any]:
@@ -98,7 +98,7 @@ class StandbyStatus:
                 f"{replicas['least']} of their {replicas['wanted']} replicas, so a lost disk can lose messages: "
                 "keep all nodes running until they have copied them"
             )
-            yield self._onsets.alarm("few_replicas", text)
+            yield self._start_times.alarm("few_replicas", text)
 
     def _replicas(self) -> dict[str, int]:
         """The nodes in `peers` count before they have joined."""

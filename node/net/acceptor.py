@@ -36,8 +36,8 @@ class Acceptor:
         self._rejections = rejections
         self._pacer = pacer
         self._now_s = now_s
-        self._listening: list[socket.socket] = []
-        self._opening: set[asyncio.Task[None]] = set()
+        self._listening_sockets: list[socket.socket] = []
+        self._opening_tasks: set[asyncio.Task[None]] = set()
         self._shortage = ""
         self._shortage_ends_s = 0.0
 
@@ -45,12 +45,12 @@ class Acceptor:
         """Accept clients on a socket that is bound already. It belongs to the acceptor from now on."""
         listening.setblocking(False)
         listening.listen(BACKLOG)
-        self._listening.append(listening)
+        self._listening_sockets.append(listening)
         self._add_reader(listening, factory)
 
     def close(self, only: Iterable[socket.socket] | None = None) -> None:
-        for listening in list(self._listening if only is None else only):
-            self._listening.remove(listening)
+        for listening in list(self._listening_sockets if only is None else only):
+            self._listening_sockets.remove(listening)
             asyncio.get_running_loop().remove_reader(listening.fileno())
             listening.close()
 
@@ -59,7 +59,7 @@ class Acceptor:
         return f"clients are refused: {self._shortage}" if self._now_s() < self._shortage_ends_s else None
 
     def _add_reader(self, listening: socket.socket, factory: ProtocolFactory) -> None:
-        if listening in self._listening:
+        if listening in self._listening_sockets:
             asyncio.get_running_loop().add_reader(listening.fileno(), self._on_ready, listening, factory)
 
     def _on_ready(self, listening: socket.socket, factory: ProtocolFactory) -> None:
@@ -71,7 +71,7 @@ class Acceptor:
             self._accept(listening, factory)
 
     def _resume(self, listening: socket.socket, factory: ProtocolFactory) -> None:
-        if listening in self._listening:
+        if listening in self._listening_sockets:
             self._add_reader(listening, factory)
             self._accept(listening, factory)
 
@@ -95,8 +95,8 @@ class Acceptor:
                 self._refuse(f"a client from {Address(*peer[:2])}", reason)
                 continue
             task = loop.create_task(_open(client, peer[:2], factory))
-            self._opening.add(task)
-            task.add_done_callback(self._opening.discard)
+            self._opening_tasks.add(task)
+            task.add_done_callback(self._opening_tasks.discard)
 
     def _refuse(self, who: str, reason: str) -> None:
         self._shortage, self._shortage_ends_s = reason, self._now_s() + ALARM_S

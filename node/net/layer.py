@@ -5,7 +5,7 @@ from collections.abc import Callable
 from typing import cast
 
 from node.net.remains import remains_of
-from node.net.socketless import GONE
+from node.net.socketless import LOST_SOCKET
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 
 ProtocolFactory = Callable[[], asyncio.Protocol]
@@ -22,7 +22,7 @@ class Layer(asyncio.Protocol, asyncio.Transport):
     def __init__(self, factory: ProtocolFactory, unfinished: UnfinishedHandshakes) -> None:
         self._factory = factory
         self._unfinished = unfinished
-        self._socket: asyncio.Transport = GONE
+        self._socket: asyncio.Transport = LOST_SOCKET
         self._client: asyncio.Protocol | None = None  # from the handshake until it is told of the end
         self._has_ended = False  # True: the end of the stream is sent, what still comes is dropped
         self._is_paused = False  # by the client's protocol
@@ -64,7 +64,7 @@ class Layer(asyncio.Protocol, asyncio.Transport):
         if is_broken and (remains := remains_of(self._socket, self, is_paused=self._is_paused)):
             self._socket = remains
             return
-        self._socket = GONE
+        self._socket = LOST_SOCKET
         self._unfinished.remove(self)
         self._on_lost()
         self._release_client(exc)

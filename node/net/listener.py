@@ -104,13 +104,13 @@ class Listener:
         self._connections_max = connections_max
         self._sockets: dict[int, ClientSocket] = {}
         self._failed_logins = FailedLoginLog()
-        self._behind: dict[int, ClientSocket] = {}  # clients that are behind with reading
+        self._slow_readers: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._closed_ports: WeakValueDictionary[int, SessionFactory] = WeakValueDictionary()  # by `id`
         self._count = 0
         self._read_bytes = 0  # since the last look at the node's bound
         self._rejections = RejectionLog("clients")
         self._refusals = RejectionLog("requests")
-        self._oversized = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
+        self._oversized_log = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
         self._faults = RateLimitedLog(logger, "internal errors", FAULT_PERIOD_S, level=logging.ERROR)
         self.pacer = pacer = pacer or Pacer()
         self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend))
@@ -212,7 +212,9 @@ class Listener:
         """
         pauses = min(1 + overdraft_bytes // OVERDRAFT_BYTES, OVERFULL_PAUSES_MAX)
         for client in sorted(self._sockets.values(), key=lambda client: client.conn <= last_read):
-            client.pause_for(OVERFULL_PAUSE_S * (1 if self._frontend.is_modest(client.conn) else pauses))
+            client.pause_for(
+                OVERFULL_PAUSE_S * (1 if self._frontend.is_within_share(client.conn) else pauses)
+            )
 
     def answer_ping(self, conn: int, data: bytes) -> bytes:
         self.check_lease(perf_counter())  # a ping counts by the node's clock
@@ -221,9 +223,9 @@ class Listener:
     def unread(self, client: ClientSocket, size_bytes: int) -> None:
         """Report the size of a client's write buffer. 0: the client is not behind."""
         if size_bytes:
-            self._behind[client.conn] = client
+            self._slow_readers[client.conn] = client
         else:
-            self._behind.pop(client.conn, None)
+            self._slow_readers.pop(client.conn, None)
         self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
         self._notice()
 
@@ -246,7 +248,7 @@ class Listener:
 
     def poll(self) -> None:
         """Report the write buffers of slow readers to the frontend. Call this periodically."""
-        for client in list(self._behind.values()):
+        for client in list(self._slow_readers.values()):
             self.unread(client, client.unread_bytes)
 
     def is_bare_handshake(self, conn: int, data: bytes) -> bool:
@@ -257,7 +259,7 @@ class Listener:
         return self._frontend.hang_up(conn)
 
     def closed(self, conn: int) -> None:
-        self._behind.pop(conn, None)
+        self._slow_readers.pop(conn, None)
         if self._sockets.pop(conn, None) is not None:
             self._frontend.disconnect(conn)
             self._notice()
@@ -294,7 +296,7 @@ class Listener:
                 case LoginRefused() | RequestRefused():
                     self._log_refusal(client, output)
                 case OversizedDelivery(_, stream, offset, frame_max):
-                    self._oversized.warn(OVERSIZED % (client.peer, offset, stream, frame_max))
+                    self._oversized_log.warn(OVERSIZED % (client.peer, offset, stream, frame_max))
                 case _:
                     assert_never(output)
 

@@ -13,7 +13,7 @@ from typing import Final, Protocol, cast
 from cluster.pacer import Pacer
 from cluster.rate_limited_log import RateLimitedLog
 from node.net.admission import LoginAdmission
-from node.net.socketless import GONE
+from node.net.socketless import LOST_SOCKET
 from node.net.sockets import unread_bytes
 
 logger = logging.getLogger(__name__)
@@ -54,15 +54,23 @@ class PacedInput(asyncio.Protocol):
     """
 
     __slots__ = (
-        "_above", "_arrived_s", "_has_eof", "_is_new", "_kept", "_pacing", "_socket", "accepted_from", "conn",
+        "_arrived_s",
+        "_buffered",
+        "_has_eof",
+        "_is_new",
+        "_pacing",
+        "_socket",
+        "_upper_protocol",
+        "accepted_from",
+        "conn",
     )  # fmt: skip
 
     def __init__(self, factory: Callable[[], asyncio.Protocol], pacing: Pacing) -> None:
-        self._above = factory()
+        self._upper_protocol = factory()
         self._pacing = pacing
-        self._socket: asyncio.Transport = GONE
-        self._kept = b""
-        self._has_eof = False  # behind `_kept`
+        self._socket: asyncio.Transport = LOST_SOCKET
+        self._buffered = b""
+        self._has_eof = False  # behind `_buffered`
         self._is_new = True  # nothing has come yet
         self._arrived_s = 0.0  # while it waits to be admitted
         self.accepted_from = ("", 0)
@@ -71,7 +79,7 @@ class PacedInput(asyncio.Protocol):
     @property
     def has_unread(self) -> bool:
         """Whether the client has sent something that the node has not got round to."""
-        return bool(self._kept or self._has_eof) or self._has_bytes_in_kernel
+        return bool(self._buffered or self._has_eof) or self._has_bytes_in_kernel
 
     @property
     def _has_bytes_in_kernel(self) -> bool:
@@ -81,7 +89,7 @@ class PacedInput(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         began_s = perf_counter()
         self._socket = cast("asyncio.Transport", transport)  # uvloop's do not derive from asyncio's
-        self._above.connection_made(transport)
+        self._upper_protocol.connection_made(transport)
         self._pacing.pacer.left_s -= perf_counter() - began_s
         self.accepted_from = ("", 0)
 
@@ -89,15 +97,15 @@ class PacedInput(asyncio.Protocol):
         pacer = self._pacing.pacer
         if self._is_new:
             self._arrive(data)
-        elif self._kept:
-            self._keep(data)
+        elif self._buffered:
+            self._buffer_input(data)
         elif pacer.left_s > 0:
             began_s = perf_counter()
-            self._above.data_received(data)
+            self._upper_protocol.data_received(data)
             pacer.left_s -= perf_counter() - began_s
         else:
             pacer.defer(self.flush)
-            self._keep(data)
+            self._buffer_input(data)
 
     def _arrive(self, data: bytes) -> None:
         self._is_new = False
@@ -107,16 +115,16 @@ class PacedInput(asyncio.Protocol):
             return
         self._arrived_s = perf_counter()
         admission.wait(self, (self._socket.get_extra_info("peername") or ("",))[0])
-        self._keep(data)
+        self._buffer_input(data)
 
-    def _keep(self, data: bytes) -> None:
-        self._kept += data
+    def _buffer_input(self, data: bytes) -> None:
+        self._buffered += data
         self._pacing.kept_bytes += len(data)
-        if len(self._kept) > KEPT_BYTES_MAX or self._pacing.kept_bytes > ALL_KEPT_BYTES_MAX:
+        if len(self._buffered) > KEPT_BYTES_MAX or self._pacing.kept_bytes > ALL_KEPT_BYTES_MAX:
             self.flush()
 
-    def _take(self) -> bytes:
-        data, self._kept, self._arrived_s = self._kept, b"", 0.0
+    def _take_buffered(self) -> bytes:
+        data, self._buffered, self._arrived_s = self._buffered, b"", 0.0
         self._pacing.kept_bytes -= len(data)
         return data
 
@@ -126,9 +134,9 @@ class PacedInput(asyncio.Protocol):
             return
         has_eof, self._has_eof = self._has_eof, False
         try:
-            if data := self._take():
-                self._above.data_received(data)
-            if has_eof and not self._above.eof_received():
+            if data := self._take_buffered():
+                self._upper_protocol.data_received(data)
+            if has_eof and not self._upper_protocol.eof_received():
                 self._socket.close()
         except Exception:
             self._socket.abort()
@@ -143,7 +151,7 @@ class PacedInput(asyncio.Protocol):
             self._arrived_s = 0.0
             self._pacing.admission.remove(self)
             self._pacing.pacer.defer(self.flush)
-        elif not self._kept:
+        elif not self._buffered:
             self._pacing.pacer.run(self.flush)
         return True
 
@@ -153,12 +161,12 @@ class PacedInput(asyncio.Protocol):
         return (
             self._arrived_s > 0
             and perf_counter() - self._arrived_s >= GIVEN_UP_S
-            and cast("Handshaker", self._above).is_bare_handshake(self._kept)
+            and cast("Handshaker", self._upper_protocol).is_bare_handshake(self._buffered)
             and not self._has_bytes_in_kernel
         )
 
     def _discard(self) -> None:
-        self._take()
+        self._take_buffered()
         self._pacing.given_up.warn(GIVEN_UP, key=GIVEN_UP)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -166,19 +174,19 @@ class PacedInput(asyncio.Protocol):
         if self._has_given_up:
             exc = None
             self._discard()
-        self._socket = GONE
+        self._socket = LOST_SOCKET
         self._pacing.admission.remove(self)
         try:
-            if (data := self._take()) and exc is not None:
-                self._above.data_received(data)
+            if (data := self._take_buffered()) and exc is not None:
+                self._upper_protocol.data_received(data)
         finally:
-            self._above.connection_lost(exc)
+            self._upper_protocol.connection_lost(exc)
 
     def pause_writing(self) -> None:
-        self._above.pause_writing()
+        self._upper_protocol.pause_writing()
 
     def resume_writing(self) -> None:
-        self._above.resume_writing()
+        self._upper_protocol.resume_writing()
 
 
 def paced_input_of(transport: asyncio.BaseTransport | None) -> PacedInput | None:

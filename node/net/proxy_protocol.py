@@ -76,7 +76,7 @@ class _HeaderReader(asyncio.Protocol):
             # Without a port, the connection would have no name.
             source = source._replace(port=source.port or self.peer.port)
             extra = {"peername": source, "sockname": target, "proxy_host": self.peer.host}
-            transport = cast("asyncio.Transport", _Relayed(transport, extra))
+            transport = cast("asyncio.Transport", _ProxiedTransport(transport, extra))
         self._switch_protocol(transport, bytes(self._data[header.size_bytes :]))
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
@@ -90,7 +90,7 @@ class _HeaderReader(asyncio.Protocol):
             protocol.data_received(rest)
 
 
-class _Relayed:
+class _ProxiedTransport:
     """A transport that shows the addresses of a header in place of those of its socket."""
 
     __slots__ = ("_extra", "_transport")

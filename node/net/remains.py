@@ -53,11 +53,11 @@ class Remains(Socketless):
         loop = asyncio.get_running_loop()
         self._descriptor = descriptor
         self._is_paused = is_paused
-        self._next: asyncio.Handle | None = loop.call_soon(self._pass_on, first)
+        self._next_step_handle: asyncio.Handle | None = loop.call_soon(self._pass_on, first)
         self._deadline = loop.call_later(REMAINS_S_MAX, self._give_up)
 
     def _pass_on(self, data: bytes) -> None:
-        self._next = None
+        self._next_step_handle = None
         self._protocol.data_received(data)
         if self._descriptor < 0 or len(data) < READ_BYTES:
             self.abort()
@@ -66,11 +66,11 @@ class Remains(Socketless):
             self._on_ready()
 
     def _on_ready(self) -> None:
-        if self._next is None and not (self._is_paused or self._is_closed):
-            self._next = asyncio.get_running_loop().call_soon(self._read_next)
+        if self._next_step_handle is None and not (self._is_paused or self._is_closed):
+            self._next_step_handle = asyncio.get_running_loop().call_soon(self._read_next)
 
     def _read_next(self) -> None:
-        self._next = None
+        self._next_step_handle = None
         if data := _read(self._descriptor):
             self._pass_on(data)
         else:
@@ -86,8 +86,8 @@ class Remains(Socketless):
 
     def _on_abort(self) -> None:
         self._deadline.cancel()
-        if self._next is not None:
-            self._next.cancel()
+        if self._next_step_handle is not None:
+            self._next_step_handle.cancel()
         if self._descriptor >= 0:
             os.close(self._descriptor)
 

@@ -55,5 +55,5 @@ class Socketless(asyncio.Transport):
     close = write_eof = abort
 
 
-GONE: Final = Socketless(asyncio.Protocol(), {}, is_closed=True)
+LOST_SOCKET: Final = Socketless(asyncio.Protocol(), {}, is_closed=True)
 """In place of a socket that is lost. A call to that one might raise."""

@@ -44,7 +44,7 @@ def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[s
         named: list[_Target] = list(dict.fromkeys([(family, target) for family, *_, target in infos]))
         for family, target in named + _other_family(named):
             try:
-                sockets.append(_bound(family, target, is_shared=is_shared))
+                sockets.append(_bind_socket(family, target, is_shared=is_shared))
             except OSError as error:
                 if error.errno in (errno.EADDRNOTAVAIL, errno.EAFNOSUPPORT):
                     missing = error  # a name may have an IPv6 address on a machine that has none
@@ -72,7 +72,7 @@ def _other_family(named: list[_Target]) -> list[_Target]:
     return [(other, (everywhere, port)) for other, everywhere in _EVERYWHERE.items() if other != family]
 
 
-def _bound(family: int, target: tuple[Any, ...], *, is_shared: bool) -> socket.socket:
+def _bind_socket(family: int, target: tuple[Any, ...], *, is_shared: bool) -> socket.socket:
     server = socket.socket(family, socket.SOCK_STREAM)
     try:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -31,10 +31,10 @@ class UnfinishedHandshakes:
     def __init__(self, rejections: RejectionLog, *, evicted: str, late: str) -> None:
         self._rejections = rejections
         self._evicted = evicted
-        self._late = late.format(seconds=round(TIMEOUT_S))
+        self._timeout_text = late.format(seconds=round(TIMEOUT_S))
         self._waiting: dict[asyncio.Transport, tuple[float, asyncio.TimerHandle]] = {}  # the oldest first
-        self._begun: dict[asyncio.Transport, None] = {}
-        self._excused: dict[asyncio.Transport, asyncio.TimerHandle] = {}  # these wait for the node
+        self._partly_received: dict[asyncio.Transport, None] = {}
+        self._waiting_for_node: dict[asyncio.Transport, asyncio.TimerHandle] = {}  # these wait for the node
 
     def add(self, client: asyncio.Transport, waited_s: float = 0.0) -> None:
         """Wait for a client until `remove`. `waited_s` is what the earlier steps of its handshake have taken."""
@@ -43,20 +43,20 @@ class UnfinishedHandshakes:
         loop = asyncio.get_running_loop()
         self._waiting[client] = (
             loop.time(),
-            loop.call_later(TIMEOUT_S - waited_s, self._expire, client, self._late),
+            loop.call_later(TIMEOUT_S - waited_s, self._expire, client, self._timeout_text),
         )
 
     def note_begun(self, client: asyncio.Transport) -> None:
         """The node keeps a part of this client's handshake, and waits for the rest."""
-        self._begun[client] = None
-        if len(self._begun) > BEGUN_MAX:
-            self.abort(next(iter(self._begun)), self._evicted.format(count=BEGUN_MAX))
+        self._partly_received[client] = None
+        if len(self._partly_received) > BEGUN_MAX:
+            self.abort(next(iter(self._partly_received)), self._evicted.format(count=BEGUN_MAX))
 
     def remove(self, client: asyncio.Transport) -> float:
         """Wait no longer. Returns how long the wait was; 0 if the client is not in the list."""
-        self._begun.pop(client, None)
-        if client in self._excused:
-            self._excused.pop(client).cancel()
+        self._partly_received.pop(client, None)
+        if client in self._waiting_for_node:
+            self._waiting_for_node.pop(client).cancel()
         if client not in self._waiting:
             return 0.0
         since_s, timer = self._waiting.pop(client)
@@ -69,8 +69,8 @@ class UnfinishedHandshakes:
             self.remove(client)
         elif paced is not None and paced.has_unread:
             self.remove(client)
-            self._excused[client] = asyncio.get_running_loop().call_later(
-                TIMEOUT_S, self._expire, client, self._late
+            self._waiting_for_node[client] = asyncio.get_running_loop().call_later(
+                TIMEOUT_S, self._expire, client, self._timeout_text
             )
         else:
             self.abort(client, reason)
@@ -85,7 +85,7 @@ class UnfinishedHandshakes:
 
     def close(self) -> None:
         """Abort all that wait, without a line in the log."""
-        for client in [*self._waiting, *self._excused]:
+        for client in [*self._waiting, *self._waiting_for_node]:
             self.remove(client)
             client.abort()
 

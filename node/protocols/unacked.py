@@ -62,7 +62,7 @@ class UnackedWindow:
         if uncommitted:
             runs = self._runs[self._head :] + uncommitted
             runs.sort()
-            self._runs, self._head = _joined(runs), 0
+            self._runs, self._head = _join_runs(runs), 0
             self.count += sum([last - first + 1 for first, last, _, _ in uncommitted])
 
     def record(self, consumer: int, first_id: int, count: int) -> int:
@@ -109,7 +109,7 @@ class UnackedWindow:
         first, _, consumer, first_id = self._runs[at]
         self._cut(at, first, tag)
         taken.append((consumer, first_id, first_id + tag - first))
-        return merged(taken)
+        return merge_adjacent(taken)
 
     def take(self, first_tag: int, last_tag: int) -> tuple[Deliveries, int | None]:
         """Take the deliveries from `first_tag` to `last_tag`. Each of them should be unacknowledged.
@@ -131,13 +131,13 @@ class UnackedWindow:
         while tag <= last_tag:
             at = self._index_of(tag)
             if at is None:
-                return merged(taken), tag
+                return merge_adjacent(taken), tag
             first, last, consumer, first_id = self._runs[at]
             until = min(last, last_tag)
             self._cut(at, tag, until)
             taken.append((consumer, first_id + tag - first, first_id + until - first))
             tag = until + 1
-        return merged(taken), None
+        return merge_adjacent(taken), None
 
     def _take_oldest_runs(self, first_tag: int, last_tag: int, taken: Deliveries) -> int:
         """Whole runs need no search and no cut, and in a fanout each delivery is one. Returns the next tag."""
@@ -163,7 +163,7 @@ class UnackedWindow:
             low, high = max(first, first_tag), min(last, last_tag)
             self._cut(bisect_left(runs, low, lo=self._head, key=_LAST_TAG), low, high)
             taken.append((consumer, first_id + low - first, first_id + high - first))
-        return merged(taken)
+        return merge_adjacent(taken)
 
     def runs_within(self, first_tag: int, last_tag: int) -> list[Run]:
         """The runs that `take_within` would take from. They stay, and may reach beyond the range."""
@@ -184,7 +184,7 @@ class UnackedWindow:
         self._runs.clear()
         self._head = 0
         self.count = 0
-        return merged(taken)
+        return merge_adjacent(taken)
 
     def _index_of(self, tag: int) -> int | None:
         at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG) - 1
@@ -221,7 +221,7 @@ def unknown_tag(tag: int) -> PreconditionFailed:
     return PreconditionFailed(f"unknown delivery tag {tag}")
 
 
-def merged(taken: Deliveries) -> Deliveries:
+def merge_adjacent(taken: Deliveries) -> Deliveries:
     """Join neighbours that belong to the same consumer."""
     if len(taken) < 2:
         return taken
@@ -235,7 +235,7 @@ def merged(taken: Deliveries) -> Deliveries:
     return joined
 
 
-def _joined(ascending: list[Run]) -> list[Run]:
+def _join_runs(ascending: list[Run]) -> list[Run]:
     """Join runs that follow each other without a gap."""
     joined = [ascending[0]]
     for run in ascending[1:]:

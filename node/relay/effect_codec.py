@@ -6,13 +6,15 @@ from typing import Any, Final
 
 from node.broker.attempts import FAILURES_MASK
 from node.broker.effects import (
-    AskedToLeave,
+    ActiveConsumerChanged,
     Cancelled,
-    Challenged,
-    Dated,
+    ChunkedReply,
     Deliver,
     DeliverMany,
+    DeliveryTimes,
     GetResult,
+    LivenessChallenge,
+    LivenessConfirmed,
     Overflowed,
     QueueEffect,
     QueueState,
@@ -21,25 +23,33 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
-    Rope,
     SessionOpened,
     Slice,
     StaleIds,
     TakenOver,
-    Traced,
-    TurnChanged,
-    Vouched,
+    TakeoverRequested,
+    TracedDelivery,
 )
 
 DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
-OPENED, TAKEN_OVER, BLOB, CHALLENGED, VOUCHED, ASKED_TO_LEAVE, TRACED, DATED, TURN_CHANGED = range(10, 19)
-OPENED_STALE, DELIVER_MANY = 19, 20
+(
+    SESSION_OPENED,
+    TAKEN_OVER,
+    BLOB,
+    LIVENESS_CHALLENGE,
+    LIVENESS_CONFIRMED,
+    TAKEOVER_REQUESTED,
+    TRACED,
+    DELIVERY_TIMES,
+    ACTIVE_CONSUMER_CHANGED,
+) = range(10, 19)
+SESSION_OPENED_WITH_STALE_IDS, DELIVER_MANY = 19, 20
 REFUSED = 21
 IS_LATE, IS_ORDERED = 1, 2
 """The flags of a `DELIVER`."""
 REJECTIONS: Final = tuple(Rejection)
 
-Next = Callable[[], int]
+ReadInteger = Callable[[], int]
 
 
 def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slice], list[bytes]]:
@@ -67,11 +77,11 @@ def encode(items: Iterable[tuple[int, list[Any]]]) -> tuple[list[int], list[Slic
                 numbers.append(len(effect.slices))
                 _encode_slices(effect.slices, numbers)
                 slices += effect.slices
-            elif kind is Traced:
+            elif kind is TracedDelivery:
                 numbers += (TRACED, len(blobs), *effect[:-2])
                 blobs += (effect.event.encode(), effect.trace_flag)
-            elif kind is Dated:
-                numbers += (DATED, effect.consumer, effect.end, len(effect.times))
+            elif kind is DeliveryTimes:
+                numbers += (DELIVERY_TIMES, effect.consumer, effect.end, len(effect.times))
                 numbers += chain.from_iterable(effect.times)
             else:
                 numbers += (_PLAIN_TAGS[kind], *effect)
@@ -97,11 +107,11 @@ def _encode_reply(
     elif isinstance(value, QueueState):
         numbers += (STATE, request_id, *value)
     elif isinstance(value, SessionOpened):
-        numbers += (OPENED_STALE, *value.stale_ids) if value.stale_ids else (OPENED,)
+        numbers += (SESSION_OPENED_WITH_STALE_IDS, *value.stale_ids) if value.stale_ids else (SESSION_OPENED,)
         numbers += (request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
         numbers += (len(value.released), *value.released, value.has_will_pending, value.generation)
         numbers += (len(value.pinned_qos), *chain.from_iterable(value.pinned_qos), value.removed_qos + 1)
-    elif isinstance(value, bytes | Rope):
+    elif isinstance(value, bytes | ChunkedReply):
         numbers += (BLOB, request_id, len(blobs))
         blobs.append(bytes(value))
     else:
@@ -127,7 +137,7 @@ def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> l
     return effects
 
 
-def _slices(take: Next) -> list[Slice]:
+def _slices(take: ReadInteger) -> list[Slice]:
     slices = []
     for _ in range(take()):
         place, flag, attempts = (take(), take(), take(), take(), take()), take(), take()
@@ -137,23 +147,23 @@ def _slices(take: Next) -> list[Slice]:
     return slices
 
 
-def _deliver(take: Next) -> Deliver:
+def _deliver(take: ReadInteger) -> Deliver:
     consumer, flags = take(), take()
     return Deliver(consumer, _slices(take), bool(flags & IS_LATE), bool(flags & IS_ORDERED))
 
 
-def _deliver_many(take: Next) -> DeliverMany:
+def _deliver_many(take: ReadInteger) -> DeliverMany:
     each = range(take())
     return DeliverMany([take() for _ in each], [take() for _ in each], _slices(take))
 
 
-def _got(take: Next) -> Reply:
+def _got(take: ReadInteger) -> Reply:
     request_id, remaining = take(), take()
     first, *ahead = _slices(take)
     return Reply(request_id, GetResult(first, remaining, tuple(ahead)))
 
 
-def _opened(take: Next, stale_ids: StaleIds | None = None) -> Reply:
+def _decode_session_opened(take: ReadInteger, stale_ids: StaleIds | None = None) -> Reply:
     request_id, head = take(), (take(), bool(take()), take(), take())
     received = _pairs(take)
     released = tuple([take() for _ in range(take())])
@@ -163,16 +173,18 @@ def _opened(take: Next, stale_ids: StaleIds | None = None) -> Reply:
     return Reply(request_id, opened)
 
 
-def _traced(take: Next, blobs: Sequence[bytes]) -> Traced:
+def _decode_traced(take: ReadInteger, blobs: Sequence[bytes]) -> TracedDelivery:
     at = take()
-    return Traced._make([*[take() for _ in Traced._fields[:-2]], blobs[at].decode(), blobs[at + 1]])
+    return TracedDelivery._make(
+        [*[take() for _ in TracedDelivery._fields[:-2]], blobs[at].decode(), blobs[at + 1]]
+    )
 
 
-def _refusals(take: Next) -> tuple[Refusal, ...]:
+def _refusals(take: ReadInteger) -> tuple[Refusal, ...]:
     return tuple([(take(), take(), take(), bool(take())) for _ in range(take())])
 
 
-def _pairs(take: Next) -> tuple[tuple[int, int], ...]:
+def _pairs(take: ReadInteger) -> tuple[tuple[int, int], ...]:
     return tuple([(take(), take()) for _ in range(take())])
 
 
@@ -181,16 +193,16 @@ _PLAIN_TAGS: Final[dict[type, int]] = {
     Recall: RECALL,
     Rewound: REWOUND,
     TakenOver: TAKEN_OVER,
-    Challenged: CHALLENGED,
-    Vouched: VOUCHED,
-    AskedToLeave: ASKED_TO_LEAVE,
-    TurnChanged: TURN_CHANGED,
+    LivenessChallenge: LIVENESS_CHALLENGE,
+    LivenessConfirmed: LIVENESS_CONFIRMED,
+    TakeoverRequested: TAKEOVER_REQUESTED,
+    ActiveConsumerChanged: ACTIVE_CONSUMER_CHANGED,
 }
-_WITH_BLOBS: Final[dict[int, Callable[[Next, Sequence[bytes]], QueueEffect]]] = {
+_WITH_BLOBS: Final[dict[int, Callable[[ReadInteger, Sequence[bytes]], QueueEffect]]] = {
     BLOB: lambda take, blobs: Reply(take(), blobs[take()]),
-    TRACED: _traced,
+    TRACED: _decode_traced,
 }
-_DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
+_DECODERS: Final[dict[int, Callable[[ReadInteger], QueueEffect]]] = {
     DONE: lambda take: Reply(take(), None),
     COUNT: lambda take: Reply(take(), take()),
     REJECTED: lambda take: Reply(take(), REJECTIONS[take()]),
@@ -203,12 +215,14 @@ _DECODERS: Final[dict[int, Callable[[Next], QueueEffect]]] = {
     CANCELLED: lambda take: Cancelled(take()),
     RECALL: lambda take: Recall(take(), bool(take()), bool(take())),
     REWOUND: lambda take: Rewound(take()),
-    OPENED: _opened,
-    OPENED_STALE: lambda take: _opened(take, StaleIds(take(), take(), take())),
+    SESSION_OPENED: _decode_session_opened,
+    SESSION_OPENED_WITH_STALE_IDS: lambda take: _decode_session_opened(
+        take, StaleIds(take(), take(), take())
+    ),
     TAKEN_OVER: lambda take: TakenOver(take(), bool(take())),
-    CHALLENGED: lambda take: Challenged(take(), take(), take()),
-    VOUCHED: lambda take: Vouched(take()),
-    ASKED_TO_LEAVE: lambda take: AskedToLeave(take(), take(), take(), take()),
-    DATED: lambda take: Dated(take(), take(), list(_pairs(take))),
-    TURN_CHANGED: lambda take: TurnChanged(take(), bool(take())),
+    LIVENESS_CHALLENGE: lambda take: LivenessChallenge(take(), take(), take()),
+    LIVENESS_CONFIRMED: lambda take: LivenessConfirmed(take()),
+    TAKEOVER_REQUESTED: lambda take: TakeoverRequested(take(), take(), take(), take()),
+    DELIVERY_TIMES: lambda take: DeliveryTimes(take(), take(), list(_pairs(take))),
+    ACTIVE_CONSUMER_CHANGED: lambda take: ActiveConsumerChanged(take(), bool(take())),
 }

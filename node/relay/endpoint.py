@@ -19,7 +19,7 @@ from cluster.replication.relay import ReadEntry
 from node.broker.effects import PartlyLost, Slice
 from node.limits import NEVER_MS
 from node.relay import payload
-from node.relay.frames import MALFORMED, PUSHED_BYTES_MAX, FrameCodec, read_excerpts
+from node.relay.frames import DECODE_ERRORS, PUSHED_BYTES_MAX, FrameCodec, read_excerpts
 from node.relay.payload import Span
 
 FETCH_SPANS_MAX = 1_024
@@ -62,20 +62,24 @@ class RelayEndpoint:
         self._answered_bytes = 0  # since the last tick
         self.unsent_bytes: Callable[[], int] = lambda: 0
         self._large: dict[_RequestKey, RecordsRequest] = {}  # those that wait for their turn
-        self._unsent: set[_RequestKey] = set()  # their large answers may not have left yet
+        self._unsent_answers: set[_RequestKey] = set()  # their large answers may not have left yet
         self.frames, self.cache = frames, frames.cache
         self.fetches = 0  # for the metrics
         messenger.on(RecordsRequest, self._receive_request)
         messenger.on(RecordsReply, self._receive_reply)
         # By group and first span: the leader that was asked, and when to ask again.
         self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
-        self._waiting: dict[_RequestKey, RecordsRequest] = {}
+        self._waiting_for_disk: dict[_RequestKey, RecordsRequest] = {}
 
     @property
     def is_busy(self) -> bool:
         """Whether `tick` is needed in each tick. If not, it only takes note of the budget."""
         return bool(
-            self.cache.size_bytes or self._answered_bytes or self._unsent or self._large or self._fetches
+            self.cache.size_bytes
+            or self._answered_bytes
+            or self._unsent_answers
+            or self._large
+            or self._fetches
         )
 
     def tick(self) -> None:
@@ -83,8 +87,8 @@ class RelayEndpoint:
         self.cache.budget_bytes = self._budget_bytes()
         self.cache.expire(now_ms)
         was_spent, self._answered_bytes = self._is_spent, 0
-        if self._unsent and not self.unsent_bytes():
-            self._unsent.clear()
+        if self._unsent_answers and not self.unsent_bytes():
+            self._unsent_answers.clear()
         while self._large and self._has_room_for_large:
             key = next(iter(self._large))
             with suppress(PeerProtocolError):
@@ -98,7 +102,7 @@ class RelayEndpoint:
 
     def serve_waiting(self) -> None:
         """Answer the requests whose first entry has come from the disk."""
-        waiting, self._waiting = self._waiting, {}
+        waiting, self._waiting_for_disk = self._waiting_for_disk, {}
         for (node, _, _), request in waiting.items():
             with suppress(PeerProtocolError):  # its link ends when it repeats the request
                 self._receive_request(node, request)
@@ -121,7 +125,7 @@ class RelayEndpoint:
 
     def _receive_request(self, node: int, request: RecordsRequest) -> None:
         key = (node, request.group, Span._make(request.spans[0]))
-        if key not in self._large and key not in self._unsent:
+        if key not in self._large and key not in self._unsent_answers:
             self._answer(key, request, is_its_turn=False)
 
     def _answer(self, key: _RequestKey, request: RecordsRequest, *, is_its_turn: bool) -> None:
@@ -134,21 +138,21 @@ class RelayEndpoint:
             excerpts = (
                 [] if self._is_spent else list(read_excerpts(self._read, group, spans, self.frames.outlines))
             )
-        except MALFORMED as error:
+        except DECODE_ERRORS as error:
             raise PeerProtocolError(
                 f"a request for records that group {group} never had: {error!r}"
             ) from error
         if self.frames.outlines is not None and spans[len(excerpts) :]:
             self.frames.outlines.prefetch(group, spans[len(excerpts) :])
         if self._is_spent or (not excerpts and self._is_cold(group, spans[0].index)):
-            if len(self._waiting) < WAITING_MAX:
-                self._waiting[key] = request
+            if len(self._waiting_for_disk) < WAITING_MAX:
+                self._waiting_for_disk[key] = request
             return
         if excerpts and len(excerpts[-1][1]) > PUSHED_BYTES_MAX:
             if len(excerpts) > 1:
                 excerpts.pop()  # those before it need not wait
             elif is_its_turn or (not self._large and self._has_room_for_large):
-                self._unsent.add(key)
+                self._unsent_answers.add(key)
             else:
                 if len(self._large) < WAITING_MAX:
                     self._large[key] = request
@@ -161,7 +165,7 @@ class RelayEndpoint:
     def _receive_reply(self, node: int, reply: RecordsReply) -> None:
         try:
             excerpts = payload.unpack(reply.payload)[1]
-        except MALFORMED as error:
+        except DECODE_ERRORS as error:
             raise PeerProtocolError(f"malformed records of group {reply.group}: {error!r}") from error
         self._receive_pending(node, reply.group, reply.repairing)
         if excerpts:

@@ -25,7 +25,7 @@ DATA_BYTES_MAX = 1 << 20
 PUSHED_BYTES_MAX = 1 << 20
 """A larger excerpt waits for its fetch. Otherwise all shards would copy theirs for all gateways at once."""
 
-MALFORMED = (ValueError, LookupError, StopIteration, struct.error, commands.MalformedCommand)
+DECODE_ERRORS = (ValueError, LookupError, StopIteration, struct.error, commands.MalformedCommand)
 
 
 class FrameCodec:
@@ -53,7 +53,7 @@ class FrameCodec:
         try:
             numbers, excerpts, blobs = payload.unpack(packed)
             effects = effect_codec.decode(iter(numbers), after, blobs)
-        except MALFORMED as error:
+        except DECODE_ERRORS as error:
             raise PeerProtocolError(f"malformed effects of group {group}: {error!r}") from error
         if excerpts:
             self.cache.add(group, packed, excerpts, now_ms)

@@ -46,13 +46,14 @@ class ClientPorts:
         # A factory imports its protocol. Once the node runs, that would hold up its peers and its health checks.
         self._sessions = {port: sessions_of(config, port) for port, _ in configured_ports(config)}
         self._sessions_of = sessions_of
-        self._listening: dict[ClientPort, list[socket.socket]] = {}  # empty while the node accepts nobody
+        # Empty while the node accepts nobody.
+        self._listening_sockets: dict[ClientPort, list[socket.socket]] = {}
         self._websockets = WebSockets()
 
     async def start(self, bound: BoundPorts) -> None:
         for port, listening in bound.items():
             await self._listener.start(listening, self._sessions[port], self._layers_of(port))
-            self._listening[port] = listening
+            self._listening_sockets[port] = listening
 
     async def reopen(self, *, is_shared: bool = False) -> None:
         """Bind all ports and `start`. Raises StartupError."""
@@ -80,11 +81,11 @@ class ClientPorts:
             for port in added:
                 self._sessions[port] = self._sessions_of(config, port)
                 logger.info("node %s opens %s (%s)", config.name, wanted[port], port.setting)
-            if self._listening:
+            if self._listening_sockets:
                 sockets.pop_all()
                 await self.start(added)
         for port in [port for port in self._sessions if port not in wanted]:
-            self._listener.close_port(self._listening.pop(port, []), self._sessions.pop(port))
+            self._listener.close_port(self._listening_sockets.pop(port, []), self._sessions.pop(port))
             logger.info("node %s closes its port %s", config.name, port.setting)
 
     async def follow_retirement(
@@ -107,7 +108,7 @@ class ClientPorts:
 
     def stop_accepting(self) -> None:
         self._listener.stop_accepting()
-        self._listening.clear()
+        self._listening_sockets.clear()
         self._websockets.unfinished.close()
 
     def _layers_of(self, port: ClientPort) -> Callable[[ProtocolFactory], ProtocolFactory]:

@@ -30,7 +30,7 @@ from node.storage.data_directory import OPEN_TO_GUEST, write_file
 logger = logging.getLogger(__name__)
 
 ADMINISTRATOR = "administrator"
-ALL = Permission(".*", ".*", ".*")
+ALL_PERMISSIONS = Permission(".*", ".*", ".*")
 FIRST_START = "first-start"
 """This file is in a founder's store until its cluster has the configured user."""
 
@@ -117,7 +117,7 @@ class DefaultUser:
         user = metadata.accounts.user(name)
         is_correct = await asyncio.to_thread(verify_password, user, self._config.default_password)
         if self._config.reset_default_user:
-            has_all_permissions = metadata.accounts.permission(name, "/") == ALL
+            has_all_permissions = metadata.accounts.permission(name, "/") == ALL_PERMISSIONS
             if user is None or not is_correct or not has_all_permissions or ADMINISTRATOR not in user.tags:
                 await self._store(secrets.token_bytes(SALT_SIZE_BYTES))
                 logger.warning(
@@ -141,4 +141,6 @@ class DefaultUser:
 
     def _permit(self) -> None:
         for vhost in dict.fromkeys(("/", self._config.default_vhost)):
-            self._administration.send(changes.set_permissions(0, self._config.default_user, vhost, *ALL))
+            self._administration.send(
+                changes.set_permissions(0, self._config.default_user, vhost, *ALL_PERMISSIONS)
+            )

@@ -89,7 +89,7 @@ class Discoverer:
             if self._peers or self._config.seeds:
                 await self._discovery.listen(*self._config.cluster)
             while not stop.is_set():
-                outcome = await self._try(await self._inquire())
+                outcome = await self._try_round(await self._inquire())
                 if isinstance(outcome, DiscoveryResult):
                     return outcome
                 self._set_reason(outcome)
@@ -129,9 +129,9 @@ class Discoverer:
         if not (members := self._members_among(kept)):
             return None
         # A founder's query could get the record of a cluster that it has left.
-        return await (self._join(members) if left else self._try(answers))
+        return await (self._join(members) if left else self._try_round(answers))
 
-    async def _try(self, answers: Answers) -> DiscoveryResult | str:
+    async def _try_round(self, answers: Answers) -> DiscoveryResult | str:
         """One round. Returns what the node waits for, unless it has a cluster now."""
         local = self._local
         members = self._members_among(answers)
@@ -150,7 +150,7 @@ class Discoverer:
         # After a change of the roster, the place of a name in `peers` may no longer be its id.
         if record is None or any(reply.revision > local.roster.revision for reply in received):
             return self._waiting_reason(replies, answers)
-        if not is_existing and (doubtful := self._doubtful(answers)):
+        if not is_existing and (doubtful := self._inconclusive_answers(answers)):
             return f"bootstraps no cluster while a seed may have one: {describe_answers(doubtful)}"
         local.enter(record.cluster, local.node, local.roster)
         return DiscoveryResult(record, received, is_complete=True)
@@ -206,7 +206,7 @@ class Discoverer:
             refusals[seed] = reply
         return f"cannot join: {describe_answers(refusals)}"
 
-    def _doubtful(self, answers: Answers) -> Answers:
+    def _inconclusive_answers(self, answers: Answers) -> Answers:
         """The seeds, apart from the peers, that may have the data of a cluster. A name that DNS denies has none."""
         peers = {tuple(peer.address) for peer in self._config.peers}
         cleared = {

@@ -38,7 +38,7 @@ class GuestWarning:
     def __init__(self, guest: Callable[[], UserRecord | None], admits: Callable[[str], bool]) -> None:
         self._guest = guest
         self._admits = admits
-        self._checked: UserRecord | None = None
+        self._checked_user: UserRecord | None = None
         self._has_default_password = False
         self._log_at_s = 0.0
 
@@ -60,8 +60,8 @@ class GuestWarning:
 
     async def check(self) -> None:
         """Only a changed user costs a hash."""
-        if (guest := self._guest()) != self._checked:
-            self._checked = guest
+        if (guest := self._guest()) != self._checked_user:
+            self._checked_user = guest
             self._has_default_password = guest is not None and await asyncio.to_thread(
                 verify_password, guest, "guest"
             )

@@ -16,7 +16,7 @@ from node.system.memory import CycleCollector, HeapTrimmer, trim
 
 INTERVAL_MS = 1_000
 COLLECT_MS = 600_000
-RESTING_INTERVALS = 5
+IDLE_INTERVALS_PER_CHECK = 5
 """A node in deep rest looks for alarms only in one of so many intervals. Most of them would end its rest."""
 
 
@@ -30,7 +30,7 @@ class Housekeeping:
     monitor: ClusterMonitor
     status: CoreStatus
     _trimmer: HeapTrimmer = field(init=False, default_factory=lambda: HeapTrimmer(trim))
-    _skipped: int = field(init=False, default=0)
+    _skipped_intervals: int = field(init=False, default=0)
     _is_stopped: bool = field(init=False, default=False)
 
     def start(self, driver: Driver) -> None:
@@ -50,8 +50,10 @@ class Housekeeping:
         self._trimmer.poll(
             frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes + tls.held_bytes
         )
-        self._skipped = (self._skipped + 1) % RESTING_INTERVALS if rest.is_deep else 0
-        if not self._skipped:
+        self._skipped_intervals = (
+            (self._skipped_intervals + 1) % IDLE_INTERVALS_PER_CHECK if rest.is_deep else 0
+        )
+        if not self._skipped_intervals:
             self.alarms.reclaim()
             self.resync_task.poll()
             self.monitor.poll(self.status.alarms())

@@ -24,7 +24,7 @@ from node.management.definitions.definitions import Definitions
 from node.management.definitions.files import merge, parse_definitions
 from node.management.definitions.importer import run_import
 from node.management.definitions.plan import ImportPlan
-from node.management.definitions.policies import LOADED
+from node.management.definitions.policies import LOADED_CHECKSUM_PARAMETER
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import Caller, UnansweredError
 from node.system.cooperative import clear_cooperatively
@@ -140,7 +140,7 @@ async def load(
 
 
 def _is_imported(core: NodeCore, file: DefinitionsFile) -> bool:
-    loaded = core.metadata.parameters.get("", "", LOADED)
+    loaded = core.metadata.parameters.get("", "", LOADED_CHECKSUM_PARAMETER)
     return loaded is not None and loaded.value == file.checksum
 
 
@@ -168,5 +168,7 @@ async def _import(administration: Administration, file: DefinitionsFile, plan: I
     await administration.change(
         caller,
         "definitions: imported",
-        lambda request_id: changes.set_parameter(request_id, "", "", LOADED, file.checksum),
+        lambda request_id: changes.set_parameter(
+            request_id, "", "", LOADED_CHECKSUM_PARAMETER, file.checksum
+        ),
     )

@@ -40,7 +40,7 @@ class LocalRoster:
         self.roster = self._first_roster({})
         self._stored: StoredRoster | None = None
         self._error = ""
-        self._saving = threading.Lock()
+        self._save_lock = threading.Lock()
 
     def recall(self, cluster: str, node: int) -> None:
         """Take up the membership of a former process. `node` is the id in the store, or 0 if that has none."""
@@ -110,7 +110,7 @@ class LocalRoster:
 
     def save(self) -> None:
         """Write the file, from any thread. A failure is logged once: the metadata has the roster too."""
-        with self._saving:
+        with self._save_lock:
             self._save()
 
     def _save(self) -> None:

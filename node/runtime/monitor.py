@@ -57,19 +57,22 @@ class ClusterMonitor:
         self._groups = groups
         self._names = names
         self._leaders: dict[int, int] = {}
-        self._version = self._reached()
+        self._version = self._reached_version()
         self._active_alarms: dict[str, None] = {}  # alarms by name
-        self._expired: dict[tuple[int, str], int] = {}  # (node, reason) -> groups, since the last poll
+        # (node, reason) -> groups, since the last poll.
+        self._expired_session_counts: dict[tuple[int, str], int] = {}
 
     def sessions_ended(self, expired: list[tuple[int, int, str]]) -> None:
         """This node, as a leader, ended the sessions of lost nodes: (group, node, reason)."""
         for _, node, reason in expired:
-            self._expired[node, reason] = self._expired.get((node, reason), 0) + 1
+            self._expired_session_counts[node, reason] = (
+                self._expired_session_counts.get((node, reason), 0) + 1
+            )
 
     def poll(self, alarms: list[AlarmStatus]) -> None:
-        for (node, reason), count in self._expired.items():
+        for (node, reason), count in self._expired_session_counts.items():
             logger.info("the sessions of node %s end in %d groups: %s", self._names[node], count, reason)
-        self._expired.clear()
+        self._expired_session_counts.clear()
         led: dict[int, list[str]] = {}
         for gid, group in self._groups.items():
             leader = group.leader
@@ -78,8 +81,8 @@ class ClusterMonitor:
                 led.setdefault(leader, []).append(str(gid))
         for leader, groups in sorted(led.items()):
             logger.info("node %s leads groups %s from now on", self._names[leader], ", ".join(groups))
-        if self._reached() > self._version:
-            self._version = self._reached()
+        if self._reached_version() > self._version:
+            self._version = self._reached_version()
             logger.info("the cluster has reached version %d: older programs are refused now", self._version)
         texts: dict[str, list[str]] = {}
         for alarm in alarms:
@@ -92,6 +95,6 @@ class ClusterMonitor:
                 logger.warning("alarm %s is over", name)
         self._active_alarms = dict.fromkeys(texts)
 
-    def _reached(self) -> int:
+    def _reached_version(self) -> int:
         """The version that all groups have reached. A gateway has none until a leader reports."""
         return min([group.version for group in self._groups.values() if group.version], default=0)

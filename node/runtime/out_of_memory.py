@@ -23,21 +23,21 @@ from node.system.memory import oom_kills
 
 logger = logging.getLogger(__name__)
 
-NOTE: Final = "warren.memory"
-NOTE_BYTES: Final = 4096
+MARKER_FILE: Final = "warren.memory"
+MARKER_BYTES: Final = 4096
 """It is overwritten in place, which needs no free space."""
 HOLD_S_MIN: Final = 30
 HOLD_S_MAX: Final = 960
 STABLE_S: Final = 600
 """After so long without a hold, an end is no relapse."""
 
-FAILED: Final = "ran out of memory"
-LOW: Final = "ended during a memory alarm, probably killed for its memory"
-KILLED: Final = "was probably killed by the kernel for its memory"
+CAUSE_FAILED: Final = "ran out of memory"
+CAUSE_LOW: Final = "ended during a memory alarm, probably killed for its memory"
+CAUSE_KILLED: Final = "was probably killed by the kernel for its memory"
 
 
 @dataclass(slots=True, frozen=True)
-class _Note:
+class _Marker:
     """`kills`: see `oom_kills`. `cause` is what an end would mean now, and `ends` how many there were in a row."""
 
     boot: str = ""
@@ -57,16 +57,16 @@ class OutOfMemory:
         kills: Callable[[], tuple[str, int]] = oom_kills,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._path, self._clock = directory / NOTE, clock
+        self._path, self._clock = directory / MARKER_FILE, clock
         boot, count = kills()
         last = self._read()
-        cause = last.cause or (KILLED if last.boot == boot and count > last.kills else "")
-        self._note = _Note(boot, count, ends=last.ends + 1 if cause else 0)
+        cause = last.cause or (CAUSE_KILLED if last.boot == boot and count > last.kills else "")
+        self._marker = _Marker(boot, count, ends=last.ends + 1 if cause else 0)
         self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
         self._ends_s: float | None = None  # of the hold
         self._what = f"the last process of this node {cause}" if cause else ""
         if cause:
-            self._what += f", {self._note.ends} times in a row" * (last.ends > 0)
+            self._what += f", {self._marker.ends} times in a row" * (last.ends > 0)
             self._what += f"; most was held by {last.holders}" * bool(last.holders)
             logger.warning("%s", self._what)
         self.write()
@@ -86,25 +86,25 @@ class OutOfMemory:
 
     def poll(self, guard: MemoryGuard, holders: str | None) -> bool:
         """Call this after each measurement, with `holders` during a memory alarm. True: the note needs a `write`."""
-        before, past_s = self._note, -1 if self._ends_s is None else self._clock() - self._ends_s
+        before, past_s = self._marker, -1 if self._ends_s is None else self._clock() - self._ends_s
         if self._what and past_s >= 0 and guard.available(LINK):
             self._what, self._ends_s, past_s = "", self._clock(), 0
         guard.is_holding_back = bool(self._what)
-        if before.cause != FAILED:
+        if before.cause != CAUSE_FAILED:
             ends = 0 if past_s >= STABLE_S and not self._what else before.ends
-            self._note = replace(
-                before, cause="" if holders is None else LOW, holders=holders or "", ends=ends
+            self._marker = replace(
+                before, cause="" if holders is None else CAUSE_LOW, holders=holders or "", ends=ends
             )
-        return self._note != before
+        return self._marker != before
 
     def fail(self, holders: Callable[[], str]) -> str:
         """An allocation has failed, and the process ends. Returns the cause, for the log."""
-        self._note = replace(self._note, cause=FAILED)
+        self._marker = replace(self._marker, cause=CAUSE_FAILED)
         self.write()
         with contextlib.suppress(MemoryError):
-            self._note = replace(self._note, holders=holders())
+            self._marker = replace(self._marker, holders=holders())
             self.write()
-        held = f"; most is held by {self._note.holders}" * bool(self._note.holders)
+        held = f"; most is held by {self._marker.holders}" * bool(self._marker.holders)
         return f"out of memory{held}; the next start holds back links and the readers of streams"
 
     def write(self) -> None:
@@ -112,18 +112,20 @@ class OutOfMemory:
         with contextlib.suppress(OSError):
             file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
             try:
-                os.write(file, json.dumps(asdict(self._note), ensure_ascii=False).encode().ljust(NOTE_BYTES))
+                os.write(
+                    file, json.dumps(asdict(self._marker), ensure_ascii=False).encode().ljust(MARKER_BYTES)
+                )
             finally:
                 os.close(file)
 
     def close(self) -> None:
-        if self._note.cause != FAILED:
+        if self._marker.cause != CAUSE_FAILED:
             with contextlib.suppress(OSError):
                 self._path.unlink()
 
-    def _read(self) -> _Note:
+    def _read(self) -> _Marker:
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
             stored = json.loads(self._path.read_bytes())
             kills, ends = int(stored["kills"]), max(int(stored["ends"]), 0)
-            return _Note(str(stored["boot"]), kills, str(stored["cause"]), str(stored["holders"]), ends)
-        return _Note()
+            return _Marker(str(stored["boot"]), kills, str(stored["cause"]), str(stored["holders"]), ends)
+        return _Marker()

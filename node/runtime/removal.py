@@ -10,7 +10,7 @@ from cluster.transport.seeds import Seeds
 from node.runtime.discovery import describe_answers, pause
 from node.runtime.local_roster import LocalRoster
 from node.runtime.monitor import CAUSES
-from node.storage.quarantine import FORMER, keep_for_ever, quarantine, quarantined
+from node.storage.quarantine import FORMER_SUFFIX, keep_for_ever, quarantine, quarantined
 
 logger = logging.getLogger(__name__)
 
@@ -69,5 +69,5 @@ def set_store_aside(store: Path, local: LocalRoster, *, is_empty: bool) -> None:
         logger.warning(
             "this node %s and was removed: it joins again, and keeps %s until it has caught up",
             CAUSES[tombstone.departure],
-            quarantine(store, local.cluster, suffix=FORMER),
+            quarantine(store, local.cluster, suffix=FORMER_SUFFIX),
         )

@@ -21,7 +21,7 @@ from node.system.memory import MemoryAlarm, usable_bytes
 
 POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
-RESTING_MS, DEEP_RESTING_MS = 1_000, 5_000
+IDLE_DISK_CHECK_MS, DEEP_IDLE_DISK_CHECK_MS = 1_000, 5_000
 """A node at rest writes nothing, so it measures its disk only so often."""
 CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
 """The disk alarm ends when so much more than the minimum is free, or when the minimum has been free for so long."""
@@ -58,7 +58,7 @@ class ResourceAlarms:
         self._measured_ms = 0
         # Measuring fills the reserve up, and that waits for a disk that stalls.
         self._thread = ThreadPoolExecutor(1, "disk-space")
-        self._measuring: asyncio.Future[str | None] | None = None
+        self._measurement: asyncio.Future[str | None] | None = None
         self.disk: str | None = None
         self._shortage: str | None = None  # of memory
 
@@ -74,13 +74,13 @@ class ResourceAlarms:
         if self._driver is None:
             return
         rest, now_ms = self._host.rest, self._host.clock.now_ms
-        pause_ms = DEEP_RESTING_MS if rest.is_deep else RESTING_MS if rest.is_on else 0
-        if now_ms - self._measured_ms > pause_ms - POLL_MS and self._measuring is None:
+        pause_ms = DEEP_IDLE_DISK_CHECK_MS if rest.is_deep else IDLE_DISK_CHECK_MS if rest.is_on else 0
+        if now_ms - self._measured_ms > pause_ms - POLL_MS and self._measurement is None:
             self._measured_ms = now_ms
-            self._measuring = asyncio.get_running_loop().run_in_executor(
+            self._measurement = asyncio.get_running_loop().run_in_executor(
                 self._thread, self._disk_alarm.poll, now_ms
             )
-            self._measuring.add_done_callback(self._on_measured)
+            self._measurement.add_done_callback(self._on_measured)
         shortage = self._memory_alarm.poll()
         if shortage and not self._shortage:
             self._holders.restart()
@@ -97,7 +97,7 @@ class ResourceAlarms:
         return self._shortage and self._holders.alarm(self._shortage)
 
     def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
-        self._measuring = None
+        self._measurement = None
         self.disk = measured.result()
         self._report_shortage()
 

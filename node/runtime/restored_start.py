@@ -31,12 +31,12 @@ class RestoredStart:
     def __init__(self, config: Config, directory: DataDirectory) -> None:
         self._config = config
         self._directory = directory
-        self._restored = config.data / restored_store.RESTORED
+        self._restored_path = config.data / restored_store.RESTORED
         self._store = config.data / "store"
 
     @property
     def is_pending(self) -> bool:
-        return self._restored.exists()
+        return self._restored_path.exists()
 
     def resume(self) -> None:
         """Before the store opens: refuse an interrupted or misplaced restore, and finish an interrupted `found`."""
@@ -52,19 +52,19 @@ class RestoredStart:
         if not self._directory.has_identity and not is_restore_target(self._config):
             # Another node would bootstrap an empty cluster, and this one would join it.
             raise StartupError(
-                f"{self._restored} holds a backup, but this node founds no cluster: restore on the node whose "
+                f"{self._restored_path} holds a backup, but this node founds no cluster: restore on the node whose "
                 f"name sorts first in peers, and empty {self._config.data}"
             )
         if self._directory.has_identity and not self._store.exists():
-            with self._described():
+            with self._translate_errors():
                 restored_store.activate(self._config.data, self._store)
 
     def found(self, cluster: str) -> BootstrapRecord:
         """Replace the closed, empty store by the restored one, as the only founder's. The identity file commits it."""
         config = self._config
-        with self._described():
+        with self._translate_errors():
             environment = Environment(
-                self._restored,
+                self._restored_path,
                 cluster=config.cluster_name,
                 node=config.name,
                 map_bytes=config.store_size_bytes_max,
@@ -86,11 +86,11 @@ class RestoredStart:
             "the restored backup is not used, because the other nodes have a cluster: this node joins it; "
             "to go back to the backup, stop all nodes, empty their data directories, and restore again"
         )
-        with self._described():
-            restored_store.discard(self._restored)
+        with self._translate_errors():
+            restored_store.discard(self._restored_path)
 
     @contextmanager
-    def _described(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except StoreError as error:

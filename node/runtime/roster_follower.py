@@ -46,8 +46,8 @@ class RosterFollower:
         self._network = network
         self._adopt = adopt
         self._on_change = on_change
-        self._followed: Roster | None = None
-        self._saving: asyncio.Future[None] | None = None
+        self._current_roster: Roster | None = None
+        self._save_future: asyncio.Future[None] | None = None
 
     def adopt(self, roster: Roster) -> None:
         """Take a roster from a peer. The links follow at once, because that peer may be a member only by this one."""
@@ -61,9 +61,9 @@ class RosterFollower:
     def follow(self) -> None:
         """Go by the roster of the core."""
         local, roster = self._local, self._membership.roster
-        if roster is not self._followed:
-            log_roster_change(self._followed or roster, roster)
-            self._followed = local.roster = roster
+        if roster is not self._current_roster:
+            log_roster_change(self._current_roster or roster, roster)
+            self._current_roster = local.roster = roster
             self._network.set_peers({} if local.is_removed else local.peers)
             self._save()
             self._on_change(roster)
@@ -84,8 +84,8 @@ class RosterFollower:
                 self._learn(await seeds.inquire(self._local.addresses.seeds(self._membership.roster)))
 
     async def close(self) -> None:
-        if self._saving is not None:
-            await self._saving
+        if self._save_future is not None:
+            await self._save_future
         if not self._local.is_saved:
             self._local.save()
 
@@ -97,8 +97,8 @@ class RosterFollower:
     def _save(self) -> None:
         if self._local.roster.generation > self._local.saved_generation:
             self._local.save()  # before any write that follows from it: it fences the nodes that a recovery gave up
-        elif not self._local.is_saved and (self._saving is None or self._saving.done()):
-            self._saving = asyncio.get_running_loop().run_in_executor(None, self._local.save)
+        elif not self._local.is_saved and (self._save_future is None or self._save_future.done()):
+            self._save_future = asyncio.get_running_loop().run_in_executor(None, self._local.save)
 
 
 async def admit(

@@ -38,7 +38,7 @@ from node.session.monitoring.sender import BoundedSender
 from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
 from node.session.publishing.router import Router
-from node.session.topology.cohorts import Cohorts
+from node.session.topology.cohorts import RequestBatcher
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
@@ -151,7 +151,7 @@ class SessionContext:
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(self.requests, self.consumers)
         self.stream_names = StreamNames(self.requests, self.memory, self.moves)
-        self.cohorts = Cohorts(node)
+        self.cohorts = RequestBatcher(node)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)

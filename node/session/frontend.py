@@ -16,18 +16,18 @@ from typing import Any, Final
 from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.effects import (
     ALL_REFUSED,
+    ActiveConsumerChanged,
     Cancelled,
-    Challenged,
-    Dated,
     Deliver,
     DeliverMany,
-    Probed,
+    DeliveryTimes,
+    LivenessChallenge,
+    LivenessConfirmed,
+    QueueProbed,
     Recall,
     Reply,
     Rewound,
-    Traced,
-    TurnChanged,
-    Vouched,
+    TracedDelivery,
 )
 from node.broker.metadata.effects import LimitsChanged, QueueDeleted, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.records import Scope
@@ -35,7 +35,7 @@ from node.broker.queues import commands
 from node.broker.topics.subscriptions import SubscriptionsChanged
 from node.connection.lifecycle import CLOSED, State
 from node.errors import ConnectionForced
-from node.limits import OVERTIME_MS, RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.limits import OVERLOAD_EXTENSION_MS, RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
 from node.session.access.connection_limits import count_open
 from node.session.access.remote_grant import Answers
 from node.session.access.revocation import Revocation
@@ -86,20 +86,36 @@ class Frontend:
     """
 
     __slots__ = (
-        "_condemned", "_context", "_fanouts", "_held", "_is_cut_off", "_is_retired", "_lapsed", "_lease", "_node",
-        "_revocation", "_sessions", "_undecided", "_withheld", "effect_handlers", "is_draining",
-        "lag_control", "left_over", "moves", "services",
+        "_context",
+        "_fanouts",
+        "_held",
+        "_is_cut_off",
+        "_is_retired",
+        "_lapsed",
+        "_lease",
+        "_node",
+        "_pending_close_reasons",
+        "_revocation",
+        "_sessions",
+        "_undecided_clients",
+        "_withheld_output",
+        "effect_handlers",
+        "is_draining",
+        "lag_control",
+        "left_over",
+        "moves",
+        "services",
     )  # fmt: skip
 
     def __init__(self, options: SessionOptions, node: NodeInterface) -> None:
         self._node = node
         self._sessions: dict[int, ClientSession] = {}  # by connection
-        self._undecided: dict[int, UndecidedClient] = {}
-        self._condemned: dict[int, str] = {}  # why each is closed, while it waits in `Closes`
+        self._undecided_clients: dict[int, UndecidedClient] = {}
+        self._pending_close_reasons: dict[int, str] = {}  # why each is closed, while it waits in `Closes`
         self._context = SessionContext(options, node, self._sessions)
         self._revocation = Revocation(self._context, self._sessions)
         self._fanouts = Fanouts(self._context.consumers)
-        self._withheld = WithheldOutput()
+        self._withheld_output = WithheldOutput()
         self._lease = node.lease
         self._held = HeldInput(self._sessions, self._context.pressure.paused, self._context.outputs)
         self.lag_control = self._context.lag_control
@@ -107,9 +123,9 @@ class Frontend:
         self.effect_handlers: dict[type, Callable[[Any], None]] = {
             Rewound: self._on_rewound,
             Cancelled: self._on_cancelled,
-            Traced: self._context.consumers.notes.on_effect,
-            Dated: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.dated),
-            TurnChanged: self._on_turn_changed,
+            TracedDelivery: self._context.consumers.notes.on_effect,
+            DeliveryTimes: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.dated),
+            ActiveConsumerChanged: self._on_active_consumer_changed,
         }
         self.left_over: tuple[Sized, ...] = (
             self._context.stalled,
@@ -147,7 +163,7 @@ class Frontend:
         )
         session.local, session.kind = local, kind
         if isinstance(new_session, SharedPort):
-            self._undecided[conn] = UndecidedClient(new_session, certified_user)
+            self._undecided_clients[conn] = UndecidedClient(new_session, certified_user)
         if refusal := self._context.memory.take(session, charges.CONNECTION):
             self._context.outputs.append(RequestRefused(conn, refusal))
         is_away = (self._is_cut_off or self.is_draining) and not session.is_internal
@@ -185,7 +201,7 @@ class Frontend:
             return
         try:
             if session.is_ending:
-                self._fail_condemned(session)
+                self._fail_pending_close(session)
             if session is self._context.expansions.stepping and not data:
                 session.touch()  # it may have hung up
                 self._context.expansions.step(session)
@@ -198,7 +214,7 @@ class Frontend:
                 self._context.throttles.receive(session, session.throttle, data)
                 if session.has_hung_up:
                     session.touch()
-            elif conn in self._undecided:
+            elif conn in self._undecided_clients:
                 self._receive_header(session, data)
             elif data:
                 session.receive(data)
@@ -207,12 +223,12 @@ class Frontend:
 
     def _receive_header(self, session: ClientSession, data: bytes) -> None:
         conn = session.conn
-        client = self._undecided[conn]
+        client = self._undecided_clients[conn]
         client.received += data
         chosen = client.port.choose(client.received)
         if chosen is None:
             return
-        del self._undecided[conn]
+        del self._undecided_clients[conn]
         if chosen is not client.port.own and not session.ended:
             self.disconnect(conn)
             self.connect(
@@ -255,7 +271,7 @@ class Frontend:
             context.requests.expire()
         if self._held.waiting:
             self._held.release(is_leased=self._lease.is_valid)
-        if self._withheld.conns:
+        if self._withheld_output.conns:
             self._settle_withheld()
         context.memory.tick()
         if context.consumers.fed or self.lag_control.unread.by_uid:
@@ -287,7 +303,7 @@ class Frontend:
 
     def set_busy(self, *, is_busy: bool) -> None:
         """Deadlines wait for a cluster that is slow but works; see cluster/membership/overload.py."""
-        self._context.requests.overtime_ms = OVERTIME_MS if is_busy else 0
+        self._context.requests.overload_extension_ms = OVERLOAD_EXTENSION_MS if is_busy else 0
 
     def admit(self, conn: int) -> None:
         """A client has had to wait before its first bytes are read. The time for its handshake begins only now."""
@@ -326,10 +342,10 @@ class Frontend:
         if not is_low_on_memory:
             self._context.memory.relieved.fire()
 
-    def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
+    def set_headroom(self, own: Room, of_peers: list[Room]) -> None:
         """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""
         context, options = self._context, self._context.options
-        context.memory.set_rooms(own, of_peers)
+        context.memory.set_headroom(own, of_peers)
         context.output_budget.resize(min(options.budget_bytes_max, own.budget_bytes))
         context.pressure.resize(min(options.node_bytes_max, own.budget_bytes))
 
@@ -370,24 +386,29 @@ class Frontend:
         """Return outputs without what is written to clients that consume; see withheld_output.py."""
         sessions = [self._sessions.get(output.conn) for output in outputs if isinstance(output, Write)]
         consuming = [each.conn for each in sessions if each is not None and each.consumes and not each.ended]
-        self._withheld.add(consuming, self._node.now_ms())
+        self._withheld_output.add(consuming, self._node.now_ms())
         for conn in consuming:
             self._sessions[conn].set_withheld(is_withheld=True)
-        return self._withheld.filter(outputs)
+        return self._withheld_output.filter(outputs)
 
     def _settle_withheld(self) -> None:
         requests = self._context.requests
         if not self._lapsed:
-            for session in filter(None, map(self._sessions.get, self._withheld.conns)):
+            for session in filter(None, map(self._sessions.get, self._withheld_output.conns)):
                 session.set_withheld(is_withheld=False)
-            self._context.outputs.extend(self._withheld.take())
-        elif self._node.now_ms() - self._withheld.since_ms > requests.timeout_ms + requests.overtime_ms:
+            self._context.outputs.extend(self._withheld_output.take())
+        elif (
+            self._node.now_ms() - self._withheld_output.since_ms
+            > requests.timeout_ms + requests.overload_extension_ms
+        ):
             self._revoke_withheld()
 
     def _revoke_withheld(self) -> None:
         """Close these clients with 320. Nothing else may follow the gap in their output."""
-        revoked = [self._sessions[conn] for conn in self._withheld.conns if conn in self._sessions]
-        self._context.outputs.extend([each for each in self._withheld.take() if isinstance(each, Close)])
+        revoked = [self._sessions[conn] for conn in self._withheld_output.conns if conn in self._sessions]
+        self._context.outputs.extend(
+            [each for each in self._withheld_output.take() if isinstance(each, Close)]
+        )
         self._report_closes(revoked, "session_expired", GROUP_RESET)
         for session in revoked:
             self._context.faults.guard(session, session.core.data_to_send)
@@ -470,9 +491,11 @@ class Frontend:
         """By how much more waits for the groups than the node's budget allows. Negative: there is room."""
         return self._context.pressure.pending_bytes - self._context.pressure.submitted.bytes_max
 
-    def is_modest(self, conn: int) -> bool:
+    def is_within_share(self, conn: int) -> bool:
         """Whether the user of a connection is within its share of that budget."""
-        return conn not in self._sessions or self._context.pressure.submitted.is_modest(self._sessions[conn])
+        return conn not in self._sessions or self._context.pressure.submitted.is_within_share(
+            self._sessions[conn]
+        )
 
     @property
     def unread_bytes(self) -> int:
@@ -506,10 +529,10 @@ class Frontend:
                     self._fanouts.assign(group, effect)  # type: ignore[arg-type]
                 elif kind is Recall:
                     self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
-                elif kind is Probed:
+                elif kind is QueueProbed:
                     answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
                     self._node.submit(answer_to, commands.answer(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
-                elif kind is Challenged or kind is Vouched:
+                elif kind is LivenessChallenge or kind is LivenessConfirmed:
                     self._context.successions.receive(group, effect)  # type: ignore[arg-type]
                 elif group == METADATA_GROUP:
                     self._on_metadata_effect(effect)
@@ -524,10 +547,10 @@ class Frontend:
         if (consumer := self._context.consumers.by_id.get(effect.consumer)) is not None:
             consumer.rewound()
 
-    def _on_turn_changed(self, effect: TurnChanged) -> None:
+    def _on_active_consumer_changed(self, effect: ActiveConsumerChanged) -> None:
         consumer = self._context.consumers.by_id.get(effect.consumer)
         if isinstance(consumer, ChunkReader):
-            consumer.turn_changed(effect)
+            consumer.on_activation_changed(effect)
         elif (
             consumer is not None
             and consumer.writer is not None
@@ -616,7 +639,7 @@ class Frontend:
             outputs += context.outputs
             context.outputs.clear()
         dirty = context.dirty
-        if not dirty and not self._withheld.conns:
+        if not dirty and not self._withheld_output.conns:
             return outputs
         budget_bytes = context.options.output_bytes_max
         context.output_budget.sent()
@@ -640,7 +663,7 @@ class Frontend:
             is_over = core.state is CLOSED or (session.has_hung_up and not session.has_input)
             if is_over and not context.closes.defer(session, self._drop):
                 outputs.append(self._remove(session))
-        return self._withheld.filter(outputs) if self._withheld.conns else outputs
+        return self._withheld_output.filter(outputs) if self._withheld_output.conns else outputs
 
     def _drop(self, session: ClientSession) -> None:
         if self._sessions.get(session.conn) is session:
@@ -648,7 +671,7 @@ class Frontend:
 
     def _remove(self, session: ClientSession) -> Close:
         del self._sessions[session.conn]
-        self._undecided.pop(session.conn, None)
+        self._undecided_clients.pop(session.conn, None)
         self._context.stalled.pop(session.conn, None)
         self._context.faults.guard(session, session.lose)
         self._context.output_budget.remove(session)  # its socket reports unread bytes also after `end`
@@ -686,7 +709,10 @@ class Frontend:
 
     def _report_closes(self, sessions: Iterable[ClientConnection], cause: str, text: str) -> None:
         count = sum(
-            [not (each.ended or each.is_internal or each.conn in self._condemned) for each in sessions]
+            [
+                not (each.ended or each.is_internal or each.conn in self._pending_close_reasons)
+                for each in sessions
+            ]
         )
         if count:
             self._context.counters.forced_closes[cause] += count
@@ -694,18 +720,18 @@ class Frontend:
 
     def _force_close(self, sessions: Iterable[ClientSession], text: str) -> None:
         for session in list(sessions):
-            self._condemned.setdefault(session.conn, text)
-            self._context.closes.run(session, self._fail_condemned)
+            self._pending_close_reasons.setdefault(session.conn, text)
+            self._context.closes.run(session, self._fail_pending_close)
 
-    def _fail_condemned(self, session: ClientSession) -> None:
+    def _fail_pending_close(self, session: ClientSession) -> None:
         """One that sends something does not wait for its turn: none of that may be executed."""
-        text = self._condemned.pop(session.conn, None)
+        text = self._pending_close_reasons.pop(session.conn, None)
         if text is not None and session.conn in self._sessions:
             session.fail(ConnectionForced(text))
 
 
 def _tell_reader(
-    consumers: Mapping[int, object], method: Callable[[ChunkReader, Any], None], effect: Dated
+    consumers: Mapping[int, object], method: Callable[[ChunkReader, Any], None], effect: DeliveryTimes
 ) -> None:
     if isinstance(reader := consumers.get(effect.consumer), ChunkReader):
         method(reader, effect)

@@ -98,7 +98,7 @@ class _Wait:
             self._task.requests.timers.at(self.due_ms, self, self._task.owner)
         elif not self._has_deadline:
             self.fire()
-        elif now_ms < self.due_ms + self._task.requests.overtime_ms:
+        elif now_ms < self.due_ms + self._task.requests.overload_extension_ms:
             self._task.requests.timers.after(RECHECK_MS, self, self._task.owner)
         elif self._signal.waits.pop(self, False) is None:
             self._task.expired()
@@ -258,7 +258,7 @@ class PendingRequests:
     Attributes:
         waits: for a signal or a time, by the id of their session; 0: those of the node itself.
         readable: a read that has raised `RepairPending` may succeed now. It fires with each tick, too.
-        overtime_ms: is added to each deadline for a group, while the cluster is only busy.
+        overload_extension_ms: is added to each deadline for a group, while the cluster is only busy.
     """
 
     __slots__ = (
@@ -266,7 +266,7 @@ class PendingRequests:
         "deadlines",
         "faults",
         "node",
-        "overtime_ms",
+        "overload_extension_ms",
         "readable",
         "timeout_ms",
         "timers",
@@ -279,7 +279,7 @@ class PendingRequests:
         self.faults: Faults = timers.faults
         self.timeout_ms = timeout_ms
         self.waits: dict[int, dict[_Wait, None]] = {}
-        self.overtime_ms = 0
+        self.overload_extension_ms = 0
         self.readable = Signal()
         self._open: dict[int, tuple[Waiter, int]] = {}
         # All requests have the same timeout, and the clock is monotonic. So this stays sorted.
@@ -343,7 +343,7 @@ class PendingRequests:
         self._open.pop(request_id, None)
 
     def expire(self) -> None:
-        now_ms = self.node.now_ms() - self.overtime_ms
+        now_ms = self.node.now_ms() - self.overload_extension_ms
         deadlines = self.deadlines
         while deadlines and (deadlines[0][0] <= now_ms or deadlines[0][1] not in self._open):
             entry = self._open.pop(deadlines.popleft()[1], None)

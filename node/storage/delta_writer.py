@@ -40,7 +40,7 @@ class Trims(NamedTuple):
         return array("Q", self.packed)
 
 
-def batched(group: int, indexes: Sequence[int], count_max: int, *, is_live: bool) -> Iterator[Trims]:
+def batch_trims(group: int, indexes: Sequence[int], count_max: int, *, is_live: bool) -> Iterator[Trims]:
     for at in range(0, len(indexes), count_max):
         yield Trims(is_live, group, array("Q", indexes[at : at + count_max]).tobytes())
 
@@ -93,7 +93,7 @@ class DeltaWriter:
         self._tables = environment.tables
         self._live_sizes = environment.live_sizes
         self._trims: deque[Trims] = deque()
-        self._deleted = environment.deleted  # as of the open transaction
+        self._deleted_groups = environment.deleted  # as of the open transaction
 
     @property
     def has_trims(self) -> bool:
@@ -142,7 +142,7 @@ class DeltaWriter:
             each
             for trim in stored
             for live in (False, True)
-            for each in batched(*trim, BATCH_TRIMS_MAX, is_live=live)
+            for each in batch_trims(*trim, BATCH_TRIMS_MAX, is_live=live)
         )
         # An attempt that failed has left the same ones.
         self._trims = deque(dict.fromkeys((*self._trims, *early)))
@@ -164,7 +164,7 @@ class DeltaWriter:
         After an error the same delta may be flushed again.
         """
         self._is_retry, self._bytes = self._environment.is_flushing, 0
-        self._deleted = self._environment.deleted
+        self._deleted_groups = self._environment.deleted
         if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
             self._form_added(delta)
             # These trims would hit the rows of the next replica.
@@ -178,8 +178,8 @@ class DeltaWriter:
                     self._write_group(group, changes)
                 self._environment.put_flushed(self._txn, delta.sequence)
             done = self._trim()
-            if self._deleted:
-                self._purge(min(self._deleted))
+            if self._deleted_groups:
+                self._purge(min(self._deleted_groups))
             self._commit()
         except BaseException:
             self._txn.abort()
@@ -209,11 +209,11 @@ class DeltaWriter:
                 self._environment.form(group, changes.snapshot.configuration, recovering=True)
 
     def _commit(self) -> None:
-        if self._deleted != self._environment.deleted:
-            self._environment.put_deleted(self._txn, self._deleted)
+        if self._deleted_groups != self._environment.deleted:
+            self._environment.put_deleted(self._txn, self._deleted_groups)
         with self._live_sizes.committing(self._txn):
             self._txn.commit()
-        self._environment.deleted = self._deleted
+        self._environment.deleted = self._deleted_groups
 
     def _count_bytes(self, size: int) -> None:
         """Count bytes that were put. At `TRANSACTION_BYTES_MAX`, commit and begin the next transaction."""
@@ -227,11 +227,11 @@ class DeltaWriter:
     def _write_group(self, group: int, changes: GroupDelta) -> None:
         log = self._environment.log(group)
         if changes.is_deleted:
-            self._deleted |= {group}
-        while group in self._deleted and (changes.entries or changes.live_rows):  # of the next replica
+            self._deleted_groups |= {group}
+        while group in self._deleted_groups and (changes.entries or changes.live_rows):  # of the next replica
             self._purge(group)
             self._count_bytes(TRANSACTION_BYTES_MAX)
-        if changes.truncate_from is not None and group not in self._deleted:
+        if changes.truncate_from is not None and group not in self._deleted_groups:
             _delete_from(self._txn, log, changes.truncate_from)
         if self._is_retry and changes.entries:
             _delete_from(self._txn, log, min(changes.entries))
@@ -250,13 +250,13 @@ class DeltaWriter:
                 self._count_bytes(len(value))
         if changes.compacted is not None:
             self._put_group(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
-        self._trims += batched(group, changes.trims, BATCH_TRIMS_MAX, is_live=False)
+        self._trims += batch_trims(group, changes.trims, BATCH_TRIMS_MAX, is_live=False)
         if self._txn.stat(self._tables[b"live"])["entries"]:
-            self._trims += batched(group, changes.trims + changes.skipped, BATCH_TRIMS_MAX, is_live=True)
+            self._trims += batch_trims(group, changes.trims + changes.skipped, BATCH_TRIMS_MAX, is_live=True)
         for index, location in changes.live_rows.items():
             self._put_live_entry(group, index, location)
             self._count_bytes(location.length)
-        self._trims += batched(group, changes.replaced, BATCH_TRIMS_MAX, is_live=False)
+        self._trims += batch_trims(group, changes.replaced, BATCH_TRIMS_MAX, is_live=False)
 
     def _purge(self, group: int) -> None:
         """Delete some entries of a deleted replica."""
@@ -270,7 +270,7 @@ class DeltaWriter:
                     more = cursor.delete()
                 else:
                     return
-        self._deleted -= {group}
+        self._deleted_groups -= {group}
 
     def _put_group(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])

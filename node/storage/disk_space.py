@@ -57,7 +57,7 @@ class DiskSpace:
         self._meta = meta
         self._sparse = SparseFile(path, environment)
         self._is_sparse = bool(meta.get(b"sparse"))
-        self._unlocked_at = 0  # the id of a transaction
+        self._unlocked_at_txn_id = 0  # the id of a transaction
         self.allocated_bytes = self.used_bytes = self.reclaimable_bytes = 0
         self._file = path / "data.mdb"
         self._lmdb = environment
@@ -134,8 +134,8 @@ class DiskSpace:
         """
         transaction = int(self._lmdb.info()["last_txnid"])
         is_disk_full = available_bytes(self._file) < self._reserve_bytes
-        if self._is_sparse and is_disk_full and transaction != self._unlocked_at:
-            self._unlocked_at = transaction
+        if self._is_sparse and is_disk_full and transaction != self._unlocked_at_txn_id:
+            self._unlocked_at_txn_id = transaction
             with suppress(OSError):  # even a hole may need space
                 return sum(self._sparse.punch(self._reserve_bytes // RESERVE_SEGMENTS)) > 0
         return False

@@ -8,7 +8,7 @@ from collections import deque
 from collections.abc import Callable
 
 from cluster.types import Entry
-from node.sizes import Counted, Holder, Sizes
+from node.sizes import Holder, SelfSizing, Sizes
 
 ENTRY_OVERHEAD_BYTES = 300
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
@@ -18,7 +18,7 @@ SIFTED_MAX = 4096
 EntryKey = tuple[int, int]
 
 
-class EntryCache(Counted):
+class EntryCache(SelfSizing):
     """Entries of all groups by (group, index). `bytes_max` counts data and overhead."""
 
     def __init__(self, bytes_max: int) -> None:

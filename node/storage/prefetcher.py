@@ -170,7 +170,7 @@ class Prefetcher:
         for window in loaded:
             if window.key in self._by_age:
                 self._forget(window.key)
-            for older in self._within(window):
+            for older in self._windows_within(window):
                 if older.is_read:
                     self._forget(older.key)
             self._by_age[window.key] = self._requested.pop(window.key)
@@ -183,7 +183,7 @@ class Prefetcher:
             self._forget(next(iter(self._by_age)))
         on_prefetched()
 
-    def _within(self, window: _Window) -> list[_Window]:
+    def _windows_within(self, window: _Window) -> list[_Window]:
         """Those that would hide a part of it, and add nothing."""
         first = bisect_right(self._windows, window.key, key=_key_of)
         stop = bisect_right(self._windows, (window.key[0], window.stop - 1), key=_key_of)

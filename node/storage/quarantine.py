@@ -11,15 +11,15 @@ from pathlib import Path
 from node.storage import fsync, restored_store
 from node.storage.errors import StoreError
 
-DAMAGED = ".damaged"
-FORMER = ".former"
+DAMAGED_SUFFIX = ".damaged"
+FORMER_SUFFIX = ".former"
 """The suffix of the intact store of a removed member that joins again."""
 LABEL = "cluster"
 QUARANTINES_MAX = 3
 """A disk that damages one store after the other must not be filled with them."""
 
 
-def quarantine(store: Path, cluster: str, *, suffix: str = DAMAGED) -> Path:
+def quarantine(store: Path, cluster: str, *, suffix: str = DAMAGED_SUFFIX) -> Path:
     """Move the directory of a store out of the way, durably. Returns its new place.
 
     `cluster` is the identity of the cluster to which the store belongs; empty if that is not known.
@@ -62,7 +62,7 @@ def protect(store: Path) -> None:
 
 def quarantined(store: Path) -> list[Path]:
     """The stores that were moved away from this path and are still kept."""
-    paths = _quarantine_paths(store, DAMAGED) + _quarantine_paths(store, FORMER)
+    paths = _quarantine_paths(store, DAMAGED_SUFFIX) + _quarantine_paths(store, FORMER_SUFFIX)
     return [target for target in paths if target.exists()]
 
 

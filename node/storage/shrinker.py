@@ -10,7 +10,7 @@ from node.storage.errors import StoreError
 
 logger = logging.getLogger(__name__)
 
-UNSUPPORTED = (
+NO_HOLE_PUNCHING_TEXT = (
     "its file system cannot punch holes: drain the node, and let it join again with an empty directory"
 )
 
@@ -57,6 +57,6 @@ class Shrinker:
             self._steps = None
         except (OSError, ValueError, struct.error, StoreError) as error:
             is_unsupported = isinstance(error, OSError) and error.errno == errno.EOPNOTSUPP
-            self.error = UNSUPPORTED if is_unsupported else str(error)
+            self.error = NO_HOLE_PUNCHING_TEXT if is_unsupported else str(error)
             logger.warning("the store cannot shrink: %s", self.error)
             self._steps = None

@@ -19,7 +19,7 @@ from node.storage.roster_file import ROSTER_FILE
 logger = logging.getLogger(__name__)
 
 FILE = "warren.standby.json"
-RETIRED = "warren.retired."
+RETIRED_DIRECTORY_PREFIX = "warren.retired."
 """With a number, the name of a whole data directory of a retired cluster."""
 LEFT_MAX = 64
 WHEN_TO_DELETE = "delete it once this standby holds a whole copy, or its primary has all its replicas"
@@ -73,7 +73,9 @@ def end_promotion(data: Path) -> None:
 
 def begin_leaving(data: Path, cluster: str) -> None:
     """Have the next start set the data of this retired cluster aside. Raises OSError."""
-    name = next(name for number in count(1) if not (data / (name := f"{RETIRED}{number}")).exists())
+    name = next(
+        name for number in count(1) if not (data / (name := f"{RETIRED_DIRECTORY_PREFIX}{number}")).exists()
+    )
     write_record(data, SiteRecord((*read_record(data).left, cluster)[-LEFT_MAX:], leaving=name))
 
 
@@ -105,7 +107,7 @@ def finish_leaving(data: Path) -> None:
 
 def retired_directories(data: Path) -> list[Path]:
     with contextlib.suppress(OSError):
-        return sorted(data.glob(f"{RETIRED}*"))
+        return sorted(data.glob(f"{RETIRED_DIRECTORY_PREFIX}*"))
     return []
 
 

@@ -60,7 +60,7 @@ class Writer:
         self._on_durable = on_durable
         self._on_failure = on_failure
         self._watcher: Callable[[], None] | None = None
-        self._waiting: deque[tuple[int, Sequence[GroupWrite]]] = deque()
+        self._waiting_writes: deque[tuple[int, Sequence[GroupWrite]]] = deque()
         self._prepared: _NextRecord | None = None
         self._is_flush_requested = False
         self._has_failed = False
@@ -80,14 +80,14 @@ class Writer:
 
     def submit(self, number: int, writes: Sequence[GroupWrite]) -> None:
         """Queue a turn, after `store.note(writes)`. Never blocks."""
-        self._waiting.append((number, writes))
+        self._waiting_writes.append((number, writes))
         self._begin()
 
     @property
     def unwritten_bytes(self) -> int:
         """Of the turns that are not durable yet, which stay in memory until they are."""
         prepared = self._prepared[2].length if self._prepared else 0
-        return prepared + sum([_bytes(write) for _, turn in self._waiting for write in turn])
+        return prepared + sum([_bytes(write) for _, turn in self._waiting_writes for write in turn])
 
     def watch(self, watcher: Callable[[], None]) -> None:
         """Call it once, when `unwritten_bytes` has fallen. It replaces an earlier one."""
@@ -132,11 +132,13 @@ class Writer:
         if self._is_flush_requested and self._journal.leave_segment():
             self._is_flush_requested = False
             self._flusher.flush_until(self._journal.sequence)
-        if not (self._prepared or self._waiting):
+        if not (self._prepared or self._waiting_writes):
             return
         try:
             if self._prepared is None:
-                number, writes = self._waiting.popleft() if len(self._waiting) == 1 else self._join_turns()
+                number, writes = (
+                    self._waiting_writes.popleft() if len(self._waiting_writes) == 1 else self._join_turns()
+                )
                 self._prepared = number, writes, codec.encode(writes)
             body = self._prepared[2]
             if body.length <= self._journal.room_bytes or self._make_room(body.length):
@@ -170,10 +172,10 @@ class Writer:
         self._begin()
 
     def _join_turns(self) -> tuple[int, Sequence[GroupWrite]]:
-        number, turn = self._waiting.popleft()
+        number, turn = self._waiting_writes.popleft()
         writes, size = list(turn), 0
-        while self._waiting and (size := size + sum(map(_bytes, turn))) < RECORD_BYTES_MAX:
-            number, turn = self._waiting.popleft()
+        while self._waiting_writes and (size := size + sum(map(_bytes, turn))) < RECORD_BYTES_MAX:
+            number, turn = self._waiting_writes.popleft()
             writes += turn
         return number, writes
 
@@ -202,7 +204,7 @@ class Writer:
         if self._watcher is not None:
             watcher, self._watcher = self._watcher, None
             watcher()
-        if self._waiting or self._is_flush_requested:
+        if self._waiting_writes or self._is_flush_requested:
             self._begin()
 
     def _on_flushed(self, delta: Delta) -> None:

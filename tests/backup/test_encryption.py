@@ -10,7 +10,7 @@ import pytest
 
 from node.backup import keys, parts
 from node.backup.catalog import delete_backup
-from node.backup.errors import BackupError, Damaged, Dropped
+from node.backup.errors import BackupError, DamagedBackup, StreamDropped
 from node.backup.manifest import Manifest, encode, manifest_name
 from node.backup.targets.folder import Folder
 from node.backup.targets.target import Target
@@ -190,7 +190,7 @@ def test_a_damaged_part_is_noticed_without_the_key_and_copied_again(
     folder.write(name, (folder.read(name) or b"")[:-1])
     second = cluster.backup(folder)
     assert (stored_entries(folder, second, ANNA), cluster.sent) == (cluster.entries(), 40)
-    with pytest.raises(Damaged, match=name):
+    with pytest.raises(DamagedBackup, match=name):
         stored_entries(folder, first, ANNA)
 
 
@@ -201,7 +201,7 @@ def test_a_new_cut_builds_on_the_encrypted_parts_of_a_dropped_one(
         cluster.before_end, cluster.sent = lambda: None, 0
         cluster.consume(range(1, 36))
         cluster.publish(5)
-        raise Dropped("the connection has ended")
+        raise StreamDropped("the connection has ended")
 
     cluster.before_end = drop_once
     manifest = cluster.backup(folder)

@@ -12,7 +12,7 @@ import pytest
 from cluster.backup.stream import Header, Record, encode
 from node.backup import parts
 from node.backup.catalog import Catalog
-from node.backup.errors import BackupError, Dropped
+from node.backup.errors import BackupError, StreamDropped
 from node.backup.take import CUTS_MAX
 from node.backup.targets.address import open_target
 from node.cli import backups as backup_commands
@@ -34,7 +34,7 @@ def test_stored_messages_are_not_sent_again(
         cluster.before_end, cluster.sent = lambda: None, 0
         cluster.consume(range(1, 4))
         cluster.publish(5)
-        raise Dropped("the connection has ended")
+        raise StreamDropped("the connection has ended")
 
     cluster.before_end = drop_once
     manifest = cluster.backup(target)
@@ -48,16 +48,16 @@ def test_stored_messages_are_not_sent_again(
 
 def test_new_cuts_are_bounded(tmp_path: Path) -> None:
     def drop() -> None:
-        raise Dropped("the connection has ended")
+        raise StreamDropped("the connection has ended")
 
     cluster, target = FakeCluster(), open_target(str(tmp_path))
     cluster.before_end = drop
-    with pytest.raises(Dropped):
+    with pytest.raises(StreamDropped):
         cluster.backup(target)
     assert (len(cluster.notes), Catalog(target).files) == (CUTS_MAX - 1, {})
 
 
-@pytest.mark.parametrize(("wait_s", "kind"), [(0, BackupError), (120, Dropped)])
+@pytest.mark.parametrize(("wait_s", "kind"), [(0, BackupError), (120, StreamDropped)])
 def test_only_a_stream_that_has_waited_counts_as_dropped(
     monkeypatch: pytest.MonkeyPatch, wait_s: int, kind: type
 ) -> None:

@@ -12,7 +12,7 @@ import pytest
 
 from node.backup import parts
 from node.backup.catalog import Catalog, delete_backup
-from node.backup.errors import BackupError, Damaged
+from node.backup.errors import BackupError, DamagedBackup
 from node.backup.group_writer import SMALL_PARTS_MAX
 from node.backup.manifest import NewerFormat, manifest_name
 from node.backup.parts import PartReader
@@ -131,7 +131,7 @@ def test_a_damaged_part_is_copied_again(cluster: FakeCluster, target: Target, da
     second = cluster.backup(target)
     assert (stored_entries(target, second), cluster.sent) == (cluster.entries(), 40)
     assert [note.startswith(name) for note in cluster.notes] == [True]
-    with pytest.raises(Damaged, match=name):
+    with pytest.raises(DamagedBackup, match=name):
         stored_entries(target, first)
 
 

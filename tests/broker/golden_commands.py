@@ -639,5 +639,9 @@ def make_command(rng: random.Random, ts: int) -> Parts:
 
 def make_change(rng: random.Random) -> Parts:
     """Any command for the metadata. Most are audited."""
-    actor = audit.by(audit.Actor("n1", _name(rng), "10.0.0.1:5", "AMQP 0-9-1")) if rng.random() < 0.8 else ()
+    actor = (
+        audit.actor_prefix(audit.Actor("n1", _name(rng), "10.0.0.1:5", "AMQP 0-9-1"))
+        if rng.random() < 0.8
+        else ()
+    )
     return actor + _make(rng, CHANGES)

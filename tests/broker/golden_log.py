@@ -13,7 +13,7 @@ from typing import Any
 
 from cluster.multiraft.host import Host, HostOptions
 from cluster.replication import rollback, version
-from cluster.replication.origin import GONE, HEADER
+from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.state_machine import Meta
 from cluster.types import (
     METADATA_GROUP,
@@ -114,7 +114,7 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
         elif index == ROLLBACK_INDEX:
             kind, data = EntryKind.BATCH, HEADER.pack(rollback.ORIGIN, rollback.HAS_LOST, 1)
         elif rng.random() < 0.02 and seq > 1:
-            kind, data = EntryKind.ORIGIN_GONE, GONE.pack(node, epoch)
+            kind, data = EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(node, epoch)
             streams[node] = [epoch + 1, 1]
         else:
             count = rng.choice((2, 4))

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import Seek, Whence
@@ -48,7 +48,7 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
         streams.truncate(1, uid, _seek(rng, ts)),
         streams.store_offset(1, uid, rng.choice((b"a", b"b", b"b")), _seek(rng, ts)),
         streams.delete_offset(1, uid, rng.choice((b"a", b"b"))),
-        forget(1, uid, rng.choice(list(Remembered)), ts + 1),
+        forget(1, uid, rng.choice(list(RememberedState)), ts + 1),
     ]
     return made + tuple(part for step in rng.sample(steps, 8) for part in step)
 
@@ -63,11 +63,11 @@ def _with_names(rng: random.Random, ts: int, uid: int) -> Parts:
     for reader, partition in enumerate((1, 1, rng.choice((1, -1))), uid):
         attach = commands.attach(1, 1, reader, uid, prefetch=3, no_ack=True, exclusive=False, priority=0)
         made += streams.attach_reader(attach, Seek(), b"g", is_dated=True, partition=partition)
-        made += streams.answer_turn(rng.randint(uid, reader), _seek(rng, ts))
+        made += streams.answer_activation(rng.randint(uid, reader), _seek(rng, ts))
     made += streams.store_last_offset(1, uid, b"g", rng.randrange(9)) + commands.detach(
         1, rng.randint(uid, uid + 2)
     )
-    made += forget(1, uid, rng.choice(list(Remembered)), ts + rng.randint(0, 1))
+    made += forget(1, uid, rng.choice(list(RememberedState)), ts + rng.randint(0, 1))
     return made + streams.query_stream(1, uid, rng.choice((b"g", b"p")), _seek(rng, ts))
 
 

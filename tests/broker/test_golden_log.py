@@ -50,7 +50,9 @@ def test_a_run_that_is_handed_over_leads_to_the_same_state_as_one_that_is_put_an
 ) -> None:
     log, expected = read(FOLDER / f"{NEWEST}-shard.txt")
     offered: list[object] = []
-    monkeypatch.setattr(FifoKind, "try_hand_over", lambda _kind, _queue, _engine, run: offered.append(run))
+    monkeypatch.setattr(
+        FifoKind, "try_deliver_directly", lambda _kind, _queue, _engine, run: offered.append(run)
+    )
     assert replay(GROUPS["shard"], log) == expected
     assert offered
 

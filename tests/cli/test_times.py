@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from node.cli.times import format_moment, moment_ms
+from node.cli.times import format_local_time, parse_time_ms
 
 NOW = dt.datetime.fromisoformat("2026-03-01T23:30Z")
 
@@ -38,8 +38,8 @@ def central_europe():
     ],
 )
 def test_moment_is_read_as_people_write_it(text, local):
-    assert format_moment(moment_ms(text, NOW)) == local
-    assert moment_ms(local) == moment_ms(text, NOW)
+    assert format_local_time(parse_time_ms(text, NOW)) == local
+    assert parse_time_ms(local) == parse_time_ms(text, NOW)
 
 
 @pytest.mark.parametrize(
@@ -48,4 +48,4 @@ def test_moment_is_read_as_people_write_it(text, local):
 )
 def test_moment_is_refused_when_invalid_or_ambiguous(text):
     with pytest.raises(argparse.ArgumentTypeError):
-        moment_ms(text, NOW)
+        parse_time_ms(text, NOW)

@@ -15,7 +15,7 @@ class Work:
     def __init__(self) -> None:
         self.done: list[object] = []
 
-    def step(self, name: object) -> module.Step:
+    def step(self, name: object) -> module.PacedCall:
         return partial(self.done.append, name)
 
     def now_s(self) -> float:

@@ -64,7 +64,9 @@ def old_programs_are_let_in(patch: Patch) -> None:
 
 def an_old_program_passes_over_the_entry(patch: Patch) -> None:
     """It goes on in the old way, as if it knew the version."""
-    patch.setattr(version, "to_follow", lambda _group, number, newest: max(min(number, newest), FIRST))
+    patch.setattr(
+        version, "effective_version", lambda _group, number, newest: max(min(number, newest), FIRST)
+    )
 
 
 MUTANTS: list[tuple[Mutant, int]] = [

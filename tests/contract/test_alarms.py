@@ -135,12 +135,12 @@ def test_subscriber_that_settles_nothing_gets_only_its_share_when_no_room_is_lef
     publisher, frontend = broker.client(), broker.cores[1].frontend
     publisher.publish()  # without room, a stream client could declare no publisher
     subscriber = broker.subscriber()
-    frontend.set_rooms(Room(0, 64 * charges.ASSIGNED_RUN.size_bytes), [])
+    frontend.set_headroom(Room(0, 64 * charges.ASSIGNED_RUN.size_bytes), [])
     broker.wait()
     publisher.publish(count=90)
     assert len(subscriber.messages) == (
         64 if broker.dialect.has_topics and broker.dialect.variant != "clean" else 90
     )
-    frontend.set_rooms(UNMEASURED, [])
+    frontend.set_headroom(UNMEASURED, [])
     broker.wait()
     assert len(subscriber.messages) == 90

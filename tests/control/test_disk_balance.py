@@ -164,7 +164,7 @@ def test_queues_keep_their_zones_unless_a_disk_is_full() -> None:
 def test_operator_learns_what_is_in_the_way() -> None:
     assert "so large" in full(1).join(DISK, DISK, DISK).settle().why()
     assert "add nodes until 3 have room" in full(reserve=GIB).join(DISK).settle().why()
-    assert full().join(GIB).settle().why() == explanation.ALL_FULL
+    assert full().join(GIB).settle().why() == explanation.ALL_FULL_TEXT
     for obstacle, words in (
         (Obstacle.SHARED, "fanout"),
         (Obstacle.BOUND, "sessions"),
@@ -194,4 +194,4 @@ def drawn(seed: int) -> Model:
 def test_any_cluster_comes_to_rest_and_says_why(seed: int) -> None:
     model = drawn(seed)
     assert model.received <= 4 * 3 * sum([each.size_bytes for each in model.backlogs])
-    assert model.why() != explanation.MEASURING
+    assert model.why() != explanation.MEASURING_TEXT

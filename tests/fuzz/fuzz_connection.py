@@ -8,7 +8,7 @@ import random
 import struct
 import sys
 
-from node.connection.lifecycle import ENDING, ConnectionClosed, ConnectionClosing, Login
+from node.connection.lifecycle import ENDING_STATES, ConnectionClosed, ConnectionClosing, Login
 from node.errors import NotFound
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request, Settle
 from node.message.codec import skip
@@ -67,7 +67,7 @@ def one_input(data: bytes) -> None:
         for event in connection.tick(now_ms + 500):
             assert not ended or isinstance(event, ConnectionClosed), f"{event} after the end"
             ended = isinstance(event, ConnectionClosing | ConnectionClosed)
-        assert ended == (connection.state in ENDING), "an end without an event, or the other way round"
+        assert ended == (connection.state in ENDING_STATES), "an end without an event, or the other way round"
         assert all(connection.data_to_send()), "an empty write"
     for later_ms in range(TICK_MS, TICK_MS * 100, TICK_MS):
         connection.tick(now_ms + later_ms)

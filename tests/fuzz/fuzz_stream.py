@@ -7,7 +7,7 @@ that were damaged; `test_fuzz_stream.py` runs some of these each time.
 import sys
 from typing import Any
 
-from node.connection.lifecycle import ENDING, ConnectionClosed, ConnectionClosing, Login
+from node.connection.lifecycle import ENDING_STATES, ConnectionClosed, ConnectionClosing, Login
 from node.errors import NotFound
 from node.message.channel_events import ChannelClosed, ChannelClosing, Publish, Request
 from node.message.codec import are_records
@@ -42,7 +42,7 @@ def one_input(data: bytes) -> None:
         assert connection.held_bytes >= 0
         decoder.frame_max = connection.frame_max
         decoder.feed(b"".join(connection.data_to_send()))
-    if connection.heartbeat_s > 10 or (not connection.heartbeat_s and connection.state not in ENDING):
+    if connection.heartbeat_s > 10 or (not connection.heartbeat_s and connection.state not in ENDING_STATES):
         connection.lose()
     for later_ms in range(TICK_MS, TICK_MS * 20, TICK_MS):
         connection.tick(now_ms + later_ms)

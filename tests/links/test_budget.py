@@ -5,7 +5,7 @@ import pytest
 from node.links.amqp import client
 from node.links.budget import BEGUN_BYTES
 from node.links.link import SHED_BLOCKED_MS
-from node.links.manager import HELD_BACK, NO_ROOM, LinkManager, ManagerOptions
+from node.links.manager import HELD_BACK_REASON, NO_ROOM, LinkManager, ManagerOptions
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire.methods import (
     BasicPublish,
@@ -41,7 +41,7 @@ def _site(room=NO_SPARE, site=None, **keys):
         site.here.core, site.here, ManagerOptions("here", held_bytes_max=2 * MIB), site.reports.append
     )
     site.network.tickers[:] = [site.manager]
-    site.here.core.frontend.set_rooms(room, [])
+    site.here.core.frontend.set_headroom(room, [])
     for number in range(LINKS):
         site.shovel(
             f"s{number}",
@@ -122,7 +122,7 @@ def test_link_that_ends_in_mid_message_returns_its_room():
 def test_without_room_only_as_many_links_start_as_the_reserve_covers():
     site = _site(Room(12 * LINK.size_bytes, 3 * LINK.size_bytes))
     assert [row["reason"] for row in site.manager.rows()].count(NO_ROOM) == LINKS - 3
-    site.here.core.frontend.set_rooms(UNMEASURED, [])
+    site.here.core.frontend.set_headroom(UNMEASURED, [])
     site.wait(2)
     assert {row["state"] for row in site.manager.rows()} == {"running"}
 
@@ -133,7 +133,7 @@ def test_links_wait_while_the_guard_holds_back():
     guard.is_holding_back = True
     site.here.queue("in", b"1")
     site.shovel()
-    assert (site.row["reason"], site.network.wires) == (HELD_BACK, [])
+    assert (site.row["reason"], site.network.wires) == (HELD_BACK_REASON, [])
     guard.is_holding_back = False
     site.wait(2)
     assert site.here.bodies("out") == [b"1"]

@@ -13,7 +13,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.queues.streams import stream
 from node.broker.version import NEWEST, Behaviour
 from node.links.amqp.source import IDLE_POLL_MS
-from node.links.checkpointer import Checkpointer, place_in
+from node.links.checkpointer import Checkpointer, resume_point_in
 from node.protocols.amqp091.wire import methods
 from tests.links import pair
 from tests.links.federation.sites import Sites
@@ -88,7 +88,7 @@ def test_nothing_is_repeated_after_both_ends_went_back_together():
     site.shovel(src_consumer_args=FIRST, seconds=3)
     publish(site.here, 5)
     site.network.settle()
-    assert (ready(site.here), place_in(saved_checkpoint(site)).offset) == (15, 10)
+    assert (ready(site.here), resume_point_in(saved_checkpoint(site)).offset) == (15, 10)
     restart_here(site, snapshot(site.here))
     publish(site.here, 7)
     site.wait(5)
@@ -214,7 +214,7 @@ def test_link_takes_up_incarnations_once_its_own_cluster_is_upgraded(monkeypatch
     )
     monkeypatch.undo()
     site.wait(IDLE_POLL_MS / 1000 + 2)
-    assert place_in(saved_checkpoint(site)).incarnation
+    assert resume_point_in(saved_checkpoint(site)).incarnation
     assert (ready(site.here), site.row["last_error"]) == (3, "")
 
 
@@ -243,7 +243,7 @@ def test_nothing_is_repeated_after_a_crash_in_the_upgrade(old_site, groups):
     upgrade(site.here, groups)
     publish(site.here, 2)
     site.network.settle()
-    assert (ready(site.there), place_in(saved_checkpoint(site)).offset) == (5, 3)
+    assert (ready(site.there), resume_point_in(saved_checkpoint(site)).offset) == (5, 3)
     site.manager.abort()
     upgrade(site.here, {METADATA_GROUP} - set(groups))
     crash(site)
@@ -276,7 +276,7 @@ def follow_upgraded_source(site):
 def crash_in_own_upgrade(site):
     """With two messages that have arrived, but are behind the saved checkpoint."""
     site.network.settle()
-    assert (ready(site.here), place_in(saved_checkpoint(site)).offset) == (5, 3)
+    assert (ready(site.here), resume_point_in(saved_checkpoint(site)).offset) == (5, 3)
     crash(site)
     upgrade(site.here)
 

@@ -218,7 +218,7 @@ def test_blocked_link_that_sheds_its_messages_resumes_at_the_first_of_them():
     write(site, *bodies)
     site.here.queue("out", max_length=2, overflow="reject-publish")
     shovel(site)
-    site.here.core.frontend.set_rooms(Room(40_000, 10_000), [])
+    site.here.core.frontend.set_headroom(Room(40_000, 10_000), [])
     first = site.network.wire_to("there")
     site.wait(2)
     assert first.is_closed

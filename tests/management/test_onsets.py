@@ -3,12 +3,12 @@
 from types import SimpleNamespace
 from typing import Any, cast
 
-from node.management.onsets import Onsets
+from node.management.onsets import ConditionStartTimes
 
 
 def test_condition_keeps_its_date_until_a_round_misses_it() -> None:
     clock = SimpleNamespace(now_ms=0)
-    onsets = Onsets(cast("Any", clock))
+    onsets = ConditionStartTimes(cast("Any", clock))
 
     def poll(*groups: int) -> list[int]:
         clock.now_ms += 10

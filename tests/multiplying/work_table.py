@@ -31,7 +31,7 @@ from node.broker.queues.commands import (
     internal,
     links,
 )
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.commands.provenance import NOWHERE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
@@ -254,7 +254,7 @@ SHARD_ROWS = (
     Row(K.DELETE_OFFSET, lambda _: streams.delete_offset(1, Q, b"new")),
     *[
         Row(K.FORGET, lambda _, what=what: forget(1, Q, what, 1 << 60), _FORGET, what.name.lower())
-        for what in Remembered
+        for what in RememberedState
     ],
     Row(K.DECLARE_PUBLISHER, lambda _: _DECLARE),
     Row(
@@ -264,7 +264,7 @@ SHARD_ROWS = (
     ),
     Row(K.STORE_LAST_OFFSET, lambda _: streams.store_last_offset(1, Q, b"new", 5)),
     Row(K.QUERY_STREAM, lambda _: streams.query_stream(1, Q, b"new", Seek(Whence.AGE, 5))),
-    Row(K.ANSWER_TURN, lambda _: _JOIN + streams.answer_turn(NEW, Seek(Whence.FIRST))),
+    Row(K.ANSWER_TURN, lambda _: _JOIN + streams.answer_activation(NEW, Seek(Whence.FIRST))),
     Row(K.MERGE, _merge),
     Row(K.START_REPLAY, lambda _: _REPLAY),
     Row(K.CANCEL_REPLAY, lambda _: _REPLAY + replay.cancel_replay(1, Q)),
@@ -339,7 +339,7 @@ def _move(replica: Replica, steps: int) -> Parts:
 
 
 C = ChangeKind
-_BY_ANN = audit.by(audit.Actor("n1", "ann"))
+_BY_ANN = audit.actor_prefix(audit.Actor("n1", "ann"))
 _RECORD = LinkRecord("v", "shovel", "s", LINK)
 
 METADATA_ROWS = (

@@ -41,7 +41,7 @@ class Recorder:
         self.modest: set[int] = set()
         self.overdraft_bytes = 0
 
-    def is_modest(self, conn: int) -> bool:
+    def is_within_share(self, conn: int) -> bool:
         return conn in self.modest
 
     def watch_sockets(

@@ -3,13 +3,14 @@
 import pytest
 
 from node.broker.effects import (
-    AskedToLeave,
+    ActiveConsumerChanged,
     Cancelled,
-    Challenged,
-    Dated,
     Deliver,
     DeliverMany,
+    DeliveryTimes,
     GetResult,
+    LivenessChallenge,
+    LivenessConfirmed,
     Overflowed,
     QueueState,
     Recall,
@@ -20,8 +21,7 @@ from node.broker.effects import (
     Slice,
     StaleIds,
     TakenOver,
-    TurnChanged,
-    Vouched,
+    TakeoverRequested,
 )
 from node.relay import effect_codec, payload
 
@@ -42,10 +42,10 @@ EFFECTS = [
     Cancelled(9),
     Recall(10, needs_reply=True, is_all=False),
     Rewound(11),
-    Dated(11, 9, [(1, 1 << 41), (4, 1 << 42)]),
-    TurnChanged(11, is_active=True),
-    Challenged(12, 2, 13),
-    Vouched(13),
+    DeliveryTimes(11, 9, [(1, 1 << 41), (4, 1 << 42)]),
+    ActiveConsumerChanged(11, is_active=True),
+    LivenessChallenge(12, 2, 13),
+    LivenessConfirmed(13),
     Reply(12, SessionOpened(1 << 59, True, 7, 9, ((3, 8), (1, 7)), (65535, 2), has_will_pending=False)),
     Reply(13, SessionOpened(1, True, 7, 1, (), (), False, 9, stale_ids=StaleIds(3, 32_770, 1))),
     Reply(13, SessionOpened(1, False, 0, 1, (), (), has_will_pending=True, generation=9)),
@@ -53,7 +53,7 @@ EFFECTS = [
     Reply(14, b""),
     Reply(15, b"page"),
     TakenOver(16, is_deleted=True),
-    AskedToLeave(16, 2, 17, 1 << 41),
+    TakeoverRequested(16, 2, 17, 1 << 41),
 ]
 
 

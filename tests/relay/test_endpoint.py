@@ -63,7 +63,7 @@ def test_answers_beyond_the_budget_wait_for_the_next_ticks() -> None:
     cluster = SimCluster(1, nodes=2, shards=1)
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     core, sizes = cluster.cores[1], []
-    core.frontend.set_rooms(Room(0, 2), [])
+    core.frontend.set_headroom(Room(0, 2), [])
 
     def gone(_group: int, _index: int) -> Entry:
         raise KeyError
@@ -94,7 +94,7 @@ def test_large_answers_wait_until_the_earlier_ones_have_left_and_small_ones_do_n
     cluster, large_bytes = SimCluster(1, nodes=2, shards=1), 2 << 20
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
     core, entries = cluster.cores[1], {1: _entry(large_bytes), 2: _entry(large_bytes), 3: _entry(1_000)}
-    core.frontend.set_rooms(Room(0, 3 * large_bytes), [])
+    core.frontend.set_headroom(Room(0, 3 * large_bytes), [])
     core.relay._read = lambda _, index: entries[index]
     core.relay.unsent_bytes = lambda: large_bytes if core.relay.frames.sent_bytes else 0
     requests = [RecordsRequest(1, (Span(index, 0, 0, 1),)) for index in entries]

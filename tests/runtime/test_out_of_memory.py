@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.out_of_memory import HOLD_S_MIN, NOTE, STABLE_S, OutOfMemory
+from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OutOfMemory
 from node.session.flow_control.memory_guard import UNMEASURED, Room
 from tests.management.advice import advice_of
 from tests.session.delivery.test_stream_reader import offsets, reader, writer
@@ -48,11 +48,11 @@ def machine(tmp_path: Path) -> Machine:
 def test_next_process_names_what_held_most_and_waits_for_room(machine: Machine, caplog) -> None:
     machine.fail()
     assert "ran out of memory; most was held by the links" in caplog.text
-    machine.broker.frontend.set_rooms(Room(0, 4 << 20), [])
+    machine.broker.frontend.set_headroom(Room(0, 4 << 20), [])
     machine.wait(2 * HOLD_S_MIN)
     with advice_of("out_of_memory", machine.alarm) as text:
         assert "most is now held by the queues" in text
-        machine.broker.frontend.set_rooms(UNMEASURED, [])
+        machine.broker.frontend.set_headroom(UNMEASURED, [])
         machine.wait(0)
 
 
@@ -114,6 +114,6 @@ def test_clean_stop_ends_the_hold(machine: Machine) -> None:
 
 @pytest.mark.parametrize("text", ["", "[]", "{}", '{"kills": null}', "\xff"])
 def test_damaged_note_is_ignored(machine: Machine, text: str) -> None:
-    (machine.directory / NOTE).write_text(text)
+    (machine.directory / MARKER_FILE).write_text(text)
     machine.start()
     assert machine.alarm() is None

@@ -24,7 +24,7 @@ WEEK_S = 7 * 86_400
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch) -> None:
     monkeypatch.setattr(module, "RETRY_MS", 1)
-    monkeypatch.setattr(module, "PATIENCE_MS", 2)
+    monkeypatch.setattr(module, "REPAIR_BACKOFF_MS_MAX", 2)
 
 
 def scrubber_of(harness: Harness, **settings: str) -> Scrubber:

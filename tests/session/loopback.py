@@ -11,7 +11,7 @@ from cluster.cluster_time import Clock
 from cluster.interfaces import LostEntry
 from cluster.replication.state_machine import Meta
 from cluster.types import METADATA_GROUP, TRANSIENT_GROUP, Entry, EntryKind
-from node.broker.effects import Probed, Reply
+from node.broker.effects import QueueProbed, Reply
 from node.broker.metadata import changes
 from node.broker.metadata.effects import QueueDeleted, QueueEnd
 from node.broker.metadata.machine import MetadataMachine
@@ -337,7 +337,7 @@ class Loopback:
     def _apply_elsewhere(self, meta: Meta, data: bytes, parts: tuple[bytes, ...]) -> None:
         """What the other node does, and what this one makes of it."""
         for effect in self.other_memory.apply(meta, data, HEADER_BYTES):
-            if isinstance(effect, Probed):
+            if isinstance(effect, QueueProbed):
                 self.submit_elsewhere(
                     TRANSIENT_GROUP + effect.origin, commands.answer(effect.request_id, effect.is_here)
                 )

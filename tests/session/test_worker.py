@@ -206,7 +206,7 @@ def test_retired_cluster_closes_its_clients(monkeypatch: pytest.MonkeyPatch) -> 
     device, hit = fleet.connect(), plant(monkeypatch)
     fleet.change(changes.retire(0, "west", is_final=False))
     fleet.wait(500)
-    assert ("Retiring._close_clients" in hit, device.socket.is_open) == (True, False)
+    assert ("RetirementController._close_clients" in hit, device.socket.is_open) == (True, False)
 
 
 def test_report_of_a_standby_is_saved(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -13,7 +13,14 @@ from cluster.replication.turn import Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Profile, Roster
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Cancelled, Challenged, Recall, Reply, Traced, TurnChanged
+from node.broker.effects import (
+    ActiveConsumerChanged,
+    Cancelled,
+    LivenessChallenge,
+    Recall,
+    Reply,
+    TracedDelivery,
+)
 from node.broker.queues.commands.special_ids import UNWARNED
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
@@ -144,9 +151,9 @@ def _names_a_consumer(core: Any, effect: object, number: int) -> bool:
     """One of this process. One that has outlasted its process gets no message, and only such notices as these."""
     if number in core.consumer_ids:
         return number < _peek(core.next_consumer_id)
-    if type(effect) is Traced:
+    if type(effect) is TracedDelivery:
         return effect.event not in ("assigned", "read")
-    return type(effect) in (Cancelled, Challenged, Recall, TurnChanged)
+    return type(effect) in (Cancelled, LivenessChallenge, Recall, ActiveConsumerChanged)
 
 
 def _peek(counter: Any) -> int:

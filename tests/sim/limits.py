@@ -116,7 +116,7 @@ BUDGETS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 
 FANOUTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.delivery.fanouts, "TURN_WRITES_MAX", (1, 3, 64)),
-    (node.session.delivery.fanouts, "RESTING_MIN", (2, 256)),
+    (node.session.delivery.fanouts, "PAUSE_CONSUMERS_MIN", (2, 256)),
     (node.session.delivery.fanouts, "SLICES_MAX", (2, 256)),
     (node.session.publishing.router, "WIDE_MIN", (8, 8, 256)),
     (node.session.publishing.router, "CREATIONS_MAX", (8, 2_048)),
@@ -219,8 +219,8 @@ class Limits:
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in BUDGETS]
         crowds = random.Random(str(rng.getstate()[1][:5]))
         limits.constants += [
-            (cohorts, "CROWD_MIN", crowds.choice((1, 2, cohorts.CROWD_MIN))),
-            (cohorts, "COHORT_MAX", crowds.choice((2, cohorts.COHORT_MAX))),
+            (cohorts, "BATCHING_REQUESTS_MIN", crowds.choice((1, 2, cohorts.BATCHING_REQUESTS_MIN))),
+            (cohorts, "BATCH_REQUESTS_MAX", crowds.choice((2, cohorts.BATCH_REQUESTS_MAX))),
         ]
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS]
         limits.fault_ms = rng.choice((10, 30, 80))

@@ -211,7 +211,7 @@ class Moves(Part):
             return
         core = self.run.cluster.cores[sim.id]
         for gid, group in core.host.groups.items():
-            if group.applied <= self._foremost.get(gid, 0) or group.installing or group.is_amid_entry:
+            if group.applied <= self._foremost.get(gid, 0) or group.installing or group.is_mid_apply:
                 continue
             self._foremost[gid] = group.applied
             if isinstance(group.machine, QueueMachine):
@@ -256,7 +256,7 @@ class Moves(Part):
         """Whether a replica has sealed the queue in an entry that is not observed yet, because it has paused."""
         groups = [core.host.groups.get(gid) for core in self.run.cluster.cores.values()]
         return any(
-            group.applied >= self._foremost[gid] and group.is_amid_entry and not group.machine.has_queue(uid)
+            group.applied >= self._foremost[gid] and group.is_mid_apply and not group.machine.has_queue(uid)
             for group in groups
             if group is not None
         )

@@ -50,7 +50,7 @@ def ask_all(cluster: SimCluster, node: int, request: Query, skipped: Collection[
             continue
         if other == node or not (world.rules[node, other].cut or world.rules[other, node].cut):
             handlers: dict[type, Any] = {}
-            recovery.serve(Mock(serve=handlers.__setitem__), cluster.cores[other], lambda: None)
+            recovery.register_queries(Mock(serve=handlers.__setitem__), cluster.cores[other], lambda: None)
             (reply,) = handlers[type(request)](type(request)(**json.loads(json.dumps(vars(request)))))
             replies.append(json.loads(json.dumps(reply)))
             world.wake(world.nodes[other])

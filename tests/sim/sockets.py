@@ -4,7 +4,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
-from node.connection.lifecycle import ENDING
+from node.connection.lifecycle import ENDING_STATES
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.interfaces import NETWORK
 
@@ -73,7 +73,7 @@ class SimSocket(ABC):
         core = self.cluster.cores.get(self.node)
         sessions = core.frontend.sessions() if core is not None else ()
         return self.is_closed_by_node or any(
-            each.conn == self.conn and each.core.state in ENDING for each in sessions
+            each.conn == self.conn and each.core.state in ENDING_STATES for each in sessions
         )
 
     def pause(self) -> None:

@@ -6,7 +6,7 @@ import pytest
 
 from node.storage.errors import StoreError
 from node.storage.quarantine import (
-    FORMER,
+    FORMER_SUFFIX,
     QUARANTINES_MAX,
     cluster_of,
     discard,
@@ -43,7 +43,7 @@ def test_no_quarantine_replaces_another_one(tmp_path: Path) -> None:
 
 def test_store_of_a_removed_member_is_in_quarantine_like_a_damaged_one(tmp_path: Path) -> None:
     store = tmp_path / "store"
-    former = quarantine(create_store(store, "first"), "c1", suffix=FORMER)
+    former = quarantine(create_store(store, "first"), "c1", suffix=FORMER_SUFFIX)
     damaged = quarantine(create_store(store, "second"), "c1")
     assert (quarantined(store), cluster_of(former)) == ([damaged, former], "c1")
     protect(store)

@@ -18,7 +18,7 @@ from cluster.standby.copy import Instant
 from cluster.standby.follower import Follower
 from cluster.types import Entry, EntryKind
 from node.broker.metadata.ancestors import ancestors_of
-from node.broker.metadata.founding import FOUNDING
+from node.broker.metadata.founding import FOUNDING_PARAMETER
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import NEWEST
 from node.runtime.restore import RestoreRefused, metadata_of, restore_copy
@@ -300,6 +300,6 @@ def test_copy_becomes_the_restored_store_without_leftovers(
         metadata = MetadataMachine(1)
         metadata.restore([(key[1:], value) for key, value in store.rows(0) if key.startswith(MACHINE_ROWS)])
         assert ancestors_of(metadata) == (("c/0", instant.groups[0].index),)
-        assert metadata.parameters.get(*FOUNDING).value["action"] == "promoted"
+        assert metadata.parameters.get(*FOUNDING_PARAMETER).value["action"] == "promoted"
         store.form(len(instant.groups), store.view(0).snapshot_meta().configuration)
         assert store.view(len(instant.groups)).last_index() == 0

@@ -50,7 +50,7 @@ class ToyCore(ProtocolConnection):
         self._buffer.keep(data[offset:], bytes_max + 1, ends=b"\n")
         return len(data)
 
-    _shake_hands = _read_line
+    _parse_handshake = _read_line
 
     def _read(self, data: bytes, events: list) -> None:
         offset = 0
@@ -96,7 +96,7 @@ class ToyCore(ProtocolConnection):
         for first, last in ranges:
             self.send(b"stored" if ok else b"dropped", b"%d" % first, b"%d" % last)
 
-    def _say_farewell(self, error: AmqpError) -> int:
+    def _write_close_frames(self, error: AmqpError) -> int:
         self.send(b"no", b"%d" % error.reply_code, error.reply_text.encode())
         return 0
 

@@ -105,9 +105,11 @@ def scopes_of_details(details: object, *, server_id: str, server_type: str) -> l
         if not isinstance(entry, dict) or entry.get("type") != server_type:
             continue
         resources = [
-            resource for each in _listed(entry.get("locations")) if (resource := _resource(each, server_id))
+            resource
+            for each in _as_string_list(entry.get("locations"))
+            if (resource := _resource(each, server_id))
         ]
-        actions = _listed(entry.get("actions")) if resources else []
+        actions = _as_string_list(entry.get("actions")) if resources else []
         scopes += [f"{server_id}.tag:{tag}" for tag in _TAGS if tag in actions]
         scopes += [
             f"{server_id}.{action}:{each}" for action in ACTIONS if action in actions for each in resources
@@ -127,5 +129,5 @@ def _resource(location: str, server_id: str) -> str | None:
     return f"{parts.get('vhost', '*')}/{name}/{parts.get('routing-key', '*')}"
 
 
-def _listed(value: object) -> list[str]:
+def _as_string_list(value: object) -> list[str]:
     return [each for each in (value if isinstance(value, list) else [value]) if isinstance(each, str)]

@@ -39,7 +39,7 @@ class KeyRing:
         # When the last successful reads began.
         self._reads_s = deque([-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX)
         self._backoff = Backoff(BACKOFF_MS_MIN, int(source.refresh_interval_s * 1000))
-        self._reading: asyncio.Task[None] | None = None
+        self._read_task: asyncio.Task[None] | None = None
         self._thread = ThreadPoolExecutor(1, "oauth-keys")
 
     def close(self) -> None:
@@ -59,13 +59,13 @@ class KeyRing:
         await self._wait()
 
     def _begin_read(self) -> None:
-        if self._reading is None and self._backoff.is_due(int(self._clock() * 1000)):
-            self._reading = asyncio.create_task(self._read())
+        if self._read_task is None and self._backoff.is_due(int(self._clock() * 1000)):
+            self._read_task = asyncio.create_task(self._read())
 
     async def _wait(self) -> None:
         """Concurrent callers share one read."""
-        if self._reading is not None:
-            await asyncio.shield(self._reading)
+        if self._read_task is not None:
+            await asyncio.shield(self._read_task)
 
     async def _read(self) -> None:
         began_s = self._clock()
@@ -81,4 +81,4 @@ class KeyRing:
             self._backoff.reset()
             self._reads_s.append(began_s)
         finally:
-            self._reading = None
+            self._read_task = None

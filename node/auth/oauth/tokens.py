@@ -86,7 +86,7 @@ class TokenVerifier:
         self._algorithms = algorithms
         self._leeway_s = leeway_s
         self._thread = ThreadPoolExecutor(1, "tokens")
-        self._warned: set[str] = set()  # users; only the thread uses it
+        self._warned_users: set[str] = set()  # users; only the thread uses it
         self._warned_since_s = time.monotonic()
 
     def close(self) -> None:
@@ -172,9 +172,9 @@ class TokenVerifier:
     def _warn_no_permissions(self, user: str, claims: dict[str, Any]) -> None:
         now_s = time.monotonic()
         if now_s - self._warned_since_s >= WARNING_PERIOD_S:
-            self._warned, self._warned_since_s = set(), now_s
-        if user not in self._warned and len(self._warned) < WARNED_USERS_MAX:
-            self._warned.add(user)
+            self._warned_users, self._warned_since_s = set(), now_s
+        if user not in self._warned_users and len(self._warned_users) < WARNED_USERS_MAX:
+            self._warned_users.add(user)
             logger.warning(
                 "the token of user %r gives no rights: %s", user, self._server.explain_no_permissions(claims)
             )

@@ -80,11 +80,11 @@ class LdapConnection:
         self._ends_s = time.monotonic() + timeout_s
         self._connection: Any = None
         self._url = ""
-        self._bound: Bind | None = None
-        self._wanted = ANONYMOUS
+        self._current_bind: Bind | None = None
+        self._wanted_bind = ANONYMOUS
 
     def close(self) -> None:
-        connection, self._connection, self._bound = self._connection, None, None
+        connection, self._connection, self._current_bind = self._connection, None, None
         if connection is not None:
             raw = connection.socket
             with suppress(LDAPException, OSError):
@@ -94,14 +94,14 @@ class LdapConnection:
 
     def use(self, bind: Bind) -> None:
         """Search as this account from now on."""
-        self._wanted = bind
+        self._wanted_bind = bind
 
     def bind(self, bind: Bind) -> None:
         """The same, but it is verified now."""
-        self._wanted = bind
+        self._wanted_bind = bind
         if self._connection is None:
             self._connect()
-        elif self._bound != bind:
+        elif self._current_bind != bind:
             with self._errors():
                 self._send_bind(self._ends_s)
 
@@ -122,7 +122,7 @@ class LdapConnection:
     def _search(self, base: str, scope: str, condition: str, attribute: str = "") -> list[Any] | None:
         if not is_text(base):
             return None
-        self.bind(self._wanted)
+        self.bind(self._wanted_bind)
         connection = self._connection
         with self._errors():
             self._limit(self._ends_s)
@@ -176,7 +176,7 @@ class LdapConnection:
             raise Unavailable(f"{self._url} refuses StartTLS")
 
     def _send_bind(self, ends_s: float) -> None:
-        connection, bind, self._bound = self._connection, self._wanted, None
+        connection, bind, self._current_bind = self._connection, self._wanted_bind, None
         assert bind.password or not bind.name, "it would be an anonymous bind"
         connection.authentication = ldap3.SIMPLE if bind.password else ldap3.ANONYMOUS
         connection.user, connection.password = bind.name, bind.password.encode()
@@ -187,7 +187,7 @@ class LdapConnection:
             raise BindRefused(text, bind.setting)
         if code != _SUCCESS:
             raise Unavailable(f"{self._url} answers a bind with {text}")
-        self._bound = bind
+        self._current_bind = bind
 
     def _limit(self, ends_s: float) -> None:
         self._connection.socket.settimeout(_left_s(ends_s))

@@ -33,7 +33,7 @@ REFUSED_MAX: Final = 10_000
 """Refusals have their own cache, so that guessing cannot evict what was allowed."""
 HOLD_MS_MIN: Final = 5000
 """A connection keeps what it is allowed for so long at least, also without a cache."""
-PATIENCE_S: Final = 0.1
+SHORT_TIMEOUT_S: Final = 0.1
 """How long one waits who was allowed the same before, and anybody while the server is down."""
 FAILURES_MAX: Final = 3
 QUESTIONS_AT_ONCE_MAX: Final = 8
@@ -61,14 +61,15 @@ class RemoteServer:
         self._timeout_s = timeout_ms / 1000
         self._caches_refusals = caches_refusals
         self._key = secrets.token_bytes(32)
-        self._allowed: OrderedDict[bytes, _Verdict] = OrderedDict()  # by digest, oldest first
-        self._refused: OrderedDict[bytes, _Verdict] = OrderedDict()
+        self._allowed_cache: OrderedDict[bytes, _Verdict] = OrderedDict()  # by digest, oldest first
+        self._refused_cache: OrderedDict[bytes, _Verdict] = OrderedDict()
         self._requests: dict[bytes, _Request] = {}  # in flight
         bounds = {"running_max": backend.requests_max, "running_per_address_max": backend.requests_max // 2}
         self._logins: FairQueue[_Verdict | None] = FairQueue(**bounds)
         self._questions: FairQueue[_Verdict | None] = FairQueue(**bounds)
         self._guesses = LoginThrottle()
-        self._wrong: OrderedDict[bytes, None] = OrderedDict()  # passwords that have counted as guesses
+        # Passwords that have counted as guesses.
+        self._wrong_passwords: OrderedDict[bytes, None] = OrderedDict()
         self._failures = 0  # in a row
         self._probe: _Request | None = None
         self._tasks: set[asyncio.Task[Any]] = set()
@@ -116,8 +117,8 @@ class RemoteServer:
         if self._guesses.is_spent(address, name, now_s()):
             return GUESSING
         account = await self.backend.log_in(login)
-        if account is None and (digest := self._digest(name, login.password)) not in self._wrong:
-            _put(self._wrong, digest, None, REFUSED_MAX)
+        if account is None and (digest := self._digest(name, login.password)) not in self._wrong_passwords:
+            _put(self._wrong_passwords, digest, None, REFUSED_MAX)
             self._guesses.wait_s(address, name, now_s())
         return account
 
@@ -153,11 +154,11 @@ class RemoteServer:
         if verdict := self._cached(key):
             return verdict
         if self._probe is not None and self._is_probing:
-            await asyncio.wait([self._probe], timeout=PATIENCE_S)
+            await asyncio.wait([self._probe], timeout=SHORT_TIMEOUT_S)
             if self.is_down:
                 return None
         request = self._requests.get(key) or submit()
-        await asyncio.wait([request], timeout=PATIENCE_S if self.is_down else None)
+        await asyncio.wait([request], timeout=SHORT_TIMEOUT_S if self.is_down else None)
         return _result_of(request)
 
     def _submit(
@@ -200,9 +201,9 @@ class RemoteServer:
             logger.info("%s answers again", self.backend.name)
         self._failures = 0
         if self._ttl_s and value:
-            _put(self._allowed, key, verdict, ALLOWED_MAX)
+            _put(self._allowed_cache, key, verdict, ALLOWED_MAX)
         elif self._ttl_s and self._caches_refusals:
-            _put(self._refused, key, verdict, REFUSED_MAX)
+            _put(self._refused_cache, key, verdict, REFUSED_MAX)
         return verdict
 
     def _fail(self, error: Unavailable) -> None:
@@ -213,10 +214,10 @@ class RemoteServer:
     def _cached(self, key: bytes) -> _Verdict | None:
         """All verdicts last equally long, so the expired ones are the first."""
         now_s = asyncio.get_running_loop().time()
-        for cache in (self._allowed, self._refused):
+        for cache in (self._allowed_cache, self._refused_cache):
             while cache and next(iter(cache.values())).ends_s <= now_s:
                 cache.popitem(last=False)
-        return self._allowed.get(key) or self._refused.get(key)
+        return self._allowed_cache.get(key) or self._refused_cache.get(key)
 
     def _digest(self, *parts: object) -> bytes:
         """An HMAC, which reveals nothing of a password."""
@@ -271,15 +272,15 @@ class Principal:
         outcomes = {question: self._server.renew(self, question) for question in questions}
         requests = [each for each in outcomes.values() if isinstance(each, asyncio.Future)]
         if requests and not self._server.is_down:
-            await asyncio.wait(requests, timeout=PATIENCE_S)
+            await asyncio.wait(requests, timeout=SHORT_TIMEOUT_S)
         for question, outcome in outcomes.items():
             if isinstance(outcome, asyncio.Future):
                 if not outcome.done():
-                    outcome.add_done_callback(partial(self._on_late, question))
+                    outcome.add_done_callback(partial(self._on_late_verdict, question))
                 outcome = _result_of(outcome)
             verdicts[question] = outcome or _Verdict(True, 0)
 
-    def _on_late(self, question: Question, request: _Request) -> None:
+    def _on_late_verdict(self, question: Question, request: _Request) -> None:
         if (verdict := _result_of(request)) is not None and not verdict.value:
             self._revoked = self._revoked or OrderedDict()
             _put(self._revoked, question, None, ANSWERS_MAX)

@@ -7,12 +7,12 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from node.backup.errors import BackupError
-from node.backup.targets.target import Stored
+from node.backup.targets.target import StoredFile
 from node.storage import fsync
 from node.storage.data_directory import describe
 
 LOCK = "lock"
-UNFINISHED = ".unfinished"
+UNFINISHED_FILE = ".unfinished"
 """The file that is being written. There is one writer, so one name will do, and a crash leaves no more than it."""
 
 
@@ -24,54 +24,54 @@ class Folder:
         return str(self._path)
 
     def exists(self) -> bool:
-        with self._explained():
+        with self._translate_errors():
             return self._path.exists()
 
-    def files(self) -> dict[str, Stored]:
-        found: dict[str, Stored] = {}
-        with self._explained():
+    def files(self) -> dict[str, StoredFile]:
+        found: dict[str, StoredFile] = {}
+        with self._translate_errors():
             self._list("", found)
         return found
 
-    def _list(self, folder: str, found: dict[str, Stored]) -> None:
+    def _list(self, folder: str, found: dict[str, StoredFile]) -> None:
         """Descend into our own folders only: somebody may name a home directory as the target."""
         with contextlib.suppress(FileNotFoundError), os.scandir(self._path / folder) as entries:
             for entry in entries:
                 name = f"{folder}{entry.name}"
                 if entry.is_dir() and (folder or name in ("manifests", "parts")):
                     self._list(f"{name}/", found)
-                elif name not in (LOCK, UNFINISHED):
+                elif name not in (LOCK, UNFINISHED_FILE):
                     with contextlib.suppress(FileNotFoundError):  # retention has just deleted it
-                        found[name] = Stored(entry.stat().st_size, "")
+                        found[name] = StoredFile(entry.stat().st_size, "")
 
     def read(self, name: str) -> bytes | None:
-        with self._explained():
+        with self._translate_errors():
             try:
                 return (self._path / name).read_bytes()
             except FileNotFoundError:
                 return None
 
-    def write(self, name: str, data: bytes) -> Stored:
-        file, unfinished = self._path / name, self._path / UNFINISHED
-        with self._explained():
+    def write(self, name: str, data: bytes) -> StoredFile:
+        file, unfinished = self._path / name, self._path / UNFINISHED_FILE
+        with self._translate_errors():
             fsync.make_directory(file.parent, mode=0o700)
             fsync.write(file, data, mode=0o600, temporary=unfinished)
-        return Stored(len(data), "")
+        return StoredFile(len(data), "")
 
     def delete(self, name: str) -> None:
         file = self._path / name
-        with self._explained(), contextlib.suppress(FileNotFoundError):
+        with self._translate_errors(), contextlib.suppress(FileNotFoundError):
             fsync.remove(file)
             if not os.listdir(file.parent):
                 file.parent.rmdir()
 
     @contextlib.contextmanager
     def lock(self) -> Iterator[Callable[[], None]]:
-        with self._explained():
+        with self._translate_errors():
             fsync.make_directory(self._path, mode=0o700)
             lock = os.open(self._path / LOCK, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
-            with self._explained():
+            with self._translate_errors():
                 try:
                     fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
                 except BlockingIOError:
@@ -86,7 +86,7 @@ class Folder:
         """A folder is never waited for."""
 
     @contextlib.contextmanager
-    def _explained(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except (NotADirectoryError, FileExistsError) as error:

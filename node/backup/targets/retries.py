@@ -18,13 +18,13 @@ BRIEF_ATTEMPTS = 3
 T = TypeVar("T")
 
 
-class Transient(BackupError):
+class TransientFailure(BackupError):
     """The same request may succeed later. `has_advanced`: this attempt got further than all before it."""
 
     has_advanced = False
 
 
-class UnknownHost(Transient):
+class UnknownHost(TransientFailure):
     """It is a mistake in the address, unless the host has answered before."""
 
 
@@ -65,7 +65,7 @@ class Retries:
             attempts += 1
             try:
                 result = attempt()
-            except Transient as error:
+            except TransientFailure as error:
                 now = time.monotonic()
                 if error.has_advanced:
                     began = now
@@ -73,20 +73,20 @@ class Retries:
                 self._raise_if_exhausted(error, attempts, now - began)
                 if self._noted_at is None or now - self._noted_at >= NOTE_INTERVAL_S:
                     self._noted_at = now
-                    self._note(f"{error}; trying again ({self._spent(attempts, now - began)})")
+                    self._note(f"{error}; trying again ({self._describe_exhaustion(attempts, now - began)})")
             else:
                 self._has_answered = True
                 return result
             time.sleep(backoff.grow() / 1000 * random.uniform(0.5, 1))  # noqa: S311  # jitter
 
-    def _raise_if_exhausted(self, error: Transient, attempts: int, waited_s: float) -> None:
+    def _raise_if_exhausted(self, error: TransientFailure, attempts: int, waited_s: float) -> None:
         if isinstance(error, UnknownHost) and not self._has_answered:
             raise BackupError(f"{error}: see AWS_ENDPOINT_URL and AWS_REGION") from error
         if attempts == self._attempts_max or (self._attempts_max is None and waited_s >= OUTAGE_S_MAX):
             spent = f"{attempts} attempt{'s' * (attempts != 1)} in {waited_s:.0f} s"
             raise BackupError(f"{error}; gave up after {spent} (see AWS_MAX_ATTEMPTS)") from error
 
-    def _spent(self, attempts: int, waited_s: float) -> str:
+    def _describe_exhaustion(self, attempts: int, waited_s: float) -> str:
         if self._attempts_max is None:
             return f"waited {waited_s:.0f} of at most {OUTAGE_S_MAX:.0f} s"
         return f"{attempts} of {self._attempts_max} attempts have failed"

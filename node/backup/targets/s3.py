@@ -8,7 +8,7 @@ from node.backup.targets.retries import Retries
 from node.backup.targets.s3_client import connect
 from node.backup.targets.s3_lease import LOCKS, Lease
 from node.backup.targets.s3_objects import Objects
-from node.backup.targets.target import Stored
+from node.backup.targets.target import StoredFile
 
 
 class S3Prefix:
@@ -25,7 +25,7 @@ class S3Prefix:
     def exists(self) -> bool:
         return not self._objects.prefix or any(self._objects.list(""))
 
-    def files(self) -> dict[str, Stored]:
+    def files(self) -> dict[str, StoredFile]:
         # Consoles show a folder by an empty object whose name ends with a slash.
         objects = (each for each in self._objects.list("") if each.name and not each.name.endswith("/"))
         return {each.name: each.stored for each in objects if not each.name.startswith(LOCKS)}
@@ -33,13 +33,13 @@ class S3Prefix:
     def read(self, name: str) -> bytes | None:
         return self._objects.read(name)
 
-    def write(self, name: str, data: bytes) -> Stored:
-        return self._leased().write(name, data)
+    def write(self, name: str, data: bytes) -> StoredFile:
+        return self._leased_objects().write(name, data)
 
     def delete(self, name: str) -> None:
-        self._leased().delete(name)
+        self._leased_objects().delete(name)
 
-    def _leased(self) -> Objects:
+    def _leased_objects(self) -> Objects:
         """The lease may lapse while a request waits for the store, so each attempt makes sure of it."""
         return replace(self._objects, before_change=self._lease.keep) if self._lease else self._objects
 

@@ -15,7 +15,7 @@ from botocore.exceptions import BotoCoreError, ClientError
 from botocore.parsers import ResponseParserError
 
 from node.backup.errors import BackupError, ObjectLocked
-from node.backup.targets.retries import Transient, UnknownHost
+from node.backup.targets.retries import TransientFailure, UnknownHost
 from node.config.settings import ConfigError
 
 _CONFIG = Config(
@@ -91,7 +91,7 @@ def _refuse_web_page(response_dict: dict[str, Any] | None, **_: object) -> None:
 
 
 @contextlib.contextmanager
-def explained(address: str) -> Iterator[None]:
+def translate_errors(address: str) -> Iterator[None]:
     """Raises BackupError, Transient or ObjectLocked for whatever a request about `address` raises."""
     try:
         yield
@@ -116,7 +116,7 @@ def _refusal(address: str, error: ClientError) -> BackupError:
     is_transient = code in _TRANSIENT_CODES or (
         status in _TRANSIENT_STATUSES and code not in _PERMANENT_CODES
     )
-    kind = ObjectLocked if code in _LOCKED_CODES else Transient if is_transient else BackupError
+    kind = ObjectLocked if code in _LOCKED_CODES else TransientFailure if is_transient else BackupError
     if not code or code.isdigit():  # no error of S3, only an HTTP status
         code, message = str(status), "the store is unavailable" if is_transient else NO_S3
     return kind(f"{address}: {code} for {error.operation_name}: {_ADVICE.get(code, message)}")
@@ -131,7 +131,7 @@ def _link_failure(address: str, error: Exception) -> BackupError:
         return BackupError(f"{line}; for a private CA, set AWS_CA_BUNDLE")
     if isinstance(error, exceptions.EndpointConnectionError) and f"[Errno {socket.EAI_NONAME}]" in cause:
         return UnknownHost(f"{line}: the host is unknown")
-    return Transient(line)
+    return TransientFailure(line)
 
 
 def _one_line(error: Exception) -> str:

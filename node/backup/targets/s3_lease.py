@@ -15,7 +15,7 @@ import time
 from dataclasses import replace
 
 from node.backup.errors import BackupError, ObjectLocked
-from node.backup.targets.s3_objects import Listed, Objects
+from node.backup.targets.s3_objects import ListedObject, Objects
 
 LOCKS = "locks/"
 RENEW_S = 10.0
@@ -27,11 +27,11 @@ class Lease:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._own = self._name = LOCKS + secrets.token_hex(8)
+        self._own_key = self._name = LOCKS + secrets.token_hex(8)
         self._renewals = 0
         self._renewed_at = time.monotonic()
         self._is_lost = False
-        self._renewing = threading.Lock()
+        self._renew_lock = threading.Lock()
         self._ended = threading.Event()
         self._renewer = threading.Thread(target=self._renew_until_ended, daemon=True)
 
@@ -55,13 +55,13 @@ class Lease:
 
     def require(self) -> None:
         """Raises BackupError if another writer has taken over."""
-        with self._renewing:
+        with self._renew_lock:
             self._require(self._objects)
 
     def keep(self) -> None:
         """Make sure that the lease outlasts the next request. It costs nothing unless renewals have failed."""
         if not self._is_fresh():
-            with self._renewing:
+            with self._renew_lock:
                 if not self._is_fresh():
                     self._renew(self._objects)
 
@@ -70,14 +70,14 @@ class Lease:
 
     def _renew_until_ended(self) -> None:
         while not self._ended.wait(RENEW_S):
-            with self._renewing, contextlib.suppress(BackupError):  # `keep` finds out whether it mattered
+            with self._renew_lock, contextlib.suppress(BackupError):  # `keep` finds out whether it mattered
                 self._renew(self._impatient())
 
     def _renew(self, objects: Objects) -> None:
         self._require(objects)
         self._write(objects)
         if time.monotonic() - self._renewed_at >= LEASE_S:  # another writer may have begun in this moment
-            self._is_lost = any(left_s > 0 for _, left_s in self._others(objects))
+            self._is_lost = any(left_s > 0 for _, left_s in self._other_leases(objects))
             self._require(objects)
         self._renewed_at = time.monotonic()
 
@@ -95,13 +95,13 @@ class Lease:
         try:
             objects.write(self._name, text)
         except ObjectLocked:
-            name = f"{self._own}-{self._renewals}"
+            name = f"{self._own_key}-{self._renewals}"
             objects.write(name, text)
             self._name = name
 
     def _evict_expired(self) -> None:
         """Delete the leases of writers that have died."""
-        others = self._others(self._objects)
+        others = self._other_leases(self._objects)
         if others and (left_s := others[-1][1]) > 0:
             raise BackupError(
                 f"another backup is writing to {self._objects}: wait until it has ended "
@@ -111,7 +111,7 @@ class Lease:
             for lease, _ in others:
                 self._objects.delete(lease.name)
 
-    def _others(self, objects: Objects) -> list[tuple[Listed, float]]:
+    def _other_leases(self, objects: Objects) -> list[tuple[ListedObject, float]]:
         """The leases of other writers, oldest first, and the seconds that each has left."""
         leases = sorted(objects.list(LOCKS), key=lambda each: each.modified)
         now = next((each.modified for each in leases if each.name == self._name), None)
@@ -119,7 +119,7 @@ class Lease:
             raise BackupError(
                 f"{objects}: the store does not list what was just written, so it cannot hold backups"
             )
-        others = (each for each in leases if each.name != LOCKS and not each.name.startswith(self._own))
+        others = (each for each in leases if each.name != LOCKS and not each.name.startswith(self._own_key))
         return [(each, LEASE_S - (now - each.modified).total_seconds()) for each in others]
 
     def _release(self) -> None:

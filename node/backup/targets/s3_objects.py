@@ -13,16 +13,16 @@ from functools import partial
 from typing import Any, NamedTuple
 
 from node.backup.errors import BackupError, ObjectLocked
-from node.backup.targets.retries import Retries, Transient
-from node.backup.targets.s3_client import NO_S3, explained, status_of
-from node.backup.targets.target import Stored
+from node.backup.targets.retries import Retries, TransientFailure
+from node.backup.targets.s3_client import NO_S3, status_of, translate_errors
+from node.backup.targets.target import StoredFile
 
 CHUNK_BYTES = 64 << 10
 
 
-class Listed(NamedTuple):
+class ListedObject(NamedTuple):
     name: str
-    stored: Stored
+    stored: StoredFile
     modified: datetime
 
 
@@ -44,14 +44,14 @@ class Objects:
     def __str__(self) -> str:
         return f"s3://{self.bucket}/{self.prefix}".rstrip("/")
 
-    def list(self, folder: str) -> Iterator[Listed]:
+    def list(self, folder: str) -> Iterator[ListedObject]:
         """A page may be empty and still not be the last one."""
         position: dict[str, str] = {}
         while True:
             page = self.retries.run(partial(self._list_page, folder, position))
             for item in page.get("Contents", ()):
-                stored = Stored(item["Size"], _etag(item))
-                yield Listed(item["Key"].removeprefix(self.prefix), stored, item["LastModified"])
+                stored = StoredFile(item["Size"], _etag(item))
+                yield ListedObject(item["Key"].removeprefix(self.prefix), stored, item["LastModified"])
             if not page.get("IsTruncated"):
                 return
             token = page.get("NextContinuationToken")
@@ -60,7 +60,7 @@ class Objects:
             position = {"ContinuationToken": token}
 
     def _list_page(self, folder: str, position: dict[str, str]) -> Any:
-        with explained(str(self)):
+        with translate_errors(str(self)):
             page = self.client.list_objects_v2(Bucket=self.bucket, Prefix=self.prefix + folder, **position)
         if not page.keys() & {"IsTruncated", "Contents", "Name", "KeyCount"}:
             raise BackupError(f"{self}: {NO_S3}")
@@ -72,33 +72,33 @@ class Objects:
 
     def _download(self, name: str, download: "_Download") -> bytes | None:
         try:
-            with explained(f"{self}/{name}"):
+            with translate_errors(f"{self}/{name}"):
                 try:
                     return download.resume()
                 except self.client.exceptions.NoSuchKey:
                     return None
-        except Transient as error:
+        except TransientFailure as error:
             error.has_advanced = download.has_advanced()
             raise
 
-    def write(self, name: str, data: bytes) -> Stored:
+    def write(self, name: str, data: bytes) -> StoredFile:
         try:
             return self.retries.run(partial(self._put, name, data))
         except ObjectLocked:
             # An attempt whose answer was lost may have succeeded, and this bucket lets nothing be overwritten.
             if self.read(name) != data:
                 raise
-            return Stored(len(data), next((each.stored.etag for each in self.list(name)), ""))
+            return StoredFile(len(data), next((each.stored.etag for each in self.list(name)), ""))
 
-    def _put(self, name: str, data: bytes) -> Stored:
+    def _put(self, name: str, data: bytes) -> StoredFile:
         self.before_change()
         # Object Lock demands a checksum, and this is the one that all stores know.
         md5 = base64.b64encode(hashlib.md5(data, usedforsecurity=False).digest()).decode()
-        with explained(f"{self}/{name}"):
+        with translate_errors(f"{self}/{name}"):
             reply = self.client.put_object(
                 Bucket=self.bucket, Key=self.prefix + name, Body=data, ContentMD5=md5
             )
-        return Stored(len(data), _etag(reply))
+        return StoredFile(len(data), _etag(reply))
 
     def delete(self, name: str) -> None:
         self.retries.run(partial(self._delete, name))
@@ -106,7 +106,7 @@ class Objects:
     def _delete(self, name: str) -> None:
         self.before_change()
         # Amazon answers 204 for an object that is gone, and GCS 404.
-        with explained(f"{self}/{name}"), contextlib.suppress(self.client.exceptions.NoSuchKey):
+        with translate_errors(f"{self}/{name}"), contextlib.suppress(self.client.exceptions.NoSuchKey):
             self.client.delete_object(Bucket=self.bucket, Key=self.prefix + name)
 
 

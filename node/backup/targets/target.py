@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager
 from typing import NamedTuple, Protocol
 
 
-class Stored(NamedTuple):
+class StoredFile(NamedTuple):
     """A file as its target lists it.
 
     Args:
@@ -25,13 +25,13 @@ class Target(Protocol):
     def exists(self) -> bool:
         """False for a folder that is not there, and for a prefix without objects."""
 
-    def files(self) -> dict[str, Stored]:
+    def files(self) -> dict[str, StoredFile]:
         """All files but the lock. A target that does not exist yet has none."""
 
     def read(self, name: str) -> bytes | None:
         """None if there is no such file."""
 
-    def write(self, name: str, data: bytes) -> Stored:
+    def write(self, name: str, data: bytes) -> StoredFile:
         """Create a file, atomically and durably."""
 
     def delete(self, name: str) -> None:

@@ -26,11 +26,11 @@ class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
     else.
     """
 
-    __slots__ = ("_header", "_property", "_weighted", "uses_message")
+    __slots__ = ("_header", "_property", "_weighted_bindings", "uses_message")
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._weighted: dict[int, tuple[BindingT, int]] = {}
+        self._weighted_bindings: dict[int, tuple[BindingT, int]] = {}
         self._header = arguments.get("hash-header")
         self._property = arguments.get("hash-property")
         self.uses_message = self._header is not None or self._property is not None
@@ -53,13 +53,13 @@ class ConsistentHash(ExchangeType[BindingT], name="x-consistent-hash"):
             raise PreconditionFailed("The binding key must be greater than 0")
 
     def add(self, binding: BindingT) -> None:
-        self._weighted[binding.uid] = (binding, int(binding.routing_key))
+        self._weighted_bindings[binding.uid] = (binding, int(binding.routing_key))
 
     def remove(self, binding: BindingT) -> None:
-        del self._weighted[binding.uid]
+        del self._weighted_bindings[binding.uid]
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        weighted = self._weighted
+        weighted = self._weighted_bindings
         if not weighted:
             return ()
         value: Any = routing_keys[0]

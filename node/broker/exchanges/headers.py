@@ -80,7 +80,9 @@ class Headers(ExchangeType[BindingT], name="headers"):
         uids = set(self._unconditional)
         for name in self._index.keys() & table.keys():
             by_value = self._index[name]
-            uids.update(by_value.get(_ANY_VALUE, ()), by_value.get(_indexed(_comparable(table[name])), ()))
+            uids.update(
+                by_value.get(_ANY_VALUE, ()), by_value.get(_index_value(_comparable(table[name])), ())
+            )
         candidates = [self._patterns[uid] for uid in sorted(uids)]
         return [binding for binding, pattern in candidates if pattern.matches(table)]
 
@@ -106,7 +108,7 @@ class HeadersPattern:
         }
 
     def index_keys(self) -> list[_IndexKey]:
-        return [(name, _indexed(value)) for name, value in self._conditions.items()]
+        return [(name, _index_value(value)) for name, value in self._conditions.items()]
 
     def matches(self, headers: Mapping[str, Any]) -> bool:
         """Whether the headers meet the conditions. The steps are bounded by the smaller of the two tables."""
@@ -120,7 +122,7 @@ class HeadersPattern:
         return not is_any
 
 
-def _indexed(value: Any) -> Hashable:
+def _index_value(value: Any) -> Hashable:
     return _ANY_VALUE if isinstance(value, (dict, list)) else value
 
 

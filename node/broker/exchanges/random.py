@@ -14,23 +14,23 @@ from node.broker.exchanges.routable import RoutableMessage
 class Random(ExchangeType[BindingT], name="x-random"):
     """Keeps the bindings in a list, to pick one in constant time."""
 
-    __slots__ = ("_bound",)
+    __slots__ = ("_binding_list",)
     uses_message = True
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._bound: list[BindingT] = []
+        self._binding_list: list[BindingT] = []
 
     def add(self, binding: BindingT) -> None:
-        if self._bound:
-            self._bound.append(binding)
+        if self._binding_list:
+            self._binding_list.append(binding)
 
     def remove(self, binding: BindingT) -> None:
         """The next message lists them anew. To search the list for each of many would take quadratic time."""
-        self._bound.clear()
+        self._binding_list.clear()
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        bound = self._bound = self._bound or list(self.bindings)
+        bound = self._binding_list = self._binding_list or list(self.bindings)
         return (bound[self._pick(len(bound), routing_keys[0], message)],) if bound else ()
 
     def _pick(self, count: int, routing_key: str, message: RoutableMessage) -> int:

@@ -10,7 +10,7 @@ from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.policies.parameter import write_value
 from node.broker.metadata.rows import FIELDS, RowKind
 
-FOUNDING: Final = ("", "backup", "founding")
+FOUNDING_PARAMETER: Final = ("", "backup", "founding")
 """The names of the parameter."""
 _UID: Final = 0xFFFD
 """Like the uid in ancestors.py, it stands for the log index 0."""
@@ -25,7 +25,7 @@ class Founding(NamedTuple):
 
     def row(self) -> tuple[bytes, bytes]:
         """Of the metadata machine."""
-        fields = (*FOUNDING, write_value(self._asdict()))
+        fields = (*FOUNDING_PARAMETER, write_value(self._asdict()))
         return bytes([RowKind.PARAMETER]) + _UID.to_bytes(8, "big"), pack_fields(
             FIELDS[RowKind.PARAMETER], fields
         )

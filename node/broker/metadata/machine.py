@@ -39,7 +39,7 @@ METHODS: dict[int, tuple[int, int]] = {
 """The class id and method id that an error names, for commands that stem from an AMQP method."""
 _BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may create the first binding of the event exchange, which is itself an event."""
-_UNAWAITED = (
+_KINDS_WITHOUT_INVALIDATION = (
     ChangeKind.COUNT_CONNECTION,
     ChangeKind.PLAN_MOVE,
     ChangeKind.CANCEL_PLAN,
@@ -108,7 +108,7 @@ class MetadataMachine(MetadataParts):
         """Differs from each earlier result once anything has changed by which nodes act."""
         return self._context.restores, self._context.rows.change_count
 
-    def is_home_in_doubt(self, uid: int) -> bool:
+    def is_shard_uncertain(self, uid: int) -> bool:
         """Whether a recovery has broken into a queue's cutover. Its record may then name a shard with an old twin."""
         return uid in self.moves.active and self.uid_gaps.is_before_loss(self.moves.active[uid].id)
 
@@ -178,7 +178,7 @@ class MetadataMachine(MetadataParts):
             if request_id and is_local:
                 context.effects.append(Reply(request_id, value))
                 is_idle_close = not has_changed and kind == ChangeKind.CLOSE_SESSION
-                if not (kind in _UNAWAITED or is_idle_close or isinstance(value, AmqpError)):
+                if not (kind in _KINDS_WITHOUT_INVALIDATION or is_idle_close or isinstance(value, AmqpError)):
                     # What changes nothing may repeat a change that is not answered yet.
                     found = context.found_uid
                     self.dependencies[request_id] = self.index_of(found) if found else self._changed_index

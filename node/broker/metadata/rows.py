@@ -83,7 +83,7 @@ class RowKind(IntEnum):
     STANDBY_TAG = 68
 
 
-BOOKKEEPING = frozenset(
+BOOKKEEPING_KINDS = frozenset(
     (
         RowKind.HEADER,
         RowKind.CONNECTION,
@@ -101,7 +101,7 @@ BOOKKEEPING = frozenset(
     )
 )
 """No node routes or checks a permission by these rows."""
-SILENT = BOOKKEEPING | {
+SILENT_KINDS = BOOKKEEPING_KINDS | {
     RowKind.AUTHOR,
     RowKind.HOME_SHARDS,
     RowKind.SUBSCRIBER_NODE,
@@ -181,7 +181,7 @@ _KINDS_BY_TYPE: dict[type, int] = {
     SubscriberQueue: RowKind.SUBSCRIBER_QUEUE,
     tuple: RowKind.SUBSCRIPTION,
 }
-_NUMEROUS = frozenset(_KINDS_BY_TYPE.values())
+_NUMEROUS_KINDS = frozenset(_KINDS_BY_TYPE.values())
 """The entities of these kinds are filed under their bare uids, which saves a number for each."""
 _KINDS = {kind.value: kind for kind in RowKind}
 _new = tuple.__new__
@@ -309,7 +309,7 @@ _SIZES: dict[int, tuple[Holder, int]] = {
 """The holder of a row, and the memory of its objects and of its places in the tables of its part, beside its texts."""
 _OTHER_SIZE = (Holder.DEFINITIONS, 700)
 _QUEUE_BYTES, _OWNER_BYTES, _BINDING_BYTES, _SUBSCRIBER_BYTES, _FILTER_BYTES = 480, 350, 480, 480, 220
-"""The same for the `_NUMEROUS` kinds."""
+"""The same for the `_NUMEROUS_KINDS` kinds."""
 _FORK_BYTES = 650
 """For a filter in a tree, or the pattern of a headers binding."""
 _WORD_BYTES = 280
@@ -327,9 +327,9 @@ class MetadataRows:
 
     Attributes:
         last_uid: the highest that was given out. It is stored in the header.
-        change_log: collects each change but the `SILENT` ones, for the events (events.py) and the audit trail. None if
-            neither needs it.
-        change_count: of all kinds but `BOOKKEEPING`. Not replicated.
+        change_log: collects each change but the `SILENT_KINDS` ones, for the events (events.py) and the audit trail.
+            None if neither needs it.
+        change_count: of all kinds but `BOOKKEEPING_KINDS`. Not replicated.
         change_counts: the same, by kind.
     """
 
@@ -355,11 +355,11 @@ class MetadataRows:
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
         """Add or replace an entity. One that has changed in place is put again."""
-        place = uid if kind in _NUMEROUS else kind << _KIND_SHIFT | uid
-        if kind not in BOOKKEEPING:
+        place = uid if kind in _NUMEROUS_KINDS else kind << _KIND_SHIFT | uid
+        if kind not in BOOKKEEPING_KINDS:
             self.change_counts[kind] += 1
             self.change_count += 1
-            if self.change_log is not None and kind not in SILENT:
+            if self.change_log is not None and kind not in SILENT_KINDS:
                 self.change_log.append(_new(RowChange, (kind, self._entities.get(place), entity)))
         if uid <= self._saved_uid:
             self._dirty.setdefault(kind << _KIND_SHIFT | uid, place in self._entities)
@@ -367,11 +367,11 @@ class MetadataRows:
 
     def drop(self, kind: RowKind, uid: int) -> None:
         key = kind << _KIND_SHIFT | uid
-        entity = self._entities.pop(uid if kind in _NUMEROUS else key)
-        if kind not in BOOKKEEPING:
+        entity = self._entities.pop(uid if kind in _NUMEROUS_KINDS else key)
+        if kind not in BOOKKEEPING_KINDS:
             self.change_counts[kind] += 1
             self.change_count += 1
-            if self.change_log is not None and kind not in SILENT:
+            if self.change_log is not None and kind not in SILENT_KINDS:
                 self.change_log.append(_new(RowChange, (kind, entity, None)))
         if uid <= self._saved_uid and not self._dirty.setdefault(key, True):
             del self._dirty[key]
@@ -385,7 +385,7 @@ class MetadataRows:
         """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""
         self._update_header()
         self._unsaved = self._new_places()
-        return sorted(self._take(len(self._dirty) + len(self._unsaved)))
+        return sorted(self._take_rows(len(self._dirty) + len(self._unsaved)))
 
     def take_some_changes(self) -> list[Row]:
         """Some of these rows, which then count as saved. Empty if only a few are left."""
@@ -394,10 +394,10 @@ class MetadataRows:
                 self._unsaved = self._new_places()
                 if len(self._dirty) + len(self._unsaved) <= EARLY_ROWS:
                     return []
-            if rows := self._take(EARLY_ROWS):
+            if rows := self._take_rows(EARLY_ROWS):
                 return rows
 
-    def _take(self, count: int) -> list[Row]:
+    def _take_rows(self, count: int) -> list[Row]:
         entities, rows = self._entities, []
         for _ in range(min(count, len(self._unsaved))):
             place = self._unsaved.pop()
@@ -511,7 +511,7 @@ def _key_of(place: int, entity: object) -> int:
 
 
 def _place_of(key: int) -> int:
-    return key & _UID_MASK if key >> _KIND_SHIFT in _NUMEROUS else key
+    return key & _UID_MASK if key >> _KIND_SHIFT in _NUMEROUS_KINDS else key
 
 
 def _row(key: int, entity: object) -> Row:

@@ -66,7 +66,7 @@ class Vhost:
     __slots__ = (
         "_alternates",
         "_cache_weight",
-        "_cached",
+        "_exchanges_with_cache",
         "_has_looked_up_queues",
         "_links",
         "_rows",
@@ -86,7 +86,7 @@ class Vhost:
         self.vhost_policies = VhostPolicies()
         self._rows = rows
         self._version = version
-        self._cached: dict[ExchangeNode, None] = {}  # exchanges with cached routes
+        self._exchanges_with_cache: dict[ExchangeNode, None] = {}  # exchanges with cached routes
         self._cache_weight = 0  # of all cached routes
         # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
         self._links = 0
@@ -334,7 +334,7 @@ class Vhost:
         if self._cache_weight + weight > ROUTE_CACHE_WEIGHT_MAX:
             self._clear_route_cache()
         node.routes[key] = route
-        self._cached[node] = None
+        self._exchanges_with_cache[node] = None
         self._cache_weight += weight
 
     def _on_new_name(self) -> None:
@@ -349,19 +349,19 @@ class Vhost:
         """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
         self._version.of_bindings += 1
         self._version.increment()
-        if not self._cached:
+        if not self._exchanges_with_cache:
             return
         if self._has_links:
             self._clear_route_cache()
         elif node is not None and node.routes:
             self._cache_weight -= sum(len(route) + 4 for route in node.routes.values())
             node.routes.clear()
-            del self._cached[node]
+            del self._exchanges_with_cache[node]
 
     def _clear_route_cache(self) -> None:
-        for node in self._cached:
+        for node in self._exchanges_with_cache:
             node.routes.clear()
-        self._cached.clear()
+        self._exchanges_with_cache.clear()
         self._cache_weight = 0
 
     def _remove_binding(self, binding: Binding) -> None:
@@ -417,7 +417,7 @@ class Vhost:
     def count_memory(self, sizes: Sizes) -> None:
         """What is in no row."""
         sizes.add(Holder.DEFINITIONS, VHOST_BYTES + shallow_bytes(self))
-        sizes.count_each(self._cached, _count_routes)
+        sizes.count_each(self._exchanges_with_cache, _count_routes)
 
 
 def _without_wildcards_for_temporary_topics(

@@ -88,9 +88,9 @@ def cursor_after(browsed: BrowsedRun, skipped: int) -> Position:
 def browse(queue: Queue, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
     """Yield messages from a position on, in steps. A step may be empty. HELD includes read-ahead."""
     if state == MessageState.DELAYED:
-        yield from _delayed(queue, start)
+        yield from _browse_delayed(queue, start)
         return
-    find = {MessageState.READY: _ready, MessageState.OUTBOX: _outbox}.get(state, _held)
+    find = {MessageState.READY: _ready, MessageState.OUTBOX: _browse_outbox}.get(state, _browse_held)
     while batch := find(queue, start):
         start = cursor_after(batch[-1], batch[-1].messages)
         yield batch
@@ -103,11 +103,13 @@ def first_waiting(queue: Queue) -> Run | None:
     """
     if queue.ready_count:
         return min([run for lane in queue.fronts if (run := lane.first_run)])
-    ahead = [run for consumer in queue.consumers.reading_ahead.values() if (run := _first_ahead(consumer)[1])]
+    ahead = [
+        run for consumer in queue.consumers.reading_ahead.values() if (run := _first_read_ahead(consumer)[1])
+    ]
     return min(ahead, default=None)
 
 
-def _browsed(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
+def _browsed_run(position: Position, state: MessageState, run: Run, since_ms: int = 0) -> BrowsedRun:
     return BrowsedRun(position, state, run[COUNT], returns_of(run), expiry_of(run), since_ms)
 
 
@@ -123,9 +125,9 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
         if not begin[1]:
             runs = [] if begin[2] else lane.returned_from(begin[3:], RUNS_AT_ONCE)
             if runs:
-                return [_browsed((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
+                return [_browsed_run((rank, 0, 0, *run[:3]), MessageState.READY, run) for run in runs]
             for parked in () if lane.priority else queue.kind.parked:
-                if batch := _parked(parked, begin):
+                if batch := _browse_parked(parked, begin):
                     return batch
             begin = START
         batch = _never_delivered(lane, rank, begin)
@@ -134,9 +136,9 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
     return []
 
 
-def _parked(parked: ParkedRuns, start: Position) -> list[BrowsedRun]:
+def _browse_parked(parked: ParkedRuns, start: Position) -> list[BrowsedRun]:
     runs = (
-        _browsed((255, 0, at + 1, *run[:3]), MessageState.READY, run)
+        _browsed_run((255, 0, at + 1, *run[:3]), MessageState.READY, run)
         for at, run in parked.items(start[2] - 1)
     )
     return list(islice((each for each in runs if each.position >= start), RUNS_AT_ONCE))
@@ -152,7 +154,7 @@ def _never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]
             if skipped >= run[COUNT]:
                 continue
             run = last_part(run, skipped)
-        batch.append(_browsed((rank, 1, at, *run[:3]), MessageState.READY, run))
+        batch.append(_browsed_run((rank, 1, at, *run[:3]), MessageState.READY, run))
     return batch
 
 
@@ -183,13 +185,15 @@ def _is_behind(lane: Lane, index: int, message: tuple[int, int, int]) -> bool:
 # --- messages of consumers ---------------------------------------------------------------------------
 
 
-def _held(queue: Queue, start: Position) -> list[BrowsedRun]:
+def _browse_held(queue: Queue, start: Position) -> list[BrowsedRun]:
     for key in sorted(queue.consumers.by_key):
         if key < start[:2]:
             continue
         first_id = start[2] if key == start[:2] else 0
         consumer = queue.consumers.by_key[key]
-        ahead_id = _first_ahead(consumer)[0] if key in queue.consumers.reading_ahead else consumer.next_id
+        ahead_id = (
+            _first_read_ahead(consumer)[0] if key in queue.consumers.reading_ahead else consumer.next_id
+        )
         for number, chunk in consumer.chunks.items():
             batch: list[BrowsedRun] = []
             for run_id, run in chunk if number >= first_id >> HELD_SHIFT else ():
@@ -206,15 +210,17 @@ def _browsed_held(consumer: Consumer, low: int, ahead_id: int, run_id: int, run:
     for state, first, last in ((MessageState.HELD, low, middle), (MessageState.AHEAD, middle, end)):
         if first < last:
             part = first_part(last_part(run, first - run_id), last - first)
-            yield _browsed((*consumer.key, first, *part[:3]), state, part, _since(consumer, first))
+            yield _browsed_run(
+                (*consumer.key, first, *part[:3]), state, part, _assigned_at_ms(consumer, first)
+            )
 
 
-def _since(consumer: Consumer, delivery_id: int) -> int:
+def _assigned_at_ms(consumer: Consumer, delivery_id: int) -> int:
     index = bisect_right(consumer.assigned_at, (delivery_id, TIME_MAX))
     return consumer.assigned_at[index - 1][1] if index else 0
 
 
-def _first_ahead(consumer: Consumer) -> tuple[int, Run | None]:
+def _first_read_ahead(consumer: Consumer) -> tuple[int, Run | None]:
     """Return the first delivery id of a consumer's read-ahead (its newest messages), and that message's run."""
     left = read_ahead_count([consumer])
     for chunk in reversed(consumer.chunks.values()):
@@ -228,19 +234,19 @@ def _first_ahead(consumer: Consumer) -> tuple[int, Run | None]:
 # --- dead letters ------------------------------------------------------------------------------------
 
 
-def _outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
+def _browse_outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
     batch = []
     for first, dead_letter in islice(queue.outbox.from_number(start[2]), RUNS_AT_ONCE):
         skipped = max(start[2] - first, 0)
         run = last_part(dead_letter.run, skipped)
-        batch.append(_browsed((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
+        batch.append(_browsed_run((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
     return batch
 
 
 # --- delayed messages --------------------------------------------------------------------------------
 
 
-def _delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
+def _browse_delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
     """Yield the runs in the order in which they are due, by merging the heads of all blocks."""
     begin = (start[0], *start[3:])
     while True:
@@ -254,7 +260,7 @@ def _delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]:
             return
         yield [_browsed_delayed(due, run, begin) for due, run in batch]
         due, run = batch[-1]
-        begin = (due, *_end(run))
+        begin = (due, *_run_end(run))
 
 
 def _merge_earliest(batch: list[Item], remainder: Remainder, begin: tuple[int, ...]) -> None:
@@ -268,14 +274,14 @@ def _merge_earliest(batch: list[Item], remainder: Remainder, begin: tuple[int, .
 
 
 def _is_after(item: Item, begin: tuple[int, ...]) -> bool:
-    return (item[0], *_end(item[1])) > begin
+    return (item[0], *_run_end(item[1])) > begin
 
 
-def _end(run: Run) -> tuple[int, int, int]:
+def _run_end(run: Run) -> tuple[int, int, int]:
     return run[0], run[1], run[FIRST] + run[COUNT]
 
 
 def _browsed_delayed(due: int, run: Run, begin: tuple[int, ...]) -> BrowsedRun:
     if (due, *run[:2]) == begin[:3] and run[FIRST] < begin[3]:
         run = last_part(run, begin[3] - run[FIRST])
-    return _browsed((due, 0, 0, *run[:3]), MessageState.DELAYED, run)
+    return _browsed_run((due, 0, 0, *run[:3]), MessageState.DELAYED, run)

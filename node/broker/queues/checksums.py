@@ -21,8 +21,8 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, PLAIN, TRAITS, Run
 
 _MASK = (1 << 63) - 1
-_IDLE = struct.Struct("<7q")
-_EXPIRED = 0  # the checksum of a queue that has ended by itself
+_IDLE_QUEUE_LAYOUT = struct.Struct("<7q")
+_EXPIRED_QUEUE_CHECKSUM = 0  # the checksum of a queue that has ended by itself
 
 
 def checksums(
@@ -32,7 +32,8 @@ def checksums(
     uids = sorted({*queues, *expired} if expired else queues)
     first = bisect_left(uids, start)
     by_uid = {
-        uid: _checksum(queues[uid]) if uid in queues else _EXPIRED for uid in uids[first : first + size]
+        uid: _checksum(queues[uid]) if uid in queues else _EXPIRED_QUEUE_CHECKSUM
+        for uid in uids[first : first + size]
     }
     return by_uid, uids[first + size] if first + size < len(uids) else 0
 
@@ -42,7 +43,7 @@ def _checksum(queue: Queue) -> int:
     base = queue.base
     ready = queue.ready_count
     value = zlib.crc32(
-        _IDLE.pack(
+        _IDLE_QUEUE_LAYOUT.pack(
             queue.uid,
             ready,
             queue.unacked_count,

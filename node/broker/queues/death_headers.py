@@ -101,7 +101,7 @@ def origin_of(properties: BasicProperties, queue: str) -> tuple[str, str, str] |
     return None
 
 
-def moved(
+def properties_after_move(
     properties: BasicProperties,
     *,
     queue: str,

@@ -11,9 +11,10 @@ from cluster.replication.state_machine import Meta
 from node.broker.attempts import RETURNS_SHIFT
 from node.broker.effects import (
     Cancelled,
-    Dated,
+    ChunkedReply,
     Deliver,
     DeliverMany,
+    DeliveryTimes,
     GetResult,
     MessageCounts,
     Overflowed,
@@ -23,10 +24,9 @@ from node.broker.effects import (
     Rejection,
     Reply,
     Rewound,
-    Rope,
     SessionOpened,
     Slice,
-    Traced,
+    TracedDelivery,
 )
 from node.broker.queues.observer import Observer
 from node.broker.queues.read_ahead import is_near_timeout
@@ -42,7 +42,9 @@ from node.broker.queues.state.runs import (
     delivery_count_of,
 )
 
-ReplyValue = int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | Rope | None
+ReplyValue = (
+    int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | ChunkedReply | None
+)
 
 _returns_of: Final = itemgetter(RETURNS)
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
@@ -76,7 +78,7 @@ class EffectBuffer:
         items: for the local node.
         others: for the nodes in `relayed`.
         deliveries: by consumer, the slices of its `Deliver`, unless a `DeliverMany` has followed that.
-        dates: by reader, the times of its `Dated`.
+        dates: by reader, the times of its `DeliveryTimes`.
         delivered: the messages for the consumers of all nodes since `QueueMachine.take_traffic`.
         late: ready messages had to wait until this consumer settled others.
         unreported_overflows: nodes whose messages queues have rejected, in a command that asked for no reply. It is
@@ -102,11 +104,13 @@ class EffectBuffer:
         elif origin in self.relayed:
             self.others.setdefault(origin, []).append(effect)
 
-    def _add_first(self, origin: int, effect: Traced) -> None:
+    def _add_first(self, origin: int, effect: TracedDelivery) -> None:
         """The `Deliver` that it concerns may have been added already."""
         if origin == self.local_node or origin in self.relayed:
             effects = self.items if origin == self.local_node else self.others.setdefault(origin, [])
-            effects.insert(bisect_left(effects, True, key=lambda each: type(each) is not Traced), effect)
+            effects.insert(
+                bisect_left(effects, True, key=lambda each: type(each) is not TracedDelivery), effect
+            )
 
     def is_awaited(self, meta: Meta, request_id: int) -> bool:
         """Whether `reply` would keep a reply. If not, there is no need to compute it."""
@@ -185,7 +189,7 @@ class EffectBuffer:
         """Call this before the next run is delivered to a reader. `end` is that of its stream."""
         if reader.key not in self.dates:
             times = self.dates[reader.key] = [(reader.next_id, ts)]
-            self.add(reader.key[0], Dated(reader.key[1], end, times))
+            self.add(reader.key[0], DeliveryTimes(reader.key[1], end, times))
         elif (times := self.dates[reader.key])[-1][1] != ts:
             times.append((reader.next_id, ts))
 

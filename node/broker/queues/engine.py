@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping
 from itertools import chain
 
 from cluster.replication.steps import Steps, finish
-from node.broker.effects import TurnChanged
+from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.consuming import pairs
@@ -365,10 +365,10 @@ class Engine:
         queue.kind.take_back(queue, self, runs, failed=False)
         queue.consumers.activate_next(self)
 
-    def tell_turn(self, consumer: Consumer, *, is_active: bool) -> None:
+    def notify_active(self, consumer: Consumer, *, is_active: bool) -> None:
         """Tell its node whether a consumer is the single active one."""
         if self.version >= Behaviour.RELEASE_1_1:
-            self.effects.add(consumer.key[0], TurnChanged(consumer.key[1], is_active))
+            self.effects.add(consumer.key[0], ActiveConsumerChanged(consumer.key[1], is_active))
 
     # --- the end of a queue ---
 
@@ -418,8 +418,8 @@ class Engine:
             del self.sealed[queue.uid]
             self.observer.give_up(queue.uid)
         else:
-            queue.book_deletion()
-        self.refcounts.release(queue, queue.gone + queue.loose_runs())
+            queue.count_deletion()
+        self.refcounts.release(queue, queue.gone + queue.unpacked_runs())
         self._release_blocks(chain(queue.gone_blocks, queue.blocks()))
         if not queue.is_sealed:
             for _, consumer in sorted(queue.consumers.by_key.items()):

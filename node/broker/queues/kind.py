@@ -10,7 +10,7 @@ from typing import ClassVar, Generic, TypeVar
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
-from node.broker.effects import Pending, QueueFlow, Rejection
+from node.broker.effects import PendingSupply, QueueFlow, Rejection
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -76,7 +76,7 @@ class Kind(Generic[Q, E]):
         """
         raise NotImplementedError
 
-    def try_hand_over(self, queue: Q, engine: E, run: Run) -> bool:
+    def try_deliver_directly(self, queue: Q, engine: E, run: Run) -> bool:
         """Deliver a new run that need not wait. False: nothing has changed; put it into the queue and follow up."""
         return False
 
@@ -116,9 +116,9 @@ class Kind(Generic[Q, E]):
         return self.counts(queue)[0] > 0
 
     @property
-    def pending(self) -> Pending:
+    def pending(self) -> PendingSupply:
         """What those messages are to a consumer with credit, once the queue is served."""
-        return Pending.HELD
+        return PendingSupply.HELD
 
     # --- acks and returns: the caller follows up ---
 

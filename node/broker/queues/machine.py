@@ -15,7 +15,7 @@ from collections.abc import Set as AbstractSet
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from cluster.replication.state_machine import Meta, Relayed, Row
+from cluster.replication.state_machine import Meta, RelayedEffects, Row
 from cluster.replication.steps import Steps, finish
 from node.broker.effects import MessageCounts, QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
@@ -28,7 +28,7 @@ from node.broker.queues.browse import (
 )
 from node.broker.queues.clock import ShardClock, is_restarted_by
 from node.broker.queues.commands import CommandKind, MalformedCommand, TraceFlags, framing
-from node.broker.queues.commands.forgetting import Remembered
+from node.broker.queues.commands.forgetting import RememberedState
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.consumer_summary import ConsumerSummary, summarize
 from node.broker.queues.dedup_summary import DedupSummary
@@ -119,7 +119,7 @@ class QueueMachine:
         self.with_dead_letters, self.to_merge = self._engine.with_dead_letters, self._engine.to_merge
         self.with_many_names = self._engine.with_many_names
         self.is_save_due = False
-        self._end()
+        self._finish_entry()
 
     @property
     def relayed(self) -> Container[int]:
@@ -180,7 +180,7 @@ class QueueMachine:
             yield from engine.sweep()
         if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
             yield from engine.rearm_in_steps()
-        return self._end()
+        return self._finish_entry()
 
     def origin_gone(self, meta: Meta) -> list[QueueEffect]:
         return finish(self.origin_gone_in_steps(meta))
@@ -194,7 +194,7 @@ class QueueMachine:
             yield from part.origin_gone(meta.origin, meta.ts)
         yield from self._engine.sweep()
         yield from self._engine.rearm_in_steps()
-        return self._end()
+        return self._finish_entry()
 
     def rolled_back(self, now: int) -> None:
         """No timer has fired since the rollback, so not even a delayed message has got a number."""
@@ -203,7 +203,7 @@ class QueueMachine:
                 part.rolled_back(now)
             self.changes += 1
 
-    def _end(self) -> list[QueueEffect]:
+    def _finish_entry(self) -> list[QueueEffect]:
         engine = self._engine
         self.changes += 1
         if engine.starved:
@@ -220,7 +220,7 @@ class QueueMachine:
             self.has_leader_tasks |= part.has_leader_tasks
         effects, engine.effects.items = engine.effects.items, []
         if engine.effects.others:
-            effects.append(Relayed(engine.effects.others))  # type: ignore[arg-type]  # the group takes it out
+            effects.append(RelayedEffects(engine.effects.others))  # type: ignore[arg-type]  # the group takes it out
             engine.effects.others = {}
         return effects
 
@@ -327,7 +327,7 @@ class QueueMachine:
         """Whether the queue is here and not expired."""
         return uid in self._queues
 
-    def _sealed(self, uid: int) -> Queue | None:
+    def _sealed_queue(self, uid: int) -> Queue | None:
         """A queue as it has left for another shard. Readers ask here until the metadata names that one."""
         exported = uid in self._engine.departed and self.state_of(MoveStates).get(uid).exported
         return import_queue(uid, exported) if exported else self._engine.sealed.get(uid)
@@ -348,7 +348,7 @@ class QueueMachine:
     def is_empty(self, uid: int) -> bool:
         """Whether the queue is here, and a basic.get would find nothing and change nothing, whatever the time is."""
         queue = self._queues.get(uid)
-        return queue is not None and gets.is_futile(queue)
+        return queue is not None and gets.can_answer_empty_locally(queue)
 
     def stream(self, uid: int) -> Stream | None:
         """None: there is no such stream here. Do not change it, or keep it."""
@@ -359,7 +359,7 @@ class QueueMachine:
         queue = self._readable(uid)
         return queue.kind.history if queue is not None else None
 
-    def last_uses(self, uid: int, what: Remembered, after: bytes) -> tuple[dict[bytes, int], bytes]:
+    def last_uses(self, uid: int, what: RememberedState, after: bytes) -> tuple[dict[bytes, int], bytes]:
         """See `forgetting.last_uses`."""
         stream = stream_of(self._queues.get(uid))
         return forgetting.last_uses(self._queues[uid], stream, what, after) if stream else ({}, b"")
@@ -369,7 +369,7 @@ class QueueMachine:
         return attached_readers(self._engine.stored[uid], stream) if stream is not None else []
 
     def history_summary(self, uid: int) -> HistorySummary | None:
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return summarize_history(queue) if queue is not None else None
 
     def unique_id_count(self, uid: int) -> int:
@@ -378,7 +378,7 @@ class QueueMachine:
 
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""
-        order = order_of(self._queues.get(uid) or self._sealed(uid))
+        order = order_of(self._queues.get(uid) or self._sealed_queue(uid))
         return summarize_order(order) if order is not None and order.is_ordered else None
 
     def busy_keys(self, uid: int, count: int, only: int | None = None) -> list[BusyKey]:
@@ -427,7 +427,7 @@ class QueueMachine:
 
     def counts(self, uid: int) -> tuple[int, int, int]:
         """Return (ready, unacked, attached consumers); zeros for a queue that is not here."""
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return (*queue.kind.counts(queue), queue.consumers.attached_count) if queue is not None else (0, 0, 0)
 
     def backlog(self, uid: int) -> tuple[int, int, int]:
@@ -468,16 +468,16 @@ class QueueMachine:
 
     def message_bytes(self, uid: int) -> tuple[int, int, int] | None:
         """See `bytes_of`."""
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return bytes_of(queue) if queue is not None else (0, 0, 0)
 
     def books(self, uid: int) -> BooksSummary | None:
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return summarize_books(queue) if queue is not None else None
 
     def losses(self, uid: int, now: int) -> tuple[int, int] | None:
         """See `losses_of`."""
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return losses_of(queue, now) if queue is not None else None
 
     def holding(self, indexes: Iterable[int]) -> dict[int, int]:
@@ -503,19 +503,19 @@ class QueueMachine:
 
     def pause(self, uid: int) -> Pause | None:
         """Since when the consumers of a queue are paused, and by whom. None: they are not."""
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return queue.consumers.pause if queue is not None else None
 
     def can_deliver(self, uid: int) -> bool | None:
         """False: messages wait, and no consumer can take one. None: the queue has no consumer, or is paused."""
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         if queue is None or not queue.consumers.attached_count or queue.consumers.pause is not None:
             return None
         return bool(queue.consumers.with_credit) or not self.backlog(uid)[0]
 
     def sole_consumer(self, uid: int) -> tuple[int, int] | None:
         """The node and the id of a queue's exclusive or single active consumer."""
-        queue = self._queues.get(uid) or self._sealed(uid)
+        queue = self._queues.get(uid) or self._sealed_queue(uid)
         return queue.consumers.sole() if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
@@ -597,7 +597,9 @@ class QueueMachine:
         return list(dict.fromkeys([*self._engine.targets, *(inbox.sources if inbox is not None else ())]))
 
 
-def _drop_all_sources(parts: Iterable[ShardPart], _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+def _drop_all_sources(
+    parts: Iterable[ShardPart], _meta: Meta, _data: bytes, _body: int, _finish_entry: int
+) -> None:
     """The one command for all parts."""
     for part in parts:
         part.drop_sources()

@@ -11,13 +11,13 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Any, Final, NamedTuple, Protocol
 
-from node.broker.effects import Traced
+from node.broker.effects import TracedDelivery
 from node.broker.queues.commands.tracing import TraceFlag, TraceFlags
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.books import Departure, Exit, ExitObservers
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, returns_of
-from node.broker.queues.stream_timelines import Stored, StreamTimelines
+from node.broker.queues.stream_timelines import StreamTimelines, TracedStreamMessage
 
 WINDOW_MS: Final = 5_000
 LOSSES_PER_WINDOW_MAX: Final = 500
@@ -31,7 +31,7 @@ HANDED_OVER_MAX = 2_048
 ATTEMPTS_MAX: Final = 100
 """Of a message that is delivered more often, only the end is reported. It is traced for as many hops."""
 
-NOTED: Final = {
+ALWAYS_TRACED_EXITS: Final = {
     Exit.EXPIRED: "expired",
     Exit.REJECTED: "rejected",
     Exit.MAXLEN: "maxlen",
@@ -50,7 +50,7 @@ NOTED: Final = {
     Exit.UNREADABLE: "dead_letter_unreadable",
 }
 """The exits that are noted of any message, with their events."""
-_EVENTS: Final = NOTED | {
+_EVENTS: Final = ALWAYS_TRACED_EXITS | {
     Exit.ACKED: "acked",
     Exit.AUTO_ACKED: "acked",
     Exit.HANDED_OVER: "moved",
@@ -83,7 +83,7 @@ class Allowances:
         return granted
 
 
-class Lost(NamedTuple):
+class LostMessages(NamedTuple):
     """Messages that have left a queue without an ack. `span`: log index, command offset, first record, count."""
 
     event: str
@@ -94,7 +94,7 @@ class Lost(NamedTuple):
     is_forwarded: bool
 
 
-class Step(NamedTuple):
+class TraceStep(NamedTuple):
     """What has happened to a traced message.
 
     Args:
@@ -160,9 +160,9 @@ class Observations:
     __slots__ = ("losses", "lost_count", "skipped", "steps", "streams", "traced")
 
     def __init__(self) -> None:
-        self.losses: deque[Lost] = deque()
+        self.losses: deque[LostMessages] = deque()
         self.lost_count = 0
-        self.steps: deque[Step] = deque()
+        self.steps: deque[TraceStep] = deque()
         self.skipped: dict[int, int] = {}
         self.traced: tuple[dict[_Message, None], ...] = ({}, {})  # by `TraceFlag.is_sampled`
         self.streams = StreamTimelines()
@@ -186,7 +186,7 @@ class Observer:
 
     __slots__ = (
         "_allowances",
-        "_arriving",
+        "_arriving_messages",
         "_tell",
         "exit_observers",
         "flagged",
@@ -196,7 +196,7 @@ class Observer:
         "traced",
     )  # fmt: skip
 
-    def __init__(self, tell: Callable[[int, Traced], None] | None = None) -> None:
+    def __init__(self, tell: Callable[[int, TracedDelivery], None] | None = None) -> None:
         self.exit_observers: ExitObservers[Any] = ExitObservers()
         self._tell = tell
         self._allowances = Allowances()
@@ -205,7 +205,8 @@ class Observer:
         self.traced: dict[int, dict[int, dict[tuple[int, int], _Message]]] = {}
         self.flagged: tuple[int, TraceFlags] | None = None
         self.streams = StreamTimelines()
-        self._arriving: list[Stored] = []  # those of the last run, until their stream has given them offsets
+        # Those of the last run, until their stream has given them offsets.
+        self._arriving_messages: list[TracedStreamMessage] = []
 
     def attach(self, group: int, observations: Observations) -> None:
         self.group, self.observations, self.streams = group, observations, observations.streams
@@ -213,16 +214,16 @@ class Observer:
         self._watch()
 
     def _watch(self) -> None:
-        self.exit_observers.watch(self._on_exit, _EVENTS if self.traced else NOTED)
+        self.exit_observers.watch(self._on_exit, _EVENTS if self.traced else ALWAYS_TRACED_EXITS)
 
     def clear(self) -> None:
         """The state is replaced, so any step may have been missed."""
         self.streams.drop_group(self.group)
         for uid in list(self.traced):
-            for message in self._all_of(uid):
+            for message in self._messages_of(uid):
                 self._give_up(message)
 
-    def _all_of(self, uid: int) -> list[_Message]:
+    def _messages_of(self, uid: int) -> list[_Message]:
         return [each for same in self.traced.get(uid, {}).values() for each in same.values()]
 
     def trace_flags_in(self, uid: int, run: Run) -> TraceFlags:
@@ -244,7 +245,7 @@ class Observer:
                 each.trace_flag, *each.name[1:], each.at_ms, each.ready_ms, each.step, each.attempt,
                 *(each.holder or (0, 0)), each.delivery_id, each.has_left,
             )
-            for each in self._all_of(uid)
+            for each in self._messages_of(uid)
         ]  # fmt: skip
         timelines += [
             Timeline(
@@ -262,7 +263,7 @@ class Observer:
 
     def adopt(self, uid: int, timeline: Timeline, place: tuple[int, int, int]) -> None:
         """In the target. A new leader of the source may send the same again."""
-        if self.observations is None or self._at(uid, place):
+        if self.observations is None or self._message_at(uid, place):
             return
         trace_flag = timeline.trace_flag._replace(
             first_place=timeline.trace_flag.first_place or timeline.place
@@ -284,7 +285,9 @@ class Observer:
         offset, name = timeline.number, (uid, *timeline.place)
         if self.observations is not None and not self.streams.within(self.group, uid, offset, offset + 1):
             self.streams.add(
-                Stored(self.group, offset, name, timeline.trace_flag, timeline.at_ms, timeline.step)
+                TracedStreamMessage(
+                    self.group, offset, name, timeline.trace_flag, timeline.at_ms, timeline.step
+                )
             )
 
     def handed_over(self, uid: int, timelines: Iterable[Timeline]) -> None:
@@ -293,20 +296,20 @@ class Observer:
         for each in timelines:
             if each.is_stored:
                 stored += self.streams.within(self.group, uid, each.number, each.number + 1)
-            elif message := self._at(uid, each.place):
+            elif message := self._message_at(uid, each.place):
                 self._forget(message)
         self.streams.drop(list(dict.fromkeys(stored)))
 
     def give_up(self, uid: int) -> None:
         """The source drops a sealed queue. Nobody traces what was not handed over."""
-        for message in self._all_of(uid):
+        for message in self._messages_of(uid):
             self._release(message, "")
             self._give_up(message)
         if (stored := self.streams.within(self.group, uid)) and self.observations is not None:
             self.streams.drop(stored)
             self.observations.skip(uid, len(stored))
 
-    def _at(self, uid: int, place: tuple[int, int, int]) -> _Message | None:
+    def _message_at(self, uid: int, place: tuple[int, int, int]) -> _Message | None:
         return self.traced.get(uid, {}).get(place[0], {}).get(place[1:])
 
     # --- the steps of traced messages ---
@@ -314,7 +317,7 @@ class Observer:
     def arrived(self, uid: int, run: Run, *, is_traced: bool) -> None:
         """A run is about to be admitted. That of a stream is not `is_traced` by its place, but once `appended`."""
         assert self.flagged is not None, "the caller has looked"
-        (command_offset, trace_flags), self._arriving = self.flagged, []
+        (command_offset, trace_flags), self._arriving_messages = self.flagged, []
         if self.observations is None or command_offset != run[OFFSET]:
             return
         for record, trace_flag in trace_flags.items():
@@ -327,13 +330,13 @@ class Observer:
                 if is_traced:
                     self._trace(message, self.observations.traced[trace_flag.is_sampled])
                 else:
-                    self._arriving.append(
-                        Stored(self.group, 0, message.name, trace_flag, at_ms, message.step)
+                    self._arriving_messages.append(
+                        TracedStreamMessage(self.group, 0, message.name, trace_flag, at_ms, message.step)
                     )
 
     def appended(self, run: Run, offset: int) -> None:
         """A stream has stored a part of the run that has just arrived, from this offset on."""
-        for message in sorted(self._arriving, key=lambda each: each.name):
+        for message in sorted(self._arriving_messages, key=lambda each: each.name):
             if run[FIRST] <= message.name[3] < run[FIRST] + run[COUNT]:
                 message.offset = offset + message.name[3] - run[FIRST]
                 self.streams.add(message)
@@ -348,7 +351,7 @@ class Observer:
             if message.step <= ATTEMPTS_MAX:
                 message.step += 1
                 numbers = (message.offset + 1, *message.name, message.step, 1, message.arrived_ms)
-                self._tell(node, Traced(number, *numbers, "read", message.trace_flag.pack()))
+                self._tell(node, TracedDelivery(number, *numbers, "read", message.trace_flag.pack()))
 
     def delayed(self, uid: int, run: Run, due: int) -> None:
         for message in self._find(uid, (run,)):
@@ -378,7 +381,7 @@ class Observer:
         uid, observations = queue.uid, self.observations
         if uid in self.traced:
             self._end(uid, left)
-        if left.reason not in NOTED:
+        if left.reason not in ALWAYS_TRACED_EXITS:
             return
         has_room = observations.lost_count < UNREAD_MAX
         count = self._allowances.take(uid, left.messages, left.ts) if has_room else 0
@@ -387,7 +390,9 @@ class Observer:
         for run in chain(left.runs, chain.from_iterable(map(packed.unpack, left.blocks))) if count else ():
             taken = min(run[COUNT], count)
             span = (run[LOG_INDEX], run[OFFSET], run[FIRST], taken)
-            observations.losses.append(Lost(NOTED[left.reason], left.ts, self.group, uid, span, left.is_sent))
+            observations.losses.append(
+                LostMessages(ALWAYS_TRACED_EXITS[left.reason], left.ts, self.group, uid, span, left.is_sent)
+            )
             observations.lost_count += taken
             if not (count := count - taken):
                 return
@@ -457,7 +462,7 @@ class Observer:
         message.step, message.at_ms = message.step + 1, max(message.at_ms, self.exit_observers.now)
         if len(self.observations.steps) < UNREAD_MAX:
             self.observations.steps.append(
-                Step(
+                TraceStep(
                     event,
                     message.at_ms,
                     self.group,
@@ -481,4 +486,4 @@ class Observer:
         node, consumer = message.holder
         numbers = (message.delivery_id, *message.name, message.step, message.attempt, message.ready_ms)
         assert self._tell is not None, "it belongs to a machine"
-        self._tell(node, Traced(consumer, *numbers, event, message.trace_flag.pack()))
+        self._tell(node, TracedDelivery(consumer, *numbers, event, message.trace_flag.pack()))

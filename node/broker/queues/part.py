@@ -9,7 +9,7 @@ from cluster.replication.version import FIRST
 from node.broker.queues.commands.publishing import RecordFinder
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.queue import TIME_MAX
-from node.sizes import Counted
+from node.sizes import SelfSizing
 
 Handler = Callable[[Meta, bytes, int, int], Steps[None] | None]
 """Applies a command. It gets the entry's data, and the start and end of the command's body in it.
@@ -17,7 +17,7 @@ If that may take long, it returns the steps that are left. Between them, each si
 StoredRows = list[tuple[bytes, bytes]]
 
 
-class ShardPart(Counted):
+class ShardPart(SelfSizing):
     """State of a shard with its own commands and rows. A part counts its memory, and overrides what else it needs.
 
     All parts work on one `Engine`, which has the queues and the effects of the present entry. What the machine must

@@ -1,18 +1,18 @@
 """Whether a queue has more messages for one of its consumers. A drain of AMQP 1.0 ends when it has none."""
 
-from node.broker.effects import Pending
+from node.broker.effects import PendingSupply
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 
 
-def pending_of(engine: Engine, key: ConsumerKey) -> Pending:
+def pending_of(engine: Engine, key: ConsumerKey) -> PendingSupply:
     consumer, queue = engine.consumers.by_key.get(key, (None, None))
     if consumer is None or queue is None or not _has_messages_for(consumer, queue):
-        return Pending.NOTHING
+        return PendingSupply.NOTHING
     if not (consumer.has_credit or consumer.has_read_ahead_credit):
-        return Pending.HELD
-    return Pending.COMING if queue.uid in engine.unfinished else queue.kind.pending
+        return PendingSupply.HELD
+    return PendingSupply.COMING if queue.uid in engine.unfinished else queue.kind.pending
 
 
 def _has_messages_for(consumer: Consumer, queue: Queue) -> bool:

@@ -13,7 +13,9 @@ def count_by_priority(queue: Queue) -> list[tuple[int, int]]:
     *others, longest = sorted(queue.in_order, key=lambda lane: lane.end - lane.head + len(lane.returned))
     counts = Counter[int]()
     for lane in others:
-        loose_count = sum(map(count_of, lane.loose_runs()))
-        counts[priority_of_lane(lane.priority)] += loose_count + sum(map(packed.message_count, lane.blocks()))
+        unpacked_count = sum(map(count_of, lane.unpacked_runs()))
+        counts[priority_of_lane(lane.priority)] += unpacked_count + sum(
+            map(packed.message_count, lane.blocks())
+        )
     counts[priority_of_lane(longest.priority)] += queue.waiting_count - counts.total()
     return sorted((+counts).items())

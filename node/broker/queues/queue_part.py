@@ -79,7 +79,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | N
     CommandKind.DECLARE_PUBLISHER: streams.declare_publisher,
     CommandKind.STORE_LAST_OFFSET: streams.store_last_offset,
     CommandKind.QUERY_STREAM: streams.query_stream,
-    CommandKind.ANSWER_TURN: streams.answer_turn,
+    CommandKind.ANSWER_TURN: streams.answer_activation,
     CommandKind.MERGE: streams.merge,
     CommandKind.START_REPLAY: replay.start_replay,
     CommandKind.CANCEL_REPLAY: replay.cancel_replay,

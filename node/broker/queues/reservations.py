@@ -12,7 +12,7 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 
 NO_NODE: Final = 0
-_HELD_BACK: Final = 1 << 62
+_HELD_BACK_KEY_BASE: Final = 1 << 62
 """The keys of `try_hold_back` begin here, above the uids of stored sessions."""
 
 
@@ -24,7 +24,7 @@ def try_hold_back(engine: Engine, consumer: Consumer, queue: Queue, now: int) ->
     if consumer.no_ack or not consumer.unacked:
         return False
     node, number = consumer.key
-    key = (NO_NODE, _HELD_BACK + ((node << 52) + number) % _HELD_BACK)
+    key = (NO_NODE, _HELD_BACK_KEY_BASE + ((node << 52) + number) % _HELD_BACK_KEY_BASE)
     while key in engine.consumers.by_key:
         key = (NO_NODE, key[1] + 1)
     was_active = queue.consumers.active is consumer

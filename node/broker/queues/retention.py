@@ -24,7 +24,7 @@ def next_due(history: History, age_ms: int, end: int) -> int:
     return -(-(history.first_ts + age_ms) // 1000) * 1000 if history.start < end else 0
 
 
-def aged_end(history: History, age_ms: int, end: int, now: int) -> int:
+def expired_until(history: History, age_ms: int, end: int, now: int) -> int:
     """The position, at most `end`, before which the messages are too old. 0: none is."""
     if history.first_ts + age_ms <= now and history.start < end:
         return min(history.position_at(now - age_ms + 1), end)

@@ -61,15 +61,15 @@ def count_queue(queue: Queue, sizes: Sizes) -> None:
 def _index_bytes(queue: Queue) -> int:
     """The runs that no consumer holds."""
     delayed, outbox, history = queue.delayed, queue.outbox, queue.kind.history
-    runs = len(delayed.fresh) + len(delayed.blocks) + outbox.loose_count
+    runs = len(delayed.fresh) + len(delayed.blocks) + outbox.unpacked_count
     runs += len(queue.dirty_delayed) + len(queue.dirty_dead_letters)
     size_bytes = (RUN_BYTES + PAIR_BYTES) * runs
     blocks = [each.block for each in delayed.blocks.values()] + [block for _, block in outbox.blocks]
     for front in queue.fronts:
-        size_bytes += front.loose_bytes
+        size_bytes += front.unpacked_bytes
         blocks += front.blocks()
     if history is not None:
-        size_bytes += history.loose_bytes
+        size_bytes += history.unpacked_bytes
         blocks += chain(history.blocks(), history.saved.values())
     if queue.unique_ids is not None:
         blocks += queue.unique_ids.pages.values()
@@ -86,7 +86,7 @@ def _index_bytes(queue: Queue) -> int:
 
 def _shared_bytes(queue: Queue, sizes: Sizes) -> int:
     """What `_index_bytes` has counted although another queue of a fanout has the same objects."""
-    runs = chain.from_iterable([lane.loose_new_runs() for lane in queue.in_order])
+    runs = chain.from_iterable([lane.unpacked_new_runs() for lane in queue.in_order])
     pairs = chain(
         queue.delayed.fresh, queue.kind.history.open_extents() if queue.kind.history is not None else ()
     )

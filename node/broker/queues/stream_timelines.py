@@ -18,8 +18,8 @@ _offset_of = attrgetter("offset")
 
 
 @dataclass(slots=True, eq=False)
-class Stored:
-    """`name` is that of its arrival, and `step` the number of its last step; see `Step`."""
+class TracedStreamMessage:
+    """`name` is that of its arrival, and `step` the number of its last step; see `TraceStep`."""
 
     group: int
     offset: int
@@ -37,10 +37,10 @@ class StreamTimelines:
     __slots__ = ("_by_age", "by_uid")
 
     def __init__(self) -> None:
-        self.by_uid: dict[int, list[Stored]] = {}
-        self._by_age: tuple[deque[Stored], ...] = (deque(), deque())  # by `TraceFlag.is_sampled`
+        self.by_uid: dict[int, list[TracedStreamMessage]] = {}
+        self._by_age: tuple[deque[TracedStreamMessage], ...] = (deque(), deque())  # by `TraceFlag.is_sampled`
 
-    def add(self, message: Stored) -> None:
+    def add(self, message: TracedStreamMessage) -> None:
         """It has the highest offset of its stream, unless it comes from a replica that lags behind a move."""
         by_age = self._by_age[message.trace_flag.is_sampled]
         if len(by_age) >= STORED_MAX:
@@ -48,7 +48,7 @@ class StreamTimelines:
         by_age.append(message)
         insort(self.by_uid.setdefault(message.name[0], []), message, key=_offset_of)
 
-    def within(self, group: int, uid: int, start: int = 0, stop: int = 1 << 64) -> list[Stored]:
+    def within(self, group: int, uid: int, start: int = 0, stop: int = 1 << 64) -> list[TracedStreamMessage]:
         """During a move, two groups have the stream."""
         messages = self.by_uid.get(uid, [])
         low, high = bisect_left(messages, start, key=_offset_of), bisect_left(messages, stop, key=_offset_of)
@@ -57,13 +57,13 @@ class StreamTimelines:
     def drop_group(self, group: int) -> None:
         self.drop([each for by_age in self._by_age for each in by_age if each.group == group])
 
-    def drop(self, messages: list[Stored]) -> None:
+    def drop(self, messages: list[TracedStreamMessage]) -> None:
         for message in messages:
             self._remove(message)
         if gone := set(messages):
             self._by_age = tuple([deque([each for each in old if each not in gone]) for old in self._by_age])
 
-    def _remove(self, message: Stored) -> None:
+    def _remove(self, message: TracedStreamMessage) -> None:
         messages = self.by_uid[message.name[0]]
         del messages[messages.index(message, bisect_left(messages, message.offset, key=_offset_of))]
         if not messages:

@@ -9,7 +9,7 @@ import struct
 from itertools import chain
 
 from cluster.replication.state_machine import Meta, RemoteReply
-from node.broker.effects import Announced, Overflowed, Probed, QueueState, Rejection, Reply
+from node.broker.effects import Overflowed, PeerAnnouncement, QueueProbed, QueueState, Rejection, Reply
 from node.broker.queues.commands import CommandKind, merge_ranges
 from node.broker.queues.commands.framing import U64, decode_head, decode_pair
 from node.broker.queues.effect_buffer import EffectBuffer, ReplyValue
@@ -98,7 +98,7 @@ class TransientQueueMachine(QueueMachine):
         if meta.origin == self._engine.effects.local_node:
             self._engine.effects.items.append(Reply(request_id, self.state(uid)))
         else:
-            self._engine.effects.items.append(Probed(meta.origin, request_id, self.has_queue(uid)))
+            self._engine.effects.items.append(QueueProbed(meta.origin, request_id, self.has_queue(uid)))
 
     def _answer(self, _meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, is_here = decode_pair(data, body, end)
@@ -109,5 +109,5 @@ class TransientQueueMachine(QueueMachine):
 
     def _announce(self, meta: Meta, data: bytes, body: int, end: int) -> None:
         request_id, payload = decode_head(U64, data, body, end)
-        self._engine.effects.items.append(Announced(meta.origin, payload))
+        self._engine.effects.items.append(PeerAnnouncement(meta.origin, payload))
         self._engine.effects.reply(meta, request_id)

@@ -27,7 +27,7 @@ class Formulas:
         self._spend = spend
         self._variable_tags: list[int] = []
         self._numbers: dict[tuple[int, Formula, Formula], Formula] = {}
-        self._chosen: dict[tuple[Formula, Formula, Formula], Formula] = {}
+        self._if_then_else_cache: dict[tuple[Formula, Formula, Formula], Formula] = {}
 
     def new_variable(self, tag: int) -> Formula:
         """The formula that is true if the next variable is. Args: tag: any bits."""
@@ -47,7 +47,7 @@ class Formulas:
             return otherwise
         if then == TRUE and otherwise == FALSE:
             return condition
-        return self._chosen.get((condition, then, otherwise))
+        return self._if_then_else_cache.get((condition, then, otherwise))
 
     def _expand(self, key: tuple[Formula, Formula, Formula]) -> Call[Formula]:
         """Shannon expansion of `choose` on the top variable."""
@@ -59,7 +59,7 @@ class Formulas:
             if_true = yield self._expand((a[1], b[1], c[1]))
         if (if_false := self._lookup(a[2], b[2], c[2])) is None:
             if_false = yield self._expand((a[2], b[2], c[2]))
-        formula = self._chosen[key] = self._node(top, if_true, if_false)
+        formula = self._if_then_else_cache[key] = self._node(top, if_true, if_false)
         return formula
 
     def holds_without_variables(self, formula: Formula) -> bool:

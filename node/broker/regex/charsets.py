@@ -47,34 +47,36 @@ def category(name: str) -> Charset | None:
     return union([(code, code) for code in codes]) or None
 
 
-def _between(*pairs: str) -> Charset:
+def _from_ranges(*pairs: str) -> Charset:
     return union([(ord(pair[0]), ord(pair[-1])) for pair in pairs])
 
 
-NEWLINE: Final = _between("\n")
+NEWLINE: Final = _from_ranges("\n")
 POSIX: Final = {
-    "alnum": _between("09", "AZ", "az"),
-    "alpha": _between("AZ", "az"),
-    "ascii": _between("\x00\x7f"),
-    "blank": _between(" ", "\t"),
-    "cntrl": _between("\x00\x1f", "\x7f"),
-    "digit": _between("09"),
-    "graph": _between("!~"),
-    "lower": _between("az"),
-    "print": _between(" ~"),
-    "punct": _between("!/", ":@", "[`", "{~"),
-    "space": _between("\t\r", " "),
-    "upper": _between("AZ"),
-    "word": _between("09", "AZ", "_", "az"),
-    "xdigit": _between("09", "AF", "af"),
+    "alnum": _from_ranges("09", "AZ", "az"),
+    "alpha": _from_ranges("AZ", "az"),
+    "ascii": _from_ranges("\x00\x7f"),
+    "blank": _from_ranges(" ", "\t"),
+    "cntrl": _from_ranges("\x00\x1f", "\x7f"),
+    "digit": _from_ranges("09"),
+    "graph": _from_ranges("!~"),
+    "lower": _from_ranges("az"),
+    "print": _from_ranges(" ~"),
+    "punct": _from_ranges("!/", ":@", "[`", "{~"),
+    "space": _from_ranges("\t\r", " "),
+    "upper": _from_ranges("AZ"),
+    "word": _from_ranges("09", "AZ", "_", "az"),
+    "xdigit": _from_ranges("09", "AF", "af"),
 }
 """By the name in `[[:name:]]`."""
 _ESCAPED: Final = {
     "d": POSIX["digit"],
     "h": POSIX["blank"],
     "s": POSIX["space"],
-    "v": _between("\n\r"),
+    "v": _from_ranges("\n\r"),
     "w": POSIX["word"],
 }
-ESCAPED: Final = _ESCAPED | {letter.upper(): complement(charset) for letter, charset in _ESCAPED.items()}
+ESCAPE_CLASSES: Final = _ESCAPED | {
+    letter.upper(): complement(charset) for letter, charset in _ESCAPED.items()
+}
 """By the letter after the backslash."""

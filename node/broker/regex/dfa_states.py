@@ -22,7 +22,7 @@ from node.broker.regex.trampoline import Call, run
 WORK_MAX: Final = 100_000
 """Bounds the time of one compilation: steps that are not memoized."""
 
-Behind = tuple[Formula, ...]
+LookbehindConditions = tuple[Formula, ...]
 """For each lookbehind, under which condition it holds at a position. It can depend on what follows."""
 
 
@@ -46,8 +46,8 @@ class DfaBuilder:
         self._lookbehinds = {goal: index for index, (_, goal) in enumerate(nfa.lookbehinds.values())}
         self._threads: list[tuple[Consume | Goal, Goal]] = []  # by variable
         self._variables: dict[tuple[Consume | Goal, Goal], Formula] = {}
-        self._closures: dict[tuple[Node, Goal, Behind, frozenset[Split]], Formula] = {}
-        self._advanced: dict[tuple[Formula, int, Behind], Formula] = {}
+        self._closures: dict[tuple[Node, Goal, LookbehindConditions, frozenset[Split]], Formula] = {}
+        self._advance_cache: dict[tuple[Formula, int, LookbehindConditions], Formula] = {}
         self._arrivals: dict[tuple[Formula, Goal], Formula] = {}
 
     def first(self) -> DfaState:
@@ -73,10 +73,12 @@ class DfaBuilder:
         """Whether a name that ends here matches."""
         return self._formulas.holds_without_variables(state.formula)
 
-    def _track(self, trackers: tuple[Formula, ...], character: int) -> tuple[tuple[Formula, ...], Behind]:
+    def _track(
+        self, trackers: tuple[Formula, ...], character: int
+    ) -> tuple[tuple[Formula, ...], LookbehindConditions]:
         """Advance the lookbehinds. Each depends only on those before it."""
         advanced: list[Formula] = []
-        behind: Behind = ()
+        behind: LookbehindConditions = ()
         for tracker, (start, goal) in zip(trackers, self._nfa.lookbehinds.values(), strict=True):
             self._spend()
             running = run(self._advance(tracker, character, behind))
@@ -84,11 +86,11 @@ class DfaBuilder:
             behind += (run(self._arrival(advanced[-1], goal)),)
         return tuple(advanced), behind
 
-    def _advance(self, formula: Formula, character: int, behind: Behind) -> Call[Formula]:
+    def _advance(self, formula: Formula, character: int, behind: LookbehindConditions) -> Call[Formula]:
         if formula in (FALSE, TRUE):
             return formula
         key = (formula, character & self._formulas.tags[formula], behind)
-        if key not in self._advanced:
+        if key not in self._advance_cache:
             self._spend()
             variable, if_true, if_false = self._formulas.nodes[formula]
             node, goal = self._threads[variable]
@@ -98,8 +100,8 @@ class DfaBuilder:
                 advanced = self._formulas.choose(
                     continuation, (yield self._advance(if_true, character, behind)), advanced
                 )
-            self._advanced[key] = advanced
-        return self._advanced[key]
+            self._advance_cache[key] = advanced
+        return self._advance_cache[key]
 
     def _arrival(self, tracker: Formula, goal: Goal) -> Call[Formula]:
         """Under which condition a thread of a lookbehind is at its goal."""
@@ -119,7 +121,7 @@ class DfaBuilder:
         return self._arrivals[tracker, goal]
 
     def _closure(
-        self, node: Node, goal: Goal, behind: Behind, begun: frozenset[Split] = frozenset()
+        self, node: Node, goal: Goal, behind: LookbehindConditions, begun: frozenset[Split] = frozenset()
     ) -> Call[Formula]:
         """The formula of "this node leads to the goal". Args: begun: loops whose iteration has read nothing yet."""
         if isinstance(node, Consume):

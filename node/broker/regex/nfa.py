@@ -84,7 +84,7 @@ class Nfa:
         self._loops: list[Split] = []
         # By the identity of a tree: to hash a large one again for each repetition would take long.
         self._bits: dict[int, int] = {}
-        self._behind: dict[int, tuple[Node, Goal]] = {}
+        self._lookbehind_parts: dict[int, tuple[Node, Goal]] = {}
         self.goal = Goal()
         anywhere = syntax_tree.Repeat(syntax_tree.Character(ANY), 0, None)
         self.start = run(self._build(syntax_tree.Concatenation((anywhere, tree)), self.goal, self.goal))
@@ -123,12 +123,12 @@ class Nfa:
                 return Assert(start, end, tree.is_negated, following)
 
     def _lookaround(self, tree: syntax_tree.Lookaround) -> Call[tuple[Node, Goal]]:
-        if id(tree) in self._behind:
-            return self._behind[id(tree)]
+        if id(tree) in self._lookbehind_parts:
+            return self._lookbehind_parts[id(tree)]
         goal = Goal(is_behind=tree.is_behind)
         built = (yield self._build(tree.body, goal, goal)), goal
         if tree.is_behind:
-            built = self._behind[id(tree)] = self.lookbehinds.setdefault(
+            built = self._lookbehind_parts[id(tree)] = self.lookbehinds.setdefault(
                 syntax_tree.flatten(tree.body), built
             )
         return built

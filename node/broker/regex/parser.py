@@ -24,7 +24,7 @@ NESTING_MAX: Final = 100
 """Groups inside each other."""
 
 _CONTROLS: Final = {"a": 7, "b": 8, "t": 9, "n": 10, "f": 12, "r": 13, "e": 27}
-_ESCAPED: Final[dict[str, Tree]] = {
+_ESCAPE_TREES: Final[dict[str, Tree]] = {
     "A": syntax_tree.START,
     "G": syntax_tree.START,
     "z": syntax_tree.END,
@@ -46,7 +46,7 @@ _UNSUPPORTED: Final = (
     (r"\(\*[A-Z:]", "verbs such as (*SKIP) are not supported"),
 )
 _QUANTIFIERS: Final = {"*": (0, None), "+": (1, None), "?": (0, 1)}
-_COUNTED: Final = r"\{(?=,?[0-9])([0-9]*)(,?)([0-9]*)\}"
+_COUNTED_REPEAT: Final = r"\{(?=,?[0-9])([0-9]*)(,?)([0-9]*)\}"
 """`{,3}` is `{0,3}`, as in Python and in newer versions of PCRE."""
 
 
@@ -129,7 +129,7 @@ class _Parser:
     def _quantifier(self) -> tuple[int, int | None] | None:
         if sign := self._take("[*+?]"):
             return _QUANTIFIERS[sign[0]]
-        counted = self._take(_COUNTED)
+        counted = self._take(_COUNTED_REPEAT)
         if not counted:
             return None  # any other brace is text
         min_count = int(counted[1] or 0)
@@ -140,7 +140,7 @@ class _Parser:
 
     def _item(self) -> Call[Tree]:
         if not self._peek(r"[\\(\[.^$*+?]"):
-            return Character(self._cased(charsets.single(self._literal())))
+            return Character(self._apply_case_flag(charsets.single(self._literal())))
         for token, reason in _UNSUPPORTED:
             if self._peek(token):
                 raise PatternError(reason)
@@ -148,22 +148,22 @@ class _Parser:
             raise PatternError("nothing to repeat: for any text, write .* and not *")
         if self._take(r"\("):
             return (yield from self._group())
-        if special := self._take(r"[.^$]|\[\[:[<>]:\]\]|\\[" + "".join(_ESCAPED) + "]"):
+        if special := self._take(r"[.^$]|\[\[:[<>]:\]\]|\\[" + "".join(_ESCAPE_TREES) + "]"):
             return self._special(special[0])
         if self._take(r"\["):
             return Character(self._class())
-        return Character(self._named_set() or self._cased(charsets.single(self._literal())))
+        return Character(self._named_set() or self._apply_case_flag(charsets.single(self._literal())))
 
     def _special(self, token: str) -> Tree:
         is_multiline = "m" in self._flags
         meanings: dict[str, Tree] = {
-            ".": Character(charsets.ANY) if "s" in self._flags else _ESCAPED["N"],
+            ".": Character(charsets.ANY) if "s" in self._flags else _ESCAPE_TREES["N"],
             "^": syntax_tree.LINE_START if is_multiline else syntax_tree.START,
             "$": syntax_tree.LINE_END if is_multiline else syntax_tree.LAST_LINE_END,
             "[[:<:]]": syntax_tree.WORD_START,
             "[[:>:]]": syntax_tree.WORD_END,
         }
-        return meanings[token] if token in meanings else _ESCAPED[token[1]]
+        return meanings[token] if token in meanings else _ESCAPE_TREES[token[1]]
 
     def _group(self) -> Call[Tree]:
         outer_flags = self._flags
@@ -204,12 +204,12 @@ class _Parser:
         if charset is None:
             first = last = self._literal()
             self._skip_quotes()
-            if self._take(r"-(?!\]|\Z|\[:\^?[a-z]+:\]|\\[pP" + "".join(charsets.ESCAPED) + "])"):
+            if self._take(r"-(?!\]|\Z|\[:\^?[a-z]+:\]|\\[pP" + "".join(charsets.ESCAPE_CLASSES) + "])"):
                 self._skip_quotes()
                 last = self._literal()
             if last < first:
                 raise PatternError("invalid range in []")
-            charset = self._cased(((first, last),))
+            charset = self._apply_case_flag(((first, last),))
         self._skip_quotes()
         return charset
 
@@ -221,12 +221,12 @@ class _Parser:
             return None
         if named[2] not in charsets.POSIX:
             raise PatternError(f"unknown POSIX class {named[0]}")
-        charset = self._cased(charsets.POSIX[named[2]])
+        charset = self._apply_case_flag(charsets.POSIX[named[2]])
         return charsets.complement(charset) if named[1] else charset
 
     def _named_set(self) -> Charset | None:
-        if escaped := self._take(r"\\([" + "".join(charsets.ESCAPED) + "])"):
-            return charsets.ESCAPED[escaped[1]]
+        if escaped := self._take(r"\\([" + "".join(charsets.ESCAPE_CLASSES) + "])"):
+            return charsets.ESCAPE_CLASSES[escaped[1]]
         named = self._take(r"\\([pP])(?:\{(\^?)([^}]*)\}|(.))")
         if not named:
             return None
@@ -253,5 +253,5 @@ class _Parser:
         self._position += 1
         return ord(self._pattern[self._position - 1])
 
-    def _cased(self, charset: Charset) -> Charset:
+    def _apply_case_flag(self, charset: Charset) -> Charset:
         return charsets.with_both_cases(charset) if "i" in self._flags else charset

@@ -3,7 +3,7 @@
 from dataclasses import dataclass, replace
 from typing import Final, TypeAlias
 
-from node.broker.regex.charsets import ANY, ESCAPED, NEWLINE, Charset, complement, single
+from node.broker.regex.charsets import ANY, ESCAPE_CLASSES, NEWLINE, Charset, complement, single
 
 TOO_COMPLEX: Final = "it is too complex: use fewer alternatives and counted repetitions, or anchor it with ^"
 
@@ -85,10 +85,12 @@ LINE_START: Final = Alternation(
 )
 LINE_END: Final = Lookaround(Character(complement(NEWLINE)), is_negated=True)
 LINE_BREAK: Final = Atomic(
-    Alternation((Concatenation((Character(single(ord("\r"))), Character(NEWLINE))), Character(ESCAPED["v"])))
+    Alternation(
+        (Concatenation((Character(single(ord("\r"))), Character(NEWLINE))), Character(ESCAPE_CLASSES["v"]))
+    )
 )
 
-_WORD: Final = Character(ESCAPED["w"])
+_WORD: Final = Character(ESCAPE_CLASSES["w"])
 WORD_START: Final = Concatenation((Lookaround(_WORD, is_behind=True, is_negated=True), Lookaround(_WORD)))
 WORD_END: Final = Concatenation((Lookaround(_WORD, is_behind=True), Lookaround(_WORD, is_negated=True)))
 WORD_BOUNDARY: Final = Alternation((WORD_START, WORD_END))

@@ -51,7 +51,7 @@ class _Search:
             raise _OutOfSteps
 
 
-_Step = Callable[[_Search, int], int]
+_Matcher = Callable[[_Search, int], int]
 """From the positions where a part of the pattern may start, to those where it may end."""
 
 
@@ -77,7 +77,7 @@ class Template:
         except _OutOfSteps:
             return None
 
-    def _build(self, tree: Tree, depth: int) -> _Step:
+    def _build(self, tree: Tree, depth: int) -> _Matcher:
         if depth > DEPTH_MAX:
             raise PatternError(syntax_tree.TOO_COMPLEX)
         if tree is syntax_tree.START:
@@ -88,7 +88,7 @@ class Template:
             case Character(charset):
                 return self._text([tree]) if _is_text(tree) else _character(_Members(charset))
             case Concatenation(items):
-                steps: list[_Step] = []
+                steps: list[_Matcher] = []
                 for is_text, group in groupby(items, _is_text):
                     run = list(group)
                     steps += [self._text(run)] if is_text else [self._build(each, depth + 1) for each in run]
@@ -100,12 +100,12 @@ class Template:
             case Repeat(body, min_count, max_count):
                 return _repeat(self._build(body, depth + 1), min_count, max_count)
             case Lookaround(body, is_behind, is_negated):
-                look = _behind if is_behind else _ahead
+                look = _lookbehind if is_behind else _lookahead
                 step = look(self._build(body, depth + 1))
                 return (lambda search, starts: starts & ~step(search, starts)) if is_negated else step
         raise PatternError("atomic groups cannot be used with variables")
 
-    def _text(self, items: Iterable[Tree]) -> _Step:
+    def _text(self, items: Iterable[Tree]) -> _Matcher:
         text = "".join([chr(item.charset[0][0]) for item in items if isinstance(item, Character)])
         self._variable_count += sum(map(text.count, VARIABLES))
         return _text(text)
@@ -132,7 +132,7 @@ class _Members(dict[int, str]):
         return int(search.name.translate(self)[::-1] or "0", 2)
 
 
-def _text(text: str) -> _Step:
+def _text(text: str) -> _Matcher:
     used = [index for index, variable in enumerate(VARIABLES) if variable in text]
     layout = text.replace("{", "{{").replace("}", "}}")
     for index in used:
@@ -155,11 +155,11 @@ def _text(text: str) -> _Step:
     return step
 
 
-def _character(members: _Members) -> _Step:
+def _character(members: _Members) -> _Matcher:
     return lambda search, starts: (starts & members.positions(search)) << 1
 
 
-def _run(members: _Members, *, may_be_empty: bool) -> _Step:
+def _run(members: _Members, *, may_be_empty: bool) -> _Matcher:
     def step(search: _Search, starts: int) -> int:
         inside = members.positions(search)
         if not may_be_empty:
@@ -175,7 +175,7 @@ def _last_line_end(search: _Search, starts: int) -> int:
     return starts & (end | end >> 1 if search.name.endswith("\n") else end)
 
 
-def _sequence(steps: Sequence[_Step]) -> _Step:
+def _sequence(steps: Sequence[_Matcher]) -> _Matcher:
     def step(search: _Search, positions: int) -> int:
         search.spend(len(steps))
         for each in steps:
@@ -187,7 +187,7 @@ def _sequence(steps: Sequence[_Step]) -> _Step:
     return step
 
 
-def _choice(options: Sequence[_Step]) -> _Step:
+def _choice(options: Sequence[_Matcher]) -> _Matcher:
     def step(search: _Search, starts: int) -> int:
         search.spend(len(options))
         ends = 0
@@ -198,7 +198,7 @@ def _choice(options: Sequence[_Step]) -> _Step:
     return step
 
 
-def _repeat(body: _Step, min_count: int, max_count: int | None) -> _Step:
+def _repeat(body: _Matcher, min_count: int, max_count: int | None) -> _Matcher:
     def step(search: _Search, fresh: int) -> int:
         ends, count = 0, 0
         while fresh:
@@ -213,11 +213,11 @@ def _repeat(body: _Step, min_count: int, max_count: int | None) -> _Step:
     return step
 
 
-def _behind(body: _Step) -> _Step:
+def _lookbehind(body: _Matcher) -> _Matcher:
     return lambda search, starts: starts & body(search, search.everywhere)
 
 
-def _ahead(body: _Step) -> _Step:
+def _lookahead(body: _Matcher) -> _Matcher:
     def step(search: _Search, starts: int) -> int:
         search.spend(starts.bit_count())
         passed = 0

@@ -84,7 +84,7 @@ class FilterListRule:
         for at in variable:
             if at >= first:
                 break
-            if (topic_filter := self._filled_in(entries[at])) and matches(topic_filter, topic):
+            if (topic_filter := self._substitute_variables(entries[at])) and matches(topic_filter, topic):
                 return entries[at].is_allowed
         return first < self._end and entries[first].is_allowed
 
@@ -97,14 +97,14 @@ class FilterListRule:
         depth = head.count("/")
         start = head.rpartition("/")[0]
         for entry in self._parsed.entries[: self._end]:
-            if entry.is_allowed and (topic_filter := self._filled_in(entry)):
+            if entry.is_allowed and (topic_filter := self._substitute_variables(entry)):
                 levels = topic_filter.split("/")
                 is_deep = len(levels) > depth or levels[-1] == "#"
                 if is_deep and (not depth or matches("/".join(levels[:depth]), start)):
                     return True
         return False
 
-    def _filled_in(self, entry: Entry) -> str:
+    def _substitute_variables(self, entry: Entry) -> str:
         """Empty if the entry matches nothing for this client."""
         parts = list(entry.parts)
         for at in range(1, len(parts), 2):

@@ -121,7 +121,7 @@ class FilterTrie(Generic[K, V]):
         stack = [(first[start], -1 if start == "#" else 1) for start in starts if start in first]
         while stack:
             node, at = stack.pop()
-            if node.tail and (at := _follow(node.tail, levels, at)) > count:
+            if node.tail and (at := _match_tail(node.tail, levels, at)) > count:
                 continue
             if node.value is not None and (at < 0 or at == count):
                 found.append(node.value)
@@ -142,7 +142,7 @@ def needs_tree(topic_filter: str) -> bool:
     )
 
 
-def _follow(tail: str, levels: list[str], at: int) -> int:
+def _match_tail(tail: str, levels: list[str], at: int) -> int:
     """The index of the level after those that `tail` matches: -1 after `#`, too high if none."""
     for wanted in tail.split("/", len(levels) - at + 2)[1:]:
         if wanted == "#":

@@ -6,7 +6,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_list, count
 from node.cli.listing import show_fields
 from node.cli.output import Item, cell, print_note
-from node.cli.times import MOMENT_HELP, format_moment, moment_ms
+from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 
 PAGE_MAX = 1000
 DISPLACED_MAX = 5
@@ -30,8 +30,8 @@ def add_audit(commands: Commands) -> None:
     parser.add_argument("--kind", help="such as queue, binding, policy or user")
     parser.add_argument("--action", help="such as created, changed, deleted or purged")
     parser.add_argument("--text", help="a part of a name, an address or any other value")
-    parser.add_argument("--since", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
-    parser.add_argument("--until", type=moment_ms, metavar="TIME", help="as --since")
+    parser.add_argument("--since", type=parse_time_ms, metavar="TIME", help=TIME_HELP)
+    parser.add_argument("--until", type=parse_time_ms, metavar="TIME", help="as --since")
     parser.add_argument("--count", type=count, default=100, help="the newest so many (default: 100)")
     parser.add_argument(
         "--no-temporary", action="store_true", help="without exclusive, auto-delete and similar things"
@@ -58,14 +58,20 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         show_fields(options, items, _COLUMNS, of="changes")
     else:
         show_fields(
-            options, [{**each, **_derived(each, options.name)} for each in items], _COLUMNS, of="changes"
+            options,
+            [{**each, **_derived_columns(each, options.name)} for each in items],
+            _COLUMNS,
+            of="changes",
         )
     if cursor:
         print_note("there may be older changes: raise --count, or use --until")
     if not is_complete:
         print_note("older changes are out of reach, because their shard does not answer: see `warren status`")
     for each in page.get("displaced", ())[:DISPLACED_MAX]:
-        whose, until = repr(each["user"]) if each["user"] else "the broker", format_moment(each["until_ms"])
+        whose, until = (
+            repr(each["user"]) if each["user"] else "the broker",
+            format_local_time(each["until_ms"]),
+        )
         print_note(f"some records of {whose} up to {until} have made room for newer ones: search the log")
     if (more := len(page.get("displaced", ())) - DISPLACED_MAX) > 0:
         print_note(f"so have some records of {more} more users: ask for one with --user")
@@ -73,11 +79,11 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         print_note("changes are recorded once all nodes run the newest release: until then, search the log")
 
 
-def _derived(item: Item, name: str | None) -> Item:
+def _derived_columns(item: Item, name: str | None) -> Item:
     connection = item["connection"] and repr(item["connection"])
     before = {field: value for field, value in (item["before"] or {}).items() if value not in (False, {}, "")}
     return {
-        "time": format_moment(item["at_ms"]),
+        "time": format_local_time(item["at_ms"]),
         "actor": item["user"] or "(broker)",
         "text": item["text"] + (f", among them {name!r}" if name in item["names"] else ""),
         "origin": " ".join(filter(None, (item["address"], item["protocol"], connection))),

@@ -22,7 +22,7 @@ WINDOW: Final = 2000
 WINDOW_BYTES_MAX: Final = 4 << 20
 EXPIRES_MS: Final = 60_000
 """A queue that the test cannot delete deletes itself after this time."""
-BUSY: Final = 0.85
+BUSY_CPU_SHARE: Final = 0.85
 """From this share of a processor on, the clients are what limits the figures."""
 POLL_S: Final = 0.01
 _COLUMNS = {
@@ -124,7 +124,7 @@ async def _measure(
     finally:
         for pair in pairs:
             pair.close()
-    return [alone, full], busy >= BUSY
+    return [alone, full], busy >= BUSY_CPU_SHARE
 
 
 async def run_load(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple[dict[str, Any], float]:

@@ -8,7 +8,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete, count, offset
 from node.cli.listing import show
 from node.cli.output import Item, print_note
-from node.cli.times import MOMENT_HELP, format_span, moment_ms
+from node.cli.times import TIME_HELP, format_span, parse_time_ms
 
 PREVIEW_BYTES = 60
 """So much of a message is in the table."""
@@ -37,9 +37,9 @@ def add_browse(commands: Commands) -> None:
     browse.add_argument("--offset", type=offset, help="begin at this offset of a stream")
     browse.add_argument(
         "--since",
-        type=moment_ms,
+        type=parse_time_ms,
         metavar="TIME",
-        help=f"where to begin in a stream or in retained messages: {MOMENT_HELP}",
+        help=f"where to begin in a stream or in retained messages: {TIME_HELP}",
     )
     browse.add_argument(
         "--known-as", metavar="ID", help="only messages with this message, correlation or trace id"

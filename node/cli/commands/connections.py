@@ -7,7 +7,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group, add_list, complete
 from node.cli.http_client import RequestError
 from node.cli.listing import chosen_columns, show
-from node.cli.output import Item, counted, print_line, print_note
+from node.cli.output import Item, format_count, print_line, print_note
 from node.cli.times import format_span
 
 _CONNECTIONS = {
@@ -97,7 +97,13 @@ def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
     def queue_of(consumer: Item) -> Item:
         return queues.get((consumer["queue"]["vhost"], consumer["queue"]["name"])) or {}
 
-    show(options, consumers, _CONSUMERS, of="consumers", derived=lambda each: _derived(each, queue_of(each)))
+    show(
+        options,
+        consumers,
+        _CONSUMERS,
+        of="consumers",
+        derived=lambda each: _derived_columns(each, queue_of(each)),
+    )
     stuck = [each for each in consumers if each.get("state") == "stuck"]
     for each in sorted(stuck, key=lambda each: -each["without_progress_ms"])[:NOTES_MAX]:
         print_note(_stuck_text(each, queue_of(each)))
@@ -105,7 +111,7 @@ def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
         print_note(f"{len(stuck):,} consumers are stuck in all")
 
 
-def _derived(consumer: Item, queue: Item) -> Item:
+def _derived_columns(consumer: Item, queue: Item) -> Item:
     state, wait = consumer.get("state"), queue.get("time_in_queue") or {}
     if state == "idle" and queue.get("state") == "paused":
         state = "paused"
@@ -128,7 +134,7 @@ def _stuck_text(consumer: Item, queue: Item) -> str:
     reason = _REASONS.get(consumer["state_reason"], "has made no progress for {}")
     text = (
         f"stuck: {client} holds "
-        f"{counted(consumer['messages_unacknowledged'], 'message')} of queue {consumer['queue']['name']}, and "
+        f"{format_count(consumer['messages_unacknowledged'], 'message')} of queue {consumer['queue']['name']}, and "
         f"{reason.format(_duration(consumer['without_progress_ms']))}"
     )
     if oldest_s := queue.get("head_message_timestamp"):

@@ -6,8 +6,8 @@ from functools import partial
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, complete
 from node.cli.http_client import RequestError
-from node.cli.output import counted, print_line
-from node.cli.times import MOMENT_HELP, moment_ms
+from node.cli.output import format_count, print_line
+from node.cli.times import TIME_HELP, parse_time_ms
 
 
 def add_forget_ids(queues: Commands) -> None:
@@ -26,10 +26,10 @@ def add_forget_names(streams: Commands) -> None:
         _add_scope(parser, "stream")
         parser.add_argument(
             "--before",
-            type=moment_ms,
+            type=parse_time_ms,
             required=True,
             metavar="TIME",
-            help=f"only those last used before this: now, {MOMENT_HELP}",
+            help=f"only those last used before this: now, {TIME_HELP}",
         )
 
 
@@ -44,4 +44,4 @@ def _forget(resource: str, noun: str, api: ApiClient, options: argparse.Namespac
         raise RequestError("a name is empty: give it, or use --all without it")
     path = [options.vhost or "/", options.name] if not options.all else [options.vhost] * bool(options.vhost)
     query = {"before_ms": str(options.before)} if "before" in options else {}
-    print_line(f"{counted(api.delete(resource, *path, **query)['forgotten'], noun)} forgotten")
+    print_line(f"{format_count(api.delete(resource, *path, **query)['forgotten'], noun)} forgotten")

@@ -8,7 +8,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, Run, add_command, complete, count
 from node.cli.commands.browse import add_filters, filters_of
 from node.cli.http_client import RequestError
-from node.cli.output import counted, print_line, print_note
+from node.cli.output import format_count, print_line, print_note
 
 SECONDS = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
 _DURATION = re.compile("([0-9]{1,9})(s|min|h|d)")
@@ -58,27 +58,27 @@ def _add(commands: Commands, word: str, run: Run, text: str, example: str) -> ar
 
 def _remove(api: ApiClient, options: argparse.Namespace) -> None:
     done = _apply_action(api, options, "delete", {})
-    print_line(f"{counted(done['deleted'], 'message', 'd')} removed from {options.queue}")
+    print_line(f"{format_count(done['deleted'], 'message', 'd')} removed from {options.queue}")
 
 
 def _move(api: ApiClient, options: argparse.Namespace) -> None:
     done = _apply_action(api, options, "move", {"to": options.to})
-    print_line(f"{counted(done['moved'], 'message', 'd')} moved from {options.queue} to {options.to}")
+    print_line(f"{format_count(done['moved'], 'message', 'd')} moved from {options.queue} to {options.to}")
 
 
 def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
     done = _apply_action(api, options, "redrive", {})
-    print_line(f"{counted(done['redriven'], 'message', 'd')} sent back from {options.queue}")
+    print_line(f"{format_count(done['redriven'], 'message', 'd')} sent back from {options.queue}")
     if done["left"]:
         print_note(
-            f"{counted(done['left'], 'message', 'd')} stay: they came from no other queue, or it is gone"
+            f"{format_count(done['left'], 'message', 'd')} stay: they came from no other queue, or it is gone"
         )
 
 
 def _reschedule(api: ApiClient, options: argparse.Namespace) -> None:
     # One request: the next one would find the same messages again, at their new time.
     done = _apply_action(api, options, "reschedule", {"delay_ms": options.delay_ms}, is_repeated=False)
-    print_line(f"{counted(done['rescheduled'], 'message', 'd')} of {options.queue} rescheduled")
+    print_line(f"{format_count(done['rescheduled'], 'message', 'd')} of {options.queue} rescheduled")
 
 
 def _apply_action(
@@ -114,5 +114,5 @@ def _apply_action(
     if cursor is not None and left is None:
         print_note("there are more: repeat the command")
     if totals["unreadable"]:
-        print_note(f"{counted(totals['unreadable'], 'message', 'd')} cannot be read now, and stay")
+        print_note(f"{format_count(totals['unreadable'], 'message', 'd')} cannot be read now, and stay")
     return totals

@@ -34,7 +34,7 @@ _OPTIONS = {
     "RETAIN AS PUBLISHED": "retain_as_published",
     "IDENTIFIER": "identifier",
 }
-_RETAINED = {
+_RETAINED_COLUMNS = {
     "TOPIC": "topic",
     "QOS": "qos",
     "BYTES": "payload_bytes",
@@ -82,7 +82,7 @@ def _add_lists(group: Commands) -> None:
     retained = add_list(
         group,
         "retained",
-        _retained,
+        _list_retained,
         "list retained messages",
         "warren mqtt retained 'home/#'",
         has_vhost=True,
@@ -116,10 +116,10 @@ def _subscriptions(api: ApiClient, options: argparse.Namespace) -> None:
     show_fields(options, _items(api, options, "subscriptions"), columns, of="subscriptions")
 
 
-def _retained(api: ApiClient, options: argparse.Namespace) -> None:
+def _list_retained(api: ApiClient, options: argparse.Namespace) -> None:
     truncate = str(WHOLE_BYTES if options.json else PREVIEW_BYTES)
     items = _items(api, options, "retained", filter=options.filter, truncate=truncate)
-    show_fields(options, items, _RETAINED, of="retained messages")
+    show_fields(options, items, _RETAINED_COLUMNS, of="retained messages")
 
 
 def _items(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> list[Any]:

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any, Final
 from urllib.parse import quote
 
-from node.cli.api_client import ApiClient, given
+from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import Commands, Run, add_command, add_pairs
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
@@ -121,7 +121,7 @@ def _add_bridge(api: ApiClient, options: argparse.Namespace) -> None:
         "remote-prefix": options.remote_prefix,
     }
     topics = [
-        {"filter": each, "direction": direction, **given(shared)}
+        {"filter": each, "direction": direction, **without_unset(shared)}
         for direction in _DIRECTIONS
         for each in getattr(options, direction)
     ]
@@ -136,7 +136,7 @@ def _put(api: ApiClient, options: argparse.Namespace, kind: str, value: dict[str
     api.get("links", vhost, columns="name")  # an earlier release would store the parameter, and run nothing
     if not options.replace and options.name in names_of(api, kind, vhost):
         raise RequestError(f"the {kind} {options.name!r} exists: choose another name, or add --replace")
-    body = {"value": given(value) | dict(options.set)}
+    body = {"value": without_unset(value) | dict(options.set)}
     is_new = api.put("parameters", COMPONENTS[kind], vhost, options.name, body=body)
     print_line(f"{kind} {options.name} {'added' if is_new else 'replaced'}")
     return is_new

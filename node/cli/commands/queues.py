@@ -2,14 +2,14 @@
 
 import argparse
 
-from node.cli.api_client import ApiClient, given
+from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, count
 from node.cli.changes import add_dry_run, change, plain_change
 from node.cli.commands.forgetting import add_forget_ids
 from node.cli.commands.queue_moves import add_move
 from node.cli.listing import show
 from node.cli.output import Item, print_line, print_note, show_item, show_json
-from node.cli.times import format_moment, format_span
+from node.cli.times import format_local_time, format_span
 
 _COLUMNS = {
     "QUEUE": "name",
@@ -126,7 +126,7 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _keys(api: ApiClient, options: argparse.Namespace) -> None:
     path = ("queues", options.vhost or "/", options.queue)
-    query = given({"key": options.key, "view": "backlog" if options.backlog else None})
+    query = without_unset({"key": options.key, "view": "backlog" if options.backlog else None})
     keys = api.get(*path, "keys", count=str(options.count), **query)
     queue = {} if options.json or (keys and "since_ms" in keys[0]) else api.get(*path)
     if "fairness" not in queue or ("order" in queue and not options.backlog):
@@ -143,7 +143,7 @@ def _keys(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _since_of(key: Item) -> Item:
-    return {"since": format_moment(key["since_ms"])}
+    return {"since": format_local_time(key["since_ms"])}
 
 
 def _oldest_of(key: Item) -> Item:

@@ -6,9 +6,9 @@ from typing import Any
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, complete
 from node.cli.http_client import RequestError
-from node.cli.output import counted, print_line, print_note, show_json
+from node.cli.output import format_count, print_line, print_note, show_json
 from node.cli.progress_line import ProgressLine
-from node.cli.times import MOMENT_HELP, format_moment, moment_ms
+from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 
 
 def add_replay(commands: Commands) -> None:
@@ -19,13 +19,13 @@ def add_replay(commands: Commands) -> None:
     complete(parser.add_argument("queue", help="name of a queue with x-retain-acked"), "queues")
     action = parser.add_mutually_exclusive_group()
     action.add_argument(
-        "--since", type=moment_ms, metavar="TIME", help=f"acknowledged since then: {MOMENT_HELP}"
+        "--since", type=parse_time_ms, metavar="TIME", help=f"acknowledged since then: {TIME_HELP}"
     )
     action.add_argument("--cancel", action="store_true", help="stop the replay; the rest stays retained")
     action.add_argument(
         "--drop", action="store_true", help="delete the retained messages, or those --until a time"
     )
-    parser.add_argument("--until", type=moment_ms, metavar="TIME", help="and before then (default: now)")
+    parser.add_argument("--until", type=parse_time_ms, metavar="TIME", help="and before then (default: now)")
     parser.add_argument("--id", default="", help="any text; a repeat with it starts no second replay")
     mode = parser.add_mutually_exclusive_group()
     mode.add_argument("--dry-run", action="store_true", help="only count the messages")
@@ -53,7 +53,7 @@ def _run(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _start(api: ApiClient, path: tuple[str, ...], options: argparse.Namespace) -> None:
-    if options.since > moment_ms("now"):
+    if options.since > parse_time_ms("now"):
         raise RequestError("--since is in the future: give the day too, as in 'yesterday 22:00'")
     oldest_ms = api.get(*path)["oldest_ms"]
     body = {
@@ -64,14 +64,16 @@ def _start(api: ApiClient, path: tuple[str, ...], options: argparse.Namespace) -
     }
     answer = api.post(*path, body=body)
     if oldest_ms is not None and options.since < oldest_ms // 1000 * 1000:
-        print_note(f"nothing is retained from before {format_moment(oldest_ms)}")
+        print_note(f"nothing is retained from before {format_local_time(oldest_ms)}")
     if options.json:
         show_json(answer)
     else:
-        until = "now" if options.until is None else format_moment(min(options.until, moment_ms("now")))
+        until = (
+            "now" if options.until is None else format_local_time(min(options.until, parse_time_ms("now")))
+        )
         verb = "would replay" if options.dry_run else "replaying"
-        messages = counted(answer["messages"], "message")
-        print_line(f"{verb} {messages}, acknowledged from {format_moment(options.since)} to {until}")
+        messages = format_count(answer["messages"], "message")
+        print_line(f"{verb} {messages}, acknowledged from {format_local_time(options.since)} to {until}")
     if options.wait and answer["messages"]:
         _wait(api, path)
 
@@ -90,7 +92,7 @@ def _drop(api: ApiClient, queue: tuple[str, ...], options: argparse.Namespace) -
         show_json(answer)
     else:
         print_line(
-            f"{'would drop' if options.dry_run else 'dropped'} {counted(answer['deleted'], 'message')}"
+            f"{'would drop' if options.dry_run else 'dropped'} {format_count(answer['deleted'], 'message')}"
         )
 
 
@@ -103,7 +105,7 @@ def _wait(api: ApiClient, path: tuple[str, ...]) -> None:
                 return
             if replay["state"] == "cancelled":
                 raise RequestError(
-                    f"the replay was cancelled with {counted(replay['remaining'], 'message')} left"
+                    f"the replay was cancelled with {format_count(replay['remaining'], 'message')} left"
                 )
             if replay["remaining"] > remaining:
                 progress.begin("replay", replay["remaining"])
@@ -114,10 +116,10 @@ def _wait(api: ApiClient, path: tuple[str, ...]) -> None:
 
 
 def _show(retained: Any) -> None:
-    since = f", acknowledged since {format_moment(retained['oldest_ms'])}" if retained["messages"] else ""
-    print_line(f"{counted(retained['messages'], 'message')} retained{since}")
+    since = f", acknowledged since {format_local_time(retained['oldest_ms'])}" if retained["messages"] else ""
+    print_line(f"{format_count(retained['messages'], 'message')} retained{since}")
     if replay := retained["replay"]:
         print_line(
             f"replay {replay['state']}: {replay['total'] - replay['remaining']:,} of {replay['total']:,} delivered,"
-            f" started by {replay['by']} at {format_moment(replay['started_ms'])}"
+            f" started by {replay['by']} at {format_local_time(replay['started_ms'])}"
         )

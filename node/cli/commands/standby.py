@@ -12,7 +12,7 @@ from node.cli.changes import is_confirmed, plain_change
 from node.cli.http_client import Conflict, RequestError, Unavailable
 from node.cli.output import Item, print_line, print_note, show_json, show_list
 from node.cli.standby_report import format_age, format_instant, format_size, problems, role_line
-from node.cli.times import format_moment
+from node.cli.times import format_local_time
 
 NEEDS_ATTENTION = 3
 """An exit code. 1 means that the node could not be asked."""
@@ -78,7 +78,7 @@ def _status(options: argparse.Namespace) -> int:
 def _await_copy(api: ApiClient) -> Item:
     """A standby that has stopped following needs an operator, so the wait ends there too."""
     site: Item
-    progress = _Progress()
+    progress = _WaitDisplay()
     for site in api.poll("standby", report=progress.show):
         following = site.get("following") or {}
         if not problems(site) or following.get("state") == "stopped":
@@ -97,7 +97,7 @@ def _status_rows(site: Item) -> Iterator[tuple[str, str]]:
             yield "error", following["error"]
     if predecessor := site["predecessor"]:
         kind = "planned" if predecessor["is_planned"] else "forced"
-        yield "promoted", f"by a {kind} switch, with a copy of {format_moment(predecessor['instant_ms'])}"
+        yield "promoted", f"by a {kind} switch, with a copy of {format_local_time(predecessor['instant_ms'])}"
     if site["role"] == "primary" and not site["has_replicas"]:
         yield "replicas", _describe_replicas(site)
     for text in problems(site):
@@ -191,7 +191,7 @@ def _show_promotion(promotion: Item) -> None:
     else:
         age = f", {format_age(promotion['age_ms'])} ago" if promotion["age_ms"] else ""
         print_line(
-            f"forced switch: this is the primary as of {format_moment(predecessor['instant_ms'])}{age}"
+            f"forced switch: this is the primary as of {format_local_time(predecessor['instant_ms'])}{age}"
         )
         print_line("what it confirmed later is missing here, and what was acked later is delivered again")
     if promotion["streams"]:
@@ -204,7 +204,7 @@ def _show_promotion(promotion: Item) -> None:
 def _await_service(api: ApiClient) -> Item:
     """The node does not answer while it opens its store, which is no news."""
     site: Item
-    progress = _Progress()
+    progress = _WaitDisplay()
     try:
         for site in api.poll("standby", report=lambda _: None):
             if site["role"] != "standby":
@@ -217,7 +217,7 @@ def _await_service(api: ApiClient) -> Item:
 
 def _await_replicas(api: ApiClient) -> Item:
     site: Item
-    progress = _Progress()
+    progress = _WaitDisplay()
     for site in api.poll("standby", report=progress.show):
         if site["has_replicas"]:
             break
@@ -243,7 +243,7 @@ def _unretire(api: ApiClient, options: argparse.Namespace) -> None:
     print_line("this cluster serves again")
 
 
-class _Progress:
+class _WaitDisplay:
     """Shows the state of a wait now and then, and nothing of a short one."""
 
     def __init__(self) -> None:

@@ -2,7 +2,7 @@
 
 import argparse
 
-from node.cli.api_client import ApiClient, given
+from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import (
     Commands,
     Run,
@@ -16,8 +16,8 @@ from node.cli.arguments import (
 from node.cli.changes import plain_change
 from node.cli.commands.forgetting import add_forget_names
 from node.cli.listing import chosen_columns, show
-from node.cli.output import Item, counted, print_line
-from node.cli.times import MOMENT_HELP, format_moment, moment_ms
+from node.cli.output import Item, format_count, print_line
+from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 
 _COLUMNS = {
     "STREAM": "name",
@@ -62,17 +62,17 @@ def add_streams(commands: Commands) -> None:
     for parser in (seek, delete):
         parser.add_argument("reader", help="its x-stream-consumer; it must not be attached")
     place = seek.add_mutually_exclusive_group(required=True)
-    place.add_argument("--offset", type=_place, help="a number, first, last or next")
-    place.add_argument("--since", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
+    place.add_argument("--offset", type=_parse_position, help="a number, first, last or next")
+    place.add_argument("--since", type=parse_time_ms, metavar="TIME", help=TIME_HELP)
 
     add_forget_names(group)
 
     truncate = _add(group, "truncate", _truncate, "delete the oldest messages of a stream", "--before 7d")
     before = truncate.add_mutually_exclusive_group(required=True)
     before.add_argument(
-        "--before-offset", type=_place, metavar="OFFSET", help="the first that stays; next: none"
+        "--before-offset", type=_parse_position, metavar="OFFSET", help="the first that stays; next: none"
     )
-    before.add_argument("--before", type=moment_ms, metavar="TIME", help=MOMENT_HELP)
+    before.add_argument("--before", type=parse_time_ms, metavar="TIME", help=TIME_HELP)
 
 
 def _add(group: Commands, word: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
@@ -81,7 +81,7 @@ def _add(group: Commands, word: str, run: Run, text: str, example: str) -> argpa
     )
 
 
-def _place(text: str) -> int | str:
+def _parse_position(text: str) -> int | str:
     return text if text in ("first", "last", "next") else offset(text)
 
 
@@ -96,7 +96,7 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
 def _times(queue: Item) -> Item:
     fields = {"oldest": "first_at_ms", "newest": "last_at_ms"}
     times_ms = {column: queue.get("stream", {}).get(field) for column, field in fields.items()}
-    return {column: at_ms and format_moment(at_ms) for column, at_ms in times_ms.items()}
+    return {column: at_ms and format_local_time(at_ms) for column, at_ms in times_ms.items()}
 
 
 def _declare(api: ApiClient, options: argparse.Namespace) -> None:
@@ -105,7 +105,7 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
         "x-max-age": options.max_age,
         "x-max-length-bytes": options.max_bytes,
     }
-    is_new = api.put(*_path(options), body={"durable": True, "arguments": given(arguments)})
+    is_new = api.put(*_path(options), body={"durable": True, "arguments": without_unset(arguments)})
     print_line(f"stream {options.stream} {'declared' if is_new else 'was there already'}")
 
 
@@ -116,20 +116,20 @@ def _readers(api: ApiClient, options: argparse.Namespace) -> None:
         readers,
         _READER_COLUMNS,
         of="named readers",
-        derived=lambda reader: {"updated": format_moment(reader["updated_at_ms"])},
+        derived=lambda reader: {"updated": format_local_time(reader["updated_at_ms"])},
     )
 
 
 def _set_offset(api: ApiClient, options: argparse.Namespace) -> None:
-    body = given({"offset": options.offset, "since_ms": options.since})
+    body = without_unset({"offset": options.offset, "since_ms": options.since})
     stored = api.replace(*_path(options), "readers", options.reader, body=body)["offset"]
     print_line(f"reader {options.reader} of {options.stream} goes on at offset {stored}")
 
 
 def _truncate(api: ApiClient, options: argparse.Namespace) -> None:
-    body = given({"before_offset": options.before_offset, "before_ms": options.before})
+    body = without_unset({"before_offset": options.before_offset, "before_ms": options.before})
     deleted = api.post(*_path(options), "truncate", body=body)["deleted"]
-    print_line(f"{counted(deleted, 'message', 'd')} deleted from {options.stream}")
+    print_line(f"{format_count(deleted, 'message', 'd')} deleted from {options.stream}")
 
 
 def _path(options: argparse.Namespace) -> tuple[str, str, str]:

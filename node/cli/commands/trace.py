@@ -3,17 +3,23 @@
 import argparse
 import datetime as dt
 
-from node.cli.api_client import ApiClient, given
+from node.cli.api_client import ApiClient, without_unset
 from node.cli.arguments import Commands, add_command, add_json, complete, count
 from node.cli.changes import change
 from node.cli.http_client import RequestError
 from node.cli.listing import show
 from node.cli.output import Item, print_line, print_note, show_json, show_list
-from node.cli.times import format_moment, format_span
+from node.cli.times import format_local_time, format_span
 
-_PLACE = {"VHOST": "vhost", "QUEUE": "queue", "EXCHANGE": "exchange", "KEY": "routing_key", "ID": "id"}
-_EVENTS = {"TIME": "time", **_PLACE, "WHAT HAPPENED": "text"}
-_WAITING = {"SINCE": "time", **_PLACE, "NOW": "text"}
+_LOCATION_COLUMNS = {
+    "VHOST": "vhost",
+    "QUEUE": "queue",
+    "EXCHANGE": "exchange",
+    "KEY": "routing_key",
+    "ID": "id",
+}
+_EVENTS = {"TIME": "time", **_LOCATION_COLUMNS, "WHAT HAPPENED": "text"}
+_WAITING_COLUMNS = {"SINCE": "time", **_LOCATION_COLUMNS, "NOW": "text"}
 _RULES = {
     "RULE": "name",
     "VHOST": "vhost",
@@ -55,12 +61,14 @@ def add_trace(commands: Commands) -> None:
 
 
 def _trace(api: ApiClient, options: argparse.Namespace) -> None:
-    rule = given({"exchange": options.exchange, "routing_key": options.key, "seconds": options.seconds})
+    rule = without_unset(
+        {"exchange": options.exchange, "routing_key": options.key, "seconds": options.seconds}
+    )
     if rule and options.follow is None:
         raise RequestError("--exchange, --key and --seconds describe a rule: add --follow RULE")
     path, scope = (
         ("trace", "rules", options.vhost or "/"),
-        given({"vhost": options.vhost, "queue": options.queue}),
+        without_unset({"vhost": options.vhost, "queue": options.queue}),
     )
     if options.follow is not None:
         if options.queue is not None:
@@ -87,12 +95,14 @@ def _trace(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _print_trace(trace: Item) -> None:
     print_line(trace["summary"])
-    for items, columns in ((trace["events"], _EVENTS), (trace["waiting"], _WAITING)):
+    for items, columns in ((trace["events"], _EVENTS), (trace["waiting"], _WAITING_COLUMNS)):
         if items:
             print_line("")
             show_list([{**item, **_of_message(item)} for item in items], columns, of="")
     print_line("")
-    print_line(f"All nodes that answered have records since {format_moment(trace['coverage']['since_ms'])}.")
+    print_line(
+        f"All nodes that answered have records since {format_local_time(trace['coverage']['since_ms'])}."
+    )
     for caveat in trace["caveats"]:
         print_line(caveat)
 
@@ -108,6 +118,6 @@ def _of_message(item: Item) -> Item:
 
 def _of_rule(rule: Item) -> Item:
     return {
-        "time": format_moment(rule["until_ms"]),
+        "time": format_local_time(rule["until_ms"]),
         "shown": "(all)" if rule["exchange"] is None else rule["exchange"],
     }

@@ -63,11 +63,11 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
         password = {"password": options.password or _read_password(options.user)}
     else:
         password = {key: user[key] for key in ("password_hash", "hashing_algorithm")}
-    api.change("PUT", "users", options.user, body={**password, "tags": tags}, **_forcing(options))
+    api.change("PUT", "users", options.user, body={**password, "tags": tags}, **_force_query(options))
     print_line(f"user {options.user} changed")
 
 
-def _forcing(options: argparse.Namespace) -> dict[str, str]:
+def _force_query(options: argparse.Namespace) -> dict[str, str]:
     return {"force": "true"} if options.force else {}
 
 
@@ -103,5 +103,5 @@ def _read_piped_password() -> str:
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
     _keep_an_administrator(api, options.user)
-    api.delete("users", options.user, **_forcing(options))
+    api.delete("users", options.user, **_force_query(options))
     print_line(f"user {options.user} deleted")

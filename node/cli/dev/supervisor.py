@@ -50,7 +50,7 @@ class Supervisor:
             child.start()
         if not self._wait_until_ready(is_new=is_new):
             return 0
-        self._welcome(self._serving() or self.children, started)
+        self._welcome(self._serving_children() or self.children, started)
         while not self._is_stopping:
             self._report_exits()
             self._start_requested()
@@ -78,7 +78,7 @@ class Supervisor:
             self._role = site["role"]
             print("\n".join(role_lines(site)), flush=True)
 
-    def _serving(self) -> list[Child]:
+    def _serving_children(self) -> list[Child]:
         """The children that should get ready soon. One that joins may take long, and one that leaves never does."""
         roster = self.directory.roster()
         if roster is None:
@@ -91,7 +91,7 @@ class Supervisor:
         ready: set[str] = set()
         deadline = Deadline()
         while not self._is_stopping:
-            serving = self._serving()
+            serving = self._serving_children()
             waiting = [child for child in (self.children if is_new else serving) if child.name not in ready]
             if not waiting:
                 return True

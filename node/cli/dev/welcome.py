@@ -10,7 +10,7 @@ from node.cli.dev.child import READY_S_MAX, Child
 from node.cli.dev.directory import HOST
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import Target, send_request
-from node.cli.output import Item, counted, printable
+from node.cli.output import Item, format_count, printable
 from node.cli.standby_report import advice_for_retired, role_line
 from node.config.primary_urls import without_account
 from node.config.settings import Config
@@ -41,10 +41,10 @@ def welcome(children: list[Child], took_s: float) -> str:
         *_tls_lines(children),
         "",
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
-        _try(first, "queues declare hello"),
-        _try(first, "publish hello hi"),
-        _try(last, "get hello --ack"),
-        _try(first, "status"),
+        _example_command(first, "queues declare hello"),
+        _example_command(first, "publish hello hi"),
+        _example_command(last, "get hello --ack"),
+        _example_command(first, "status"),
         "",
         "restart  a node that died:",
         *[f"  {serve_line(child)}" for child in children],
@@ -72,9 +72,9 @@ def welcome_on_hold(children: list[Child], site: Item, took_s: float) -> str:
             "try      send to the primary, look at the copy, switch, take the message here:",
             f"  {command()} queues declare hello --url {primary}",
             f"  {command()} publish hello hi --url {primary}",
-            _try(first, "standby status"),
-            _try(first, "standby promote"),
-            _try(first, "get hello --ack"),
+            _example_command(first, "standby status"),
+            _example_command(first, "standby promote"),
+            _example_command(first, "get hello --ack"),
             "",
             f"back     start the old primary again with --standby-of http://{first.http}, and promote it",
         ]
@@ -92,7 +92,7 @@ def role_lines(site: Item) -> list[str]:
 
 def _ready_line(children: list[Child], took_s: float) -> str:
     data = children[0].config.data.parent
-    return f"ready    {counted(len(children), 'node')} after {took_s:.1f} s, data in {data}"
+    return f"ready    {format_count(len(children), 'node')} after {took_s:.1f} s, data in {data}"
 
 
 def _other_site(config: Config) -> list[str]:
@@ -148,5 +148,5 @@ def amqp_url(config: Config) -> str:
     return f"amqp://guest:guest@{HOST}:{config.amqp.port}"
 
 
-def _try(config: Config, arguments: str) -> str:
+def _example_command(config: Config, arguments: str) -> str:
     return f"  {command()} {arguments} --url http://{config.http}"

@@ -25,7 +25,7 @@ BACKLOG_MIN: Final = 1_000
 """So many queues of at least so many messages move at once: hundreds would starve the clients of both brokers.
 A queue for which a consumer waits on the new broker starts all the same."""
 
-_CHOSEN_LIVE: Final = ("max-length", "max-length-bytes", "delivery-limit")
+_CHANGEABLE_ARGUMENTS: Final = ("max-length", "max-length-bytes", "delivery-limit")
 """These may differ if the operator has changed them on the running queue: the move itself loses nothing by them."""
 _OF_MQTT: Final = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+", re.DOTALL)
 
@@ -234,7 +234,7 @@ def _difference(old: Queue, new: Queue) -> str:
     differences = [
         f"{key} is {show_value(old.settings, key)} on the old broker and {show_value(new.settings, key)} on the new"
         for key in _differing_keys(old, new)
-        if not (key in _CHOSEN_LIVE and key in old.live | new.live)
+        if not (key in _CHANGEABLE_ARGUMENTS and key in old.live | new.live)
         and not (key == "max-priority" and old.has_own_priorities)
     ]
     if old.uses_priorities and not (
@@ -311,15 +311,15 @@ class QuietPeriod:
 
     def __init__(self, length_ms: int) -> None:
         self._length_ms = length_ms
-        self._since: tuple[int, int] | None = None  # the time, and the messages forwarded by then
+        self._quiet_since: tuple[int, int] | None = None  # the time, and the messages forwarded by then
 
     def is_over(self, survey: Survey, decisions: Mapping[Name, Decision], now_ms: int) -> bool:
         if not is_drained(survey, decisions):
             self.reset()
             return False
-        if self._since is None or self._since[1] != survey.forwarded:
-            self._since = now_ms, survey.forwarded
-        return now_ms >= self._since[0] + self._length_ms
+        if self._quiet_since is None or self._quiet_since[1] != survey.forwarded:
+            self._quiet_since = now_ms, survey.forwarded
+        return now_ms >= self._quiet_since[0] + self._length_ms
 
     def reset(self) -> None:
-        self._since = None
+        self._quiet_since = None

@@ -31,7 +31,7 @@ _OF_THE_CLUSTER: Final = (
     "internal_cluster_id",
     "imported_definition_hash_value",
 )
-_COMPARED: Final = {
+_COMPARED_FIELDS: Final = {
     "users": ("password_hash", "tags"),
     "permissions": ("configure", "write", "read"),
     "topic_permissions": ("write", "read"),
@@ -130,12 +130,14 @@ def _needs(key: Key) -> Iterator[Key]:
 def differences(old: Index, new: Index) -> Iterator[tuple[Key, list[str]]]:
     """The entities that both brokers have in different forms, each with the fields that differ."""
     for key, entity in old.items():
-        names = _COMPARED.get(key[0], ()) if key in new else ()
-        if fields := [name for name in names if _plain(entity, name) != _plain(new[key], name)]:
+        names = _COMPARED_FIELDS.get(key[0], ()) if key in new else ()
+        if fields := [
+            name for name in names if _normalized_field(entity, name) != _normalized_field(new[key], name)
+        ]:
             yield key, fields
 
 
-def _plain(entity: Entity, name: str) -> object:
+def _normalized_field(entity: Entity, name: str) -> object:
     value = entity.get(name) or None
     if value and name == "tags":
         return sorted(value.split(",") if isinstance(value, str) else value)

@@ -30,7 +30,7 @@ class Importer:
         self._ledger, self._report = ledger, report
         self._old, self._new = old, new
         self._is_back = is_back
-        self._refused: set[Key] = set()  # they are tried once in a run
+        self._refused_keys: set[Key] = set()  # they are tried once in a run
         self.source: Index = {}
 
     def rehearse(self) -> Index:
@@ -52,9 +52,9 @@ class Importer:
             if self._new.is_warren and not self._new.is_tenant:
                 self._into_warren(wanted)
             else:
-                self._one_by_one(wanted)
+                self._import_one_by_one(wanted)
             present = self._new.definitions()
-            self._refused |= {
+            self._refused_keys |= {
                 key for key in wanted if key not in present and ("both", *key) not in self._ledger
             }
             if imported := [key for key in wanted if key in present]:
@@ -68,7 +68,7 @@ class Importer:
             self.source, notes = narrow(self.source, self._old.major)
             self._report.notes(notes)
         present = self._new.definitions()
-        source = {key: entity for key, entity in self.source.items() if key not in self._refused}
+        source = {key: entity for key, entity in self.source.items() if key not in self._refused_keys}
         wanted = missing(
             source,
             present,
@@ -107,7 +107,7 @@ class Importer:
             else:
                 self._report.notes(describe_remarks(remarks or {}))
 
-    def _one_by_one(self, wanted: Index) -> None:
+    def _import_one_by_one(self, wanted: Index) -> None:
         """RabbitMQ's import stops at the first entity that it refuses, and a tenant may not import."""
         for key, entity in wanted.items():
             try:

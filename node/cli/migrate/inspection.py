@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from node.broker.queue_arguments import UNIQUE, truth_of
+from node.broker.queue_arguments import UNIQUE, parse_boolean
 from node.cli.migrate.decisions import Survey
 from node.cli.migrate.definitions import Index
 from node.cli.migrate.settings import PRIORITIES_KEY, RETURNS_KEY, UNIQUE_KEY
@@ -49,7 +49,9 @@ def inspect_brokers(
     for plugin in sorted(plugins & _PLUGINS.keys()):
         yield f"plugin {plugin}: {_PLUGINS[plugin]}"
     unique = [
-        each for each in survey.old.values() if each.by_warren and truth_of(each.settings.get(UNIQUE_KEY))
+        each
+        for each in survey.old.values()
+        if each.by_warren and parse_boolean(each.settings.get(UNIQUE_KEY))
     ]
     if unique and _DEDUPLICATION not in plugins:
         yield (

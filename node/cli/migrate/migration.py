@@ -76,11 +76,11 @@ class Migration:
         self._importer = Importer(
             self._ledger, self._report, old=self._old, new=self._new, is_back=options.is_back
         )
-        self._quiet = QuietPeriod(options.settle_s * 1000)
+        self._quiet_period = QuietPeriod(options.settle_s * 1000)
         self._vhosts: set[str] = set()  # those that it has claimed
-        self._offered: set[Name] = set()  # the old queues at the last import
+        self._queues_at_last_import: set[Name] = set()  # the old queues at the last import
         self._unreadable: set[Name] = set()  # streams whose last message crashes RabbitMQ's channel
-        self._differing = 0  # queues, at the end
+        self._mismatch_count = 0  # queues, at the end
         self._imported_s = self._reported_s = -math.inf
 
     def rehearse(self) -> None:
@@ -89,11 +89,11 @@ class Migration:
         self._check_direction(self._old.vhosts())
         definitions = self._importer.rehearse()
         survey = self._survey()
-        survey = replace(survey, new={**survey.new, **self._foresee(survey, definitions)})
+        survey = replace(survey, new={**survey.new, **self._predict_queues(survey, definitions)})
         self._inspect(survey)
         self._report.progress(survey, decide(survey, self._options.choices))
 
-    def _foresee(self, survey: Survey, definitions: Index) -> dict[Name, Queue]:
+    def _predict_queues(self, survey: Survey, definitions: Index) -> dict[Name, Queue]:
         """The queues of the new broker once it has these definitions, and they are adjusted."""
         policies, foreseen = Policies(definitions, self._new.major), {}
         for name, old in survey.old.items():
@@ -107,9 +107,9 @@ class Migration:
     def run(self) -> None:
         self._repeat(self._round)
         self._repeat(self._clean_up)
-        if self._differing:
+        if self._mismatch_count:
             raise RequestError(
-                f"the settings of {self._differing:,} of the queues differ between the brokers, so their messages "
+                f"the settings of {self._mismatch_count:,} of the queues differ between the brokers, so their messages "
                 "have not moved: make the settings equal and run this again, or use --force or --skip"
             )
 
@@ -134,7 +134,7 @@ class Migration:
                 if str(error) not in failures:
                     failures.add(str(error))
                     print_note(f"{error}; trying again")
-                self._quiet.reset()
+                self._quiet_period.reset()
                 self._warren.api.target = next(nodes)
             # A slow broker is asked less often.
             time.sleep(min(ROUND_S + time.monotonic() - begun_s, REST_S_MAX))
@@ -150,7 +150,8 @@ class Migration:
             self._import()
         survey = self._survey()
         if any(
-            not survey.old[name].obstacle for name in survey.old.keys() - survey.new.keys() - self._offered
+            not survey.old[name].obstacle
+            for name in survey.old.keys() - survey.new.keys() - self._queues_at_last_import
         ):
             self._import()
             survey = self._survey()
@@ -167,7 +168,7 @@ class Migration:
                 self._inspect(survey)
             self._report.progress(survey, decisions)
             self._reported_s = time.monotonic()
-        if self._quiet.is_over(survey, decisions, int(time.monotonic() * 1000)):
+        if self._quiet_period.is_over(survey, decisions, int(time.monotonic() * 1000)):
             return self._conclude()
         self._claim()  # a survey takes time
         moving = {
@@ -206,7 +207,7 @@ class Migration:
         decisions = decide(survey, self._options.choices)
         if self._adjust(survey) or not is_drained(survey, decisions):
             return False
-        self._differing = sum(each.verdict is Verdict.DIFFERS for each in decisions.values())
+        self._mismatch_count = sum(each.verdict is Verdict.DIFFERS for each in decisions.values())
         self._report.notes(
             shortfalls(survey, lambda name: SKIP_GAPS in self._uri(name, survey.old[name]).options)
         )
@@ -244,7 +245,7 @@ class Migration:
         self._old.overview = self._old.api.get("overview")  # the operator may have opened the stream port
         queues = self._old.queues()
         self._importer.run({name for name, queue in queues.items() if "expires" in queue.settings})
-        self._offered = set(queues)
+        self._queues_at_last_import = set(queues)
         self._imported_s = time.monotonic()
 
     def _adjust(self, survey: Survey) -> bool:

@@ -55,9 +55,9 @@ class Policies:
 
     def __init__(self, index: Index, major: int | None) -> None:
         self._major = major
-        self._ranked: dict[tuple[str, str], list[Entity]] = {}  # by section and vhost
+        self._ranked_policies: dict[tuple[str, str], list[Entity]] = {}  # by section and vhost
         for key, policy in sorted(_policies(index), key=lambda each: -each[1].get("priority", 0)):
-            self._ranked.setdefault((key[0], key[1]), []).append(policy)
+            self._ranked_policies.setdefault((key[0], key[1]), []).append(policy)
 
     def definition(self, vhost: str, name: str, kind: str) -> Mapping[str, Any] | None:
         """What they set for a queue. None: RabbitMQ may choose one of several, or Warren cannot read one."""
@@ -66,7 +66,7 @@ class Policies:
             for section in ("policies", "parameters"):
                 matching = [
                     each
-                    for each in self._ranked.get((section, vhost), ())
+                    for each in self._ranked_policies.get((section, vhost), ())
                     if kind in self._kinds(each) and read_pattern(each["pattern"]).matches(name)
                 ]
                 first, *others = matching or [{"definition": {}}]

@@ -30,7 +30,7 @@ def source_uri(uri: Uri, queue: Queue, *, major: int | None, overview: Item, is_
     if major is None:
         return uri
     options = {}
-    if major >= NATIVE_AMQP10_MAJOR and _bears_a_return(queue):
+    if major >= NATIVE_AMQP10_MAJOR and _tolerates_requeue(queue):
         options[KEEP_AMQP10] = "true"
     if has_delivery_limit(queue.settings):
         options[DELIVERY_LIMIT] = str(min(queue.settings["delivery-limit"], 10**8))
@@ -55,7 +55,7 @@ def losses(survey: Survey, major: int | None) -> Iterator[str]:
     if major < NATIVE_AMQP10_MAJOR and any(each.protocol.startswith("AMQP 1") for each in survey.clients):
         yield f"from RabbitMQ 3, the messages of queues move over AMQP 0-9-1, {_LOSS}"
     if major >= NATIVE_AMQP10_MAJOR and not all(
-        _bears_a_return(each) or each.obstacle for each in survey.old.values()
+        _tolerates_requeue(each) or each.obstacle for each in survey.old.values()
     ):
         yield (
             f"with delayed returns, a delivery limit below {DELIVERY_LIMIT_MIN} or a TTL below {TTL_MS_MIN // 1000} s, "
@@ -67,7 +67,7 @@ def losses(survey: Survey, major: int | None) -> Iterator[str]:
         )
 
 
-def _bears_a_return(queue: Queue) -> bool:
+def _tolerates_requeue(queue: Queue) -> bool:
     settings, ttl_ms = queue.settings, queue.settings.get("message-ttl")
     has_low_limit = has_delivery_limit(settings) and settings["delivery-limit"] < DELIVERY_LIMIT_MIN
     # A delayed message would miss its window each time, and never move.

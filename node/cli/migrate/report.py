@@ -13,7 +13,7 @@ ROWS_MAX: Final = 20
 
 class Report:
     def __init__(self) -> None:
-        self._noted: set[str] = set()
+        self._printed_notes: set[str] = set()
         self._progress = ""
 
     def line(self, text: str) -> None:
@@ -22,8 +22,8 @@ class Report:
     def notes(self, texts: Iterable[str]) -> None:
         """Each is printed once."""
         for text in texts:
-            if text not in self._noted:
-                self._noted.add(text)
+            if text not in self._printed_notes:
+                self._printed_notes.add(text)
                 print_note(text)
 
     def progress(self, survey: Survey, decisions: Mapping[Name, Decision]) -> None:
@@ -32,7 +32,7 @@ class Report:
         if self._progress:
             rows_max = ROWS_MAX
             names = [name for name in names if _is_open(survey, name, decisions[name])]
-            names.sort(key=lambda name: (not _trouble(survey, name), -survey.old[name].messages))
+            names.sort(key=lambda name: (not _shovel_problem(survey, name), -survey.old[name].messages))
         queues = [
             [*name, *_numbers(survey, name)[:2], _state(survey, name, decisions[name])] for name in names
         ]
@@ -78,19 +78,19 @@ def totals(shovels: Mapping[Name, Shovel]) -> str:
 def _is_open(survey: Survey, name: Name, decision: Decision) -> bool:
     old = survey.old[name]
     if decision.verdict is Verdict.MOVES:
-        return bool(old.messages or old.doubt or _trouble(survey, name))
+        return bool(old.messages or old.doubt or _shovel_problem(survey, name))
     if decision.verdict is Verdict.WAITS:
         return bool(old.messages or old.consumers or old.is_down)
     return decision.verdict is Verdict.DIFFERS
 
 
-def _trouble(survey: Survey, name: Name) -> str:
+def _shovel_problem(survey: Survey, name: Name) -> str:
     shovel = survey.shovels.get(name, Shovel())
     return f"{shovel.state}: {shovel.reason}" if shovel.state in ("blocked", "failed") else ""
 
 
 def _state(survey: Survey, name: Name, decision: Decision) -> str:
-    return ": ".join(decision) if decision.reason else _trouble(survey, name) or decision.verdict
+    return ": ".join(decision) if decision.reason else _shovel_problem(survey, name) or decision.verdict
 
 
 def _numbers(survey: Survey, name: Name) -> list[str]:

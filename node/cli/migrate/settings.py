@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from node.broker.metadata.policies.definition import LIMITS, RETRY_KEYS
-from node.broker.queue_arguments import age_ms, truth_of
+from node.broker.queue_arguments import age_ms, parse_boolean
 from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT
 
 Settings = Mapping[str, Any]
@@ -90,7 +90,7 @@ def by_rabbitmq(
 
 
 def differing_keys(old: Settings, new: Settings, *, is_stream: bool) -> list[str]:
-    meanings = _meaning(old), _meaning(new)
+    meanings = _normalize(old), _normalize(new)
     keys = _OF_STREAMS if is_stream else [key for key in DEFAULTS if key != "max-age"]
     return [key for key in keys if meanings[0][key] != meanings[1][key]]
 
@@ -104,11 +104,11 @@ def show_value(settings: Settings, key: str) -> str:
     return "none" if value in (None, -1) else json.dumps(value, ensure_ascii=False)
 
 
-def _meaning(settings: Settings) -> dict[str, Any]:
+def _normalize(settings: Settings) -> dict[str, Any]:
     """Equal for settings that do the same."""
     meaning = {key: settings.get(key, default) for key, default in DEFAULTS.items()}
     meaning |= {name[2:]: None for name in LIMITS if not _is_limit(meaning.get(name[2:]))}
-    meaning[UNIQUE_KEY] = bool(truth_of(meaning[UNIQUE_KEY]))
+    meaning[UNIQUE_KEY] = bool(parse_boolean(meaning[UNIQUE_KEY]))
     meaning["max-age"] = age_ms(str(meaning["max-age"] or ""))
     if meaning["max-length"] is None and meaning["max-length-bytes"] is None:
         meaning["overflow"] = DEFAULTS["overflow"]

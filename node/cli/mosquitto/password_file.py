@@ -28,7 +28,7 @@ def parse_passwords(text: str, name: str) -> Passwords:
         user, _, rest = line.partition(":")
         user = user.strip(BLANKS)
         try:
-            exported = _exported(user, rest.partition(":")[0].strip(BLANKS))
+            exported = _export_hash(user, rest.partition(":")[0].strip(BLANKS))
         except ValueError as error:
             left_out.append(f"{name}, line {number}: {error}")
             continue
@@ -40,7 +40,7 @@ def parse_passwords(text: str, name: str) -> Passwords:
     return Passwords(hashes, left_out)
 
 
-def _exported(user: str, text: str) -> str:
+def _export_hash(user: str, text: str) -> str:
     """Raises ValueError, which says what to do."""
     if not (user and text):
         raise ValueError("it is not NAME:HASH, as mosquitto_passwd writes it")

@@ -14,7 +14,7 @@ from node.cli.output import find, printable
 from node.cli.rabbitmq_tools.api import Api, Failure, Refused, local_target, parse_json, split_options
 from node.system.local_secret import USER
 
-SHORT = {
+SHORT_OPTIONS = {
     "-H": "host", "-P": "port", "-V": "vhost", "-u": "username", "-p": "password", "-U": "base_uri", "-q": "quiet",
     "-f": "format", "-c": "config", "-N": "node", "-S": "sort", "-R": "sort_reverse", "-s": "ssl",
 }  # fmt: skip
@@ -63,14 +63,16 @@ COLUMNS = {
     "nodes": "name type mem_used",
     "overview": "rabbitmq_version cluster_name queue_totals.messages object_totals.queues",
 }
-DONE = {"declare": "declared", "delete": "deleted", "close": "closed", "purge": "purged"}
+PAST_TENSES = {"declare": "declared", "delete": "deleted", "close": "closed", "purge": "purged"}
 
 
 def run(arguments: list[str]) -> None:
-    words, options = split_options(_mark_fields(arguments), short=SHORT, switches=SWITCHES)
-    if words[1:2] and words[1] in (*DONE, "list"):  # queues declare
+    words, options = split_options(_mark_fields(arguments), short=SHORT_OPTIONS, switches=SWITCHES)
+    if words[1:2] and words[1] in (*PAST_TENSES, "list"):  # queues declare
         words[:2] = words[1], words[0]
-    fields = {key: options.pop(key) for key in list(options) if key not in {*SHORT.values(), *SWITCHES}}
+    fields = {
+        key: options.pop(key) for key in list(options) if key not in {*SHORT_OPTIONS.values(), *SWITCHES}
+    }
     fields = {key.removeprefix("field_"): value for key, value in fields.items()}
     options = _from_file(options) | options
     try:
@@ -139,7 +141,7 @@ def _dispatch(api: Api, words: list[str], fields: dict[str, str], options: dict[
         api.export_file(file := fields.get("file", "-" if verb == "definitions" else noun), *scope)
         return None if file == "-" else f'Exported definitions for {host} to "{file}"'
     noun = verb if verb in ("publish", "get") else noun.replace("policies", "policy").removesuffix("s")
-    if noun not in KINDS or verb not in (*DONE, noun) or (verb == "purge" and noun != "queue"):
+    if noun not in KINDS or verb not in (*PAST_TENSES, noun) or (verb == "purge" and noun != "queue"):
         raise Failure(f"this is Warren, and it has no command '{' '.join(words[:2])}'")
     for word in words[1 if verb == noun else 2 :]:
         key, has_value, value = word.partition("=")
@@ -172,7 +174,7 @@ def _request(api: Api, verb: str, noun: str, fields: dict[str, str], options: di
     else:
         last = [fields.get("properties_key", "~")] if noun == "binding" else ["contents"] * (verb == "purge")
         api.call("DELETE", *path, *last)
-    return f"{noun} {DONE[verb]}"
+    return f"{noun} {PAST_TENSES[verb]}"
 
 
 def _body(noun: str, fields: dict[str, str]) -> dict[str, Any]:

@@ -27,7 +27,14 @@ from node.cli.rabbitmq_tools.ctl_commands import COMMANDS, Command
 from node.cli.rabbitmq_tools.ctl_lists import LISTS, show_list
 from node.storage.data_directory import read_pid
 
-SHORT = {"-p": "vhost", "-q": "quiet", "-s": "silent", "-n": "node", "-t": "timeout", "-l": "longnames"}
+SHORT_OPTIONS = {
+    "-p": "vhost",
+    "-q": "quiet",
+    "-s": "silent",
+    "-n": "node",
+    "-t": "timeout",
+    "-l": "longnames",
+}
 SWITCHES = {
     "quiet",
     "silent",
@@ -40,14 +47,14 @@ SWITCHES = {
     "if_unused",
     "pre_hashed_password",
 }
-COMMON = {*SHORT.values(), "no_table_headers", "formatter", "erlang_cookie"}
+COMMON_OPTIONS = {*SHORT_OPTIONS.values(), "no_table_headers", "formatter", "erlang_cookie"}
 WAIT_S_MAX = 60
 POLL_S = 0.1
 HASHES = ("sha256", "sha512", "md5")
 
 
 def run(arguments: list[str]) -> None:
-    words, options = split_options(arguments, short=SHORT, switches=SWITCHES)
+    words, options = split_options(arguments, short=SHORT_OPTIONS, switches=SWITCHES)
     name, *words = words or ["help"]
     command = COMMANDS.get(name)
     if name == "help":
@@ -90,7 +97,7 @@ def run(arguments: list[str]) -> None:
 
 
 def _check_options(options: dict[str, str], own: Set[str]) -> None:
-    if unknown := options.keys() - COMMON - own:
+    if unknown := options.keys() - COMMON_OPTIONS - own:
         raise Failure(f"Invalid options for this command: --{min(unknown).replace('_', '-')}", USAGE)
 
 

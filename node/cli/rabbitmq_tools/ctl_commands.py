@@ -42,7 +42,7 @@ def _request(method: str, path: str, *keys: str, absent: str = "") -> Action:
                 absent=f"Virtual host {values['vhost']} does not exist",
                 code=UNAVAILABLE,
             )
-        body = {key.replace("_", "-"): _typed(key, values[key]) for key in keys}
+        body = {key.replace("_", "-"): _parse_value(key, values[key]) for key in keys}
         try:
             api.call(method, *fill_path(path, values), body=body or None)
         except Refused as error:
@@ -54,7 +54,7 @@ def _request(method: str, path: str, *keys: str, absent: str = "") -> Action:
     return run
 
 
-def _typed(key: str, text: str) -> Any:
+def _parse_value(key: str, text: str) -> Any:
     return parse_json(text) if key in ("definition", "priority", "value") else text
 
 

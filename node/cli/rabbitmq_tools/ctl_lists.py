@@ -128,7 +128,7 @@ def show_list(api: Api, table: Table, words: list[str], options: Mapping[str, st
         raise Failure(f'{{:no_such_user, "{values["user"]}"}}', NO_USER)
     if items is None:
         raise Failure(f"Virtual host '{values['vhost']}' does not exist", BAD_DATA)
-    items = _selected(table, items, values)
+    items = _select_columns(table, items, values)
     rows = [{column: _value(item, column) for column in columns} for item in items]
     if form == "json":
         print("[", "\n,".join(map(_json, rows)), "]", sep="\n")
@@ -141,7 +141,7 @@ def show_list(api: Api, table: Table, words: list[str], options: Mapping[str, st
         print("\t".join(printable(_cell(value)) for value in row.values()))
 
 
-def _selected(table: Table, items: list[Any], values: Mapping[str, str]) -> list[Any]:
+def _select_columns(table: Table, items: list[Any], values: Mapping[str, str]) -> list[Any]:
     if table.path == "parameters":
         return [item for item in items if item["vhost"] == values["vhost"]]
     if values.get("only_down"):

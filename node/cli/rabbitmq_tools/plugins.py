@@ -14,18 +14,25 @@ from node.runtime.rabbitmq_compat.conf_keys import plugins_of
 from node.storage import fsync
 from node.system.local_secret import addresses_file, plugins_socket
 
-SHORT = {"-q": "quiet", "-s": "silent", "-m": "minimal", "-e": "enabled", "-E": "enabled", "-n": "node"}
+SHORT_OPTIONS = {
+    "-q": "quiet",
+    "-s": "silent",
+    "-m": "minimal",
+    "-e": "enabled",
+    "-E": "enabled",
+    "-n": "node",
+}
 SWITCHES = {"quiet", "silent", "minimal", "enabled", "implicitly_enabled", "offline", "online"}
 ANSWER_S_MAX = 60
 READ_AT_START = ("rabbitmq_auth_backend_", "rabbitmq_event_exchange")
 
 
 def run(arguments: list[str]) -> None:
-    words, options = split_options(arguments, short=SHORT, switches=SWITCHES)
+    words, options = split_options(arguments, short=SHORT_OPTIONS, switches=SWITCHES)
     command, *names = words or [""]
     file = Path(os.environ.get("RABBITMQ_ENABLED_PLUGINS_FILE") or "/etc/rabbitmq/enabled_plugins")
     listed = set(plugins_of(read_text(file), str(file)) if file.exists() else ())
-    running = _running()
+    running = _running_plugins()
     enabled = running | (listed & PLUGINS_WITH_PORTS)
     if command == "list":
         for name in sorted(enabled if "enabled" in options else enabled | PLUGINS_WITH_PORTS):
@@ -36,14 +43,14 @@ def run(arguments: list[str]) -> None:
         if missing := [name for name in names if name not in running]:
             raise Failure(f"These plugins are not enabled: {', '.join(missing)}", UNAVAILABLE)
     elif command in ("enable", "set", "disable"):
-        wanted = _wanted(command, set(names), listed)
+        wanted = _wanted_plugins(command, set(names), listed)
         if (wanted == listed or _write(file, wanted)) and "offline" not in options:
             _apply(file, before=listed, wanted=wanted)
     else:
         raise Failure("this is Warren, whose commands are enable, disable, set, list and is_enabled", USAGE)
 
 
-def _wanted(command: str, names: set[str], listed: set[str]) -> set[str]:
+def _wanted_plugins(command: str, names: set[str], listed: set[str]) -> set[str]:
     """What a node cannot do is named, and stops no build or start script."""
     known = names & (PLUGINS_BUILT_IN | PLUGINS_WITH_PORTS)
     if command != "disable" and names - known:
@@ -81,7 +88,11 @@ def _apply(file: Path, *, before: set[str], wanted: set[str]) -> None:
     for note in answers[0]["notes"] if answers else ():
         warn(f"rabbitmq-plugins: {note}")
     for protocol, plugins in PLUGINS_OF.items() if answers else ():
-        if before.intersection(plugins) and wanted.isdisjoint(plugins) and _running().intersection(plugins):
+        if (
+            before.intersection(plugins)
+            and wanted.isdisjoint(plugins)
+            and _running_plugins().intersection(plugins)
+        ):
             warn(f"rabbitmq-plugins: {protocol} stays on, because a variable or a setting of Warren opens it")
     if local_node() and (late := sorted(name for name in before ^ wanted if name.startswith(READ_AT_START))):
         warn(f"rabbitmq-plugins: these change at the next start of the node: {' '.join(late)}")
@@ -99,6 +110,6 @@ def _tell_node() -> list[dict[str, Any]]:
     return answers
 
 
-def _running() -> frozenset[str]:
+def _running_plugins() -> frozenset[str]:
     listeners = addresses_file().read_text().splitlines()[0].split() if local_node() is not None else []
     return running_plugins(each.partition("=")[0] for each in listeners)

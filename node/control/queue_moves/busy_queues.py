@@ -47,20 +47,20 @@ class QueueBalancer:
         self._roster = roster
         self._usage = usage
         self._places = places = {gid: place for gid, place in enumerate(roster.placements) if gid}
-        self._led = dict.fromkeys(roster.members, 0.0)
-        self._replicated = dict.fromkeys(roster.members, 0.0)
+        self._leader_load = dict.fromkeys(roster.members, 0.0)
+        self._replica_load = dict.fromkeys(roster.members, 0.0)
         for gid, place in places.items():
             self._add(place, usage.load.get(gid, 0))
-        self._mean = max(sum(self._led.values()) / len(self._led), MEAN_LOAD_MIN)
+        self._mean = max(sum(self._leader_load.values()) / len(self._leader_load), MEAN_LOAD_MIN)
         self._busy_load = sum([queue.load for queue in busy])
-        self._settling = {
+        self._settling_leaders = {
             places[gid].leader for gid, ms in usage.moved_ms.items() if now_ms < ms + SETTLING_MS
         }
 
     def follows_clients(self, queue: BusyQueue) -> bool:
         """Whether a queue is about to go to its clients, or would return to them if it were moved away."""
         place = self._places[queue.shard]
-        has_room = self._led[place.leader] - queue.load <= SHARE_MAX * self._mean
+        has_room = self._leader_load[place.leader] - queue.load <= SHARE_MAX * self._mean
         is_near = has_room and queue.windows[-1].distance(place) <= 1 - GAIN_MIN
         return is_near or bool(self._nearer(queue, self._targets(queue.shard)))
 
@@ -69,8 +69,8 @@ class QueueBalancer:
         chosen, targets = dict[int, int](), list[int]()
         for queue in movable:
             targets = targets or self._targets(source)
-            target = self._nearer(queue, targets) or self._relief(queue, targets)
-            if target and self._places[target].leader not in self._settling:
+            target = self._nearer(queue, targets) or self._offload_target(queue, targets)
+            if target and self._places[target].leader not in self._settling_leaders:
                 chosen[queue.uid] = target
                 self._add(self._places[source], -queue.load)
                 self._add(self._places[target], queue.load)
@@ -101,9 +101,9 @@ class QueueBalancer:
             [
                 gid
                 for gid in targets
-                if places[gid].leader in self._settling or self._has_room(own, places[gid])
+                if places[gid].leader in self._settling_leaders or self._has_room(own, places[gid])
             ],
-            key=lambda gid: (traffic.distance(places[gid]), self._led[places[gid].leader]),
+            key=lambda gid: (traffic.distance(places[gid]), self._leader_load[places[gid].leader]),
             default=0,
         )
         is_worth_it = best and all(
@@ -116,27 +116,32 @@ class QueueBalancer:
     def _has_room(self, old: Placement, new: Placement) -> bool:
         """Whether no member that would get more work has clearly more than its share already."""
         share = SHARE_MAX * self._mean
-        return (new.leader == old.leader or self._led[new.leader] <= share) and all(
-            node in old.voters or self._replicated[node] <= len(new.voters) * share for node in new.voters
+        return (new.leader == old.leader or self._leader_load[new.leader] <= share) and all(
+            node in old.voters or self._replica_load[node] <= len(new.voters) * share for node in new.voters
         )
 
-    def _relief(self, queue: BusyQueue, targets: list[int]) -> int:
+    def _offload_target(self, queue: BusyQueue, targets: list[int]) -> int:
         """A shard of the least loaded leader, if the queue's own leader is overloaded even without it; 0: none."""
-        places, led = self._places, self._led
+        places, led = self._places, self._leader_load
         if (
             self._busy_load - queue.load <= OVERLOAD * self._mean
-            or places[queue.shard].leader in self._settling
+            or places[queue.shard].leader in self._settling_leaders
         ):
             return 0
 
         def rank(gid: int) -> tuple[float, ...]:
             voters, leader = place = places[gid]
-            replicated = sum([self._replicated[node] for node in voters])
-            return leader in self._settling, led[leader], replicated, queue.windows[-1].distance(place)
+            replicated = sum([self._replica_load[node] for node in voters])
+            return (
+                leader in self._settling_leaders,
+                led[leader],
+                replicated,
+                queue.windows[-1].distance(place),
+            )
 
         return min([gid for gid in targets if led[places[gid].leader] <= self._mean], key=rank, default=0)
 
     def _add(self, place: Placement, load: float) -> None:
-        self._led[place.leader] += load
+        self._leader_load[place.leader] += load
         for node in place.voters:
-            self._replicated[node] += load
+            self._replica_load[node] += load

@@ -158,7 +158,7 @@ class MoveCoordinator:
             self._worker(uid).run(self._undo_if_lost, uid, move)
         elif state.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
-        elif move.phase is Phase.DRAINING and self._metadata.is_home_in_doubt(uid):
+        elif move.phase is Phase.DRAINING and self._metadata.is_shard_uncertain(uid):
             self._worker(uid).run(self._compare_with_target, record, move, state)
         elif move.phase is not Phase.ENDED:
             self._worker(uid).run(self._end, record, move, state)

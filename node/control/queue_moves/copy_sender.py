@@ -116,13 +116,13 @@ class CopySender:
         )  # a new leader may know less than the last sender did
         known = incarnation_at(source.incarnations.known, resume.as_of)
         if resume.as_of and (resume.as_of > source.begun or known != resume.incarnation):
-            yield from self._start_afresh()  # the log has gone back, so its places name other messages
+            yield from self._restart_copy()  # the log has gone back, so its places name other messages
         self._end, self.copied_bytes = max(resume.end, FIRST_PLACE), resume.size_bytes
         return resume.move
 
     def send_round(self) -> Generator[None, Any, int]:
         """Returns the bytes that it took. Before the seal, it may raise `MessagesLost`."""
-        while self._source.is_amid_entry:
+        while self._source.is_mid_apply:
             yield from self._job.pause()
         machine, before_bytes = self._job.machine, self.sent_bytes
         present, sent = machine.export_rows(self._uid), self._sent_rows
@@ -144,7 +144,7 @@ class CopySender:
         for command in hand_over(self._uid, timelines, is_for_target=True):
             node.submit(self._plan.target, command)
         if (yield from self._job.ask(self._plan.target, import_copy, self._uid, move, self._token)) < move:
-            yield from self._start_afresh()
+            yield from self._restart_copy()
         for command in hand_over(self._uid, timelines, is_for_target=False):
             node.submit(self._plan.source, command)
 
@@ -169,12 +169,12 @@ class CopySender:
         changed, sent = [], self._sent_rows
         for key, value in present.items():
             if sent.get(key) != value:
-                changed.append((key, rows.encoded(key, value)))
+                changed.append((key, rows.encode_unpacked(key, value)))
                 if isinstance(value, list):
                     yield from self._job.spend(len(value) / STEP_RUNS_MAX)
         return changed
 
-    def _start_afresh(self) -> Script:
+    def _restart_copy(self) -> Script:
         """The source has all that the copy has. If another sender has taken over, the token is void."""
         yield from self._job.ask(self._plan.target, copy_commands.drop_copy, self._uid, self._token)
         raise CopyLost

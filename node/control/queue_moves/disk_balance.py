@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
 
-from cluster.membership.disk_shares import LEAVING, NEGLIGIBLE, DiskShares
+from cluster.membership.disk_shares import LEAVING_HOLDER, NEGLIGIBLE, DiskShares
 from cluster.membership.planner import crowding
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
@@ -70,7 +70,7 @@ def is_urgent(roster: Roster, usage: Usage, source: int) -> bool:
     return any(node in usage.backing_off or roster.members[node].departure for node in voters)
 
 
-def is_downhill(roster: Roster, shares: DiskShares, *, source: int, target: int) -> bool:
+def moves_to_emptier_nodes(roster: Roster, shares: DiskShares, *, source: int, target: int) -> bool:
     """Whether the nodes that a move relieves are fuller than those that it burdens."""
     placements = roster.placements
     return shares.gain(shares.change(1, placements[source].voters, placements[target].voters)) > 0
@@ -115,13 +115,15 @@ class _DiskBalancer:
         """
         roster, shares, own = self._roster, self._shares, self._voters
         shards = sorted(range(1, len(roster.placements)), key=lambda gid: (usage.size_of(gid), -gid))
-        barred = shares.holders(usage.backing_off & roster.members.keys()) - shares.holders(own) | {LEAVING}
+        barred = shares.holders(usage.backing_off & roster.members.keys()) - shares.holders(own) | {
+            LEAVING_HOLDER
+        }
         targets = {
             voters: gid
             for voters, gid in {roster.placements[gid].voters: gid for gid in shards}.items()
             if len(voters) >= len(own) and barred.isdisjoint(shares.holders(voters))
             if self._overfull - shares.holders(voters)
-            and is_downhill(roster, shares, source=source, target=gid)
+            and moves_to_emptier_nodes(roster, shares, source=source, target=gid)
         }
         safe = {voters: gid for voters, gid in targets.items() if is_as_safe(roster, voters, own)}
         return safe if safe or usage.evacuating.isdisjoint(own) else targets
@@ -142,7 +144,9 @@ class _DiskBalancer:
         if not (fitting := [voters for voters in helpful if self._fits(size_bytes, voters)]):
             return Obstacle.NO_ROOM
         # During a drain room is scarce, so none is spent on the relief of other nodes.
-        best = max(fitting, key=lambda each: (-len(changes[each]) * (LEAVING in self._overfull), gains[each]))
+        best = max(
+            fitting, key=lambda each: (-len(changes[each]) * (LEAVING_HOLDER in self._overfull), gains[each])
+        )
         self.chosen[backlog.uid] = self._targets[best]
         shares.held.update(changes[best])
         self._taken.update(dict.fromkeys(shares.holders(best), size_bytes))

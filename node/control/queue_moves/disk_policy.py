@@ -56,7 +56,8 @@ class DiskPolicy:
         self._is_backing_off = is_backing_off
         self._scales: dict[int, ShardScale] = {}
         self._moved_ms: dict[int, int] = {}  # by shard: when a backlog was last on its way to or from it
-        self._shrinking: dict[int, tuple[int, int]] = {}  # by shard: until when, and its least stored bytes
+        # By shard: until when, and its least stored bytes.
+        self._shrinking_shards: dict[int, tuple[int, int]] = {}
         self._wanted_ms: dict[int, int] = {}  # by shard: from when on each review has found moves
         self._review_ms = 0
 
@@ -68,7 +69,7 @@ class DiskPolicy:
             self._host.clock.now_ms,
             self._host.directory.log_time(METADATA_GROUP) - plan.since_ms,
         )
-        self._shrinking[plan.source] = (now_ms + SHRINKING_MS, self._usage.stored.get(plan.source, 0))
+        self._shrinking_shards[plan.source] = (now_ms + SHRINKING_MS, self._usage.stored.get(plan.source, 0))
         if plan.reason is MoveReason.DISK or has_ended or age_ms < OTHER_PLAN_MS:
             self._moved_ms |= {plan.source: now_ms, plan.target: now_ms}
 
@@ -76,18 +77,18 @@ class DiskPolicy:
         """Call this in each pass, also if this node moves no queues: the others need its figures."""
         host, usage, now_ms = self._host, self._usage, self._host.clock.now_ms
         usage.unsettled = frozenset([gid for gid, ms in self._moved_ms.items() if now_ms < ms + SETTLING_MS])
-        for gid, (until_ms, least_bytes) in list(self._shrinking.items()):
+        for gid, (until_ms, least_bytes) in list(self._shrinking_shards.items()):
             if usage.stored.get(gid, 0) < least_bytes:
-                self._shrinking[gid] = (now_ms + SHRINKING_MS, usage.stored[gid])
+                self._shrinking_shards[gid] = (now_ms + SHRINKING_MS, usage.stored[gid])
             elif now_ms >= until_ms:
-                del self._shrinking[gid]
+                del self._shrinking_shards[gid]
         kept = {gid: each for gid, each in self._scales.items() if each.machine is self._shards.get(gid)}
         led = [gid for gid in self._shards if usage.disks and host.handles[gid].leads]
         self._scales = {gid: kept.get(gid) or self._take_over(gid) for gid in led}
         budget = URGENT_WEIGHING_BUDGET if usage.backing_off else WEIGHING_BUDGET
         for gid, scale in sorted(self._scales.items(), key=lambda each: each[1].as_of_ms or 0):
             moved_ms = self._moved_ms.get(gid, 0)
-            if not host.groups[gid].is_amid_entry:
+            if not host.groups[gid].is_mid_apply:
                 budget = scale.step(budget, now_ms=now_ms, moved_ms=moved_ms)
             if not scale.is_newer(moved_ms):
                 usage.obstacles[gid] = Obstacle.MEASURING
@@ -97,13 +98,13 @@ class DiskPolicy:
             usage.live[gid] = scale.calibrate(
                 stored_bytes=usage.stored.get(gid, 0),
                 last_bytes=usage.size_of(gid),
-                is_shrinking=gid in self._shrinking,
+                is_shrinking=gid in self._shrinking_shards,
             )
 
     def _take_over(self, gid: int) -> ShardScale:
         """After a restart, only the last leader's report shows that queues have left."""
         if 0 < self._usage.size_of(gid) < (stored_bytes := self._usage.stored.get(gid, 0)):
-            self._shrinking.setdefault(gid, (self._host.clock.now_ms + SHRINKING_MS, stored_bytes))
+            self._shrinking_shards.setdefault(gid, (self._host.clock.now_ms + SHRINKING_MS, stored_bytes))
         return ShardScale(self._shards[gid], self._unit_of)
 
     def _unit_of(self, uid: int) -> Hashable:

@@ -3,7 +3,7 @@
 Users who may only monitor read these sentences, so they name no queue.
 """
 
-from cluster.membership.disk_shares import FILL_GAP_MIN, LEAVING, NEGLIGIBLE, DiskShares
+from cluster.membership.disk_shares import FILL_GAP_MIN, LEAVING_HOLDER, NEGLIGIBLE, DiskShares
 from cluster.membership.usage import Usage
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health
@@ -11,12 +11,12 @@ from cluster.roster import Roster, State
 from node.broker.version import Behaviour
 from node.control.queue_moves.disk_balance import Obstacle
 
-DISABLED = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
-MEASURING = "The nodes are measuring their disks and queues after a change. Moves may follow shortly."
+DISABLED_TEXT = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
+MEASURING_TEXT = "The nodes are measuring their disks and queues after a change. Moves may follow shortly."
 FULLY_REPLICATED = "Every node stores every queue, so no move can free disk space. Add nodes for more room."
 EVEN = "The disks are evenly used."
-ALL_FULL = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
-GATHERING = (
+ALL_FULL_TEXT = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
+COLOCATING_TEXT = (
     "The queues of a colocation group are apart. They move together once all nodes are up and run this release. "
     "After a move that was cancelled or given up, that can take ten minutes."
 )
@@ -88,7 +88,7 @@ def explain_disks(roster: Roster, usage: Usage) -> list[str]:
         if not (low := sorted(roster.nodes_of(usage.evacuating & roster.members.keys()))):
             return [EVEN]
         if shares.mean_fill > 1 - 2 * FILL_GAP_MIN:
-            return [ALL_FULL]
+            return [ALL_FULL_TEXT]
         sentence = (
             f"The queues on {', '.join(low)} take no more than a fair share, and the space of messages that have "
             "left is being freed. If the disk alarm lasts, look for other files there, or grow the disks."
@@ -100,9 +100,11 @@ def explain_disks(roster: Roster, usage: Usage) -> list[str]:
         cause = _CAUSES.get(usage.obstacles.get(gid, Obstacle.NONE))
         if cause and any(usage.size_of(gid) > NEGLIGIBLE * shares.excess(name) for name in names):
             trouble = (
-                "holds up a drain" if LEAVING in names else f"is on the fullest disks ({', '.join(names)})"
+                "holds up a drain"
+                if LEAVING_HOLDER in names
+                else f"is on the fullest disks ({', '.join(names)})"
             )
             sentences.append(
                 f"Shard {gid} {trouble}. Its queues stay, because {cause.format(replicas=roster.replicas)}"
             )
-    return sentences[:SHARDS_MAX] or [MEASURING]
+    return sentences[:SHARDS_MAX] or [MEASURING_TEXT]

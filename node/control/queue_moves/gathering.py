@@ -43,7 +43,7 @@ class _SplitGroup:
     retry: Backoff = field(default_factory=lambda: Backoff(RETRY_MS_MIN, RETRY_MS_MAX))
 
 
-class Gathering:
+class Colocator:
     def __init__(
         self,
         host: Host,
@@ -56,14 +56,14 @@ class Gathering:
         self._colocation = metadata.colocation
         self._shards = shards
         self._mover = mover
-        self._reported: dict[ColocationKey, _SplitGroup] = {}
+        self._reported_splits: dict[ColocationKey, _SplitGroup] = {}
         self._passes = 0
         host.messenger.on(ColocatedBytes, self._receive)
 
     def start_pass(self) -> None:
         """Call this about once a second."""
         split, handle = self._colocation.split, self._host.handles[METADATA_GROUP]
-        self._reported = {key: each for key, each in self._reported.items() if key in split}
+        self._reported_splits = {key: each for key, each in self._reported_splits.items() if key in split}
         if not split or not handle.leader or handle.version < Behaviour.RELEASE_1_1:
             return
         self._host.rest.note_activity()
@@ -86,21 +86,25 @@ class Gathering:
         """Why groups are apart although no move is planned."""
         if not (split := self._colocation.split):
             return []
-        if stuck := [each.sizes for key, each in self._reported.items() if each.lacks_room and key in split]:
+        if stuck := [
+            each.sizes for key, each in self._reported_splits.items() if each.lacks_room and key in split
+        ]:
             return [explanation.explain_split(len(stuck), min([sum(sizes.values()) for sizes in stuck]))]
-        return [explanation.GATHERING]
+        return [explanation.COLOCATING_TEXT]
 
     def _receive(self, _node: int, report: ColocatedBytes) -> None:
         for uid, size_bytes in report.counts:
             if (key := self._colocation.key_of(uid)) is not None:
-                self._reported.setdefault(key, _SplitGroup()).sizes[report.group] = size_bytes
+                self._reported_splits.setdefault(key, _SplitGroup()).sizes[report.group] = size_bytes
 
     def _review(self, keys: list[ColocationKey], *, may_plan: bool) -> None:
         now_ms, count = self._host.clock.now_ms, len(self._moves.plans)
         on_their_way = set(map(self._colocation.key_of, [*self._moves.plans, *self._moves.active]))
-        reserved = sum([each.planned_bytes for key, each in self._reported.items() if key in on_their_way])
-        for key in filter(self._reported.__contains__, keys):
-            shards, group = self._colocation.groups[key], self._reported[key]
+        reserved = sum(
+            [each.planned_bytes for key, each in self._reported_splits.items() if key in on_their_way]
+        )
+        for key in filter(self._reported_splits.__contains__, keys):
+            shards, group = self._colocation.groups[key], self._reported_splits[key]
             if key in on_their_way:
                 group.sizes, group.lacks_room = {}, False
                 group.retry.due_ms = now_ms + group.retry.delay_ms

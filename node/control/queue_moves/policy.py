@@ -24,9 +24,9 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.weights import weight_of
 from node.control.queue_moves import explanation
 from node.control.queue_moves.busy_queues import BusyQueue, QueueBalancer
-from node.control.queue_moves.disk_balance import is_as_safe, is_downhill
+from node.control.queue_moves.disk_balance import is_as_safe, moves_to_emptier_nodes
 from node.control.queue_moves.disk_policy import DiskPolicy
-from node.control.queue_moves.gathering import Gathering
+from node.control.queue_moves.gathering import Colocator
 from node.control.queue_moves.traffic import TrafficMeter
 from node.control.queue_moves.transfers import Activity, Transfer, Transfers
 from node.control.queue_placement import (
@@ -44,7 +44,7 @@ STEADY_PASSES = 10
 SHORT_BYTES_MAX = 256 << 10
 BUSY_BYTES_MAX = 16 << 20
 """A queue that holds more does not move for the sake of the numbers, or for its clients and its load."""
-FUTILE_MS = 30_000
+USELESS_PLAN_TIMEOUT_MS = 30_000
 """A plan of the balancer is cancelled when it has been stuck or needless for so long."""
 EXAMINED_MAX = 500
 BUSY_EXAMINED_MAX = 16
@@ -63,7 +63,7 @@ T = TypeVar("T")
 
 
 @dataclass(slots=True)
-class _Past:
+class _MoveHistory:
     """The moves of one queue since the members have last changed. `place`: see `BusyQueue.last_place`."""
 
     backoff: Backoff = field(default_factory=lambda: Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX))
@@ -85,7 +85,7 @@ class MovePolicy:
         metadata: MetadataMachine,
         shards: Mapping[int, QueueMachine],
         transfers: Transfers,
-        gathering: Gathering,
+        gathering: Colocator,
         is_enabled: bool,
     ) -> None:
         self.is_enabled = is_enabled
@@ -101,16 +101,16 @@ class MovePolicy:
         # The revisions of the metadata in the last steady passes.
         self._revisions: deque[int] = deque(maxlen=STEADY_PASSES)
         self._meters: dict[int, TrafficMeter] = {}
-        self._watched: dict[int, MovePlan] = {}
-        self._futile_ms: dict[MovePlan, int] = {}  # since when
-        self._pasts: dict[int, _Past] = {}  # by uid
+        self._watched_plans: dict[int, MovePlan] = {}
+        self._useless_since_ms: dict[MovePlan, int] = {}  # since when
+        self._move_histories: dict[int, _MoveHistory] = {}  # by uid
         self._members = set(membership.roster.members)
         self._paused_until_ms = 0
         self._passes = 0
 
     def watch(self) -> None:
         """Call this in each turn with a cutover: a short move may begin and end between two passes."""
-        self._watched |= self._metadata.moves.plans
+        self._watched_plans |= self._metadata.moves.plans
 
     def start_pass(self) -> None:
         """Call this about once a second."""
@@ -118,14 +118,14 @@ class MovePolicy:
         self._passes += 1
         self._note_outcomes(now_ms)
         self._disks.measure()
-        self._cancel_futile(now_ms)
+        self._cancel_useless_plans(now_ms)
         if explanation.blocker(self._host):
             self._revisions.clear()
         else:
             self._revisions.append(self._metadata.revision)
         if len(self._revisions) >= STEADY_PASSES and self._disks.review(is_enabled=self.is_enabled):
             return
-        if self.is_enabled and self._revisions and self._is_at_ease():
+        if self.is_enabled and self._revisions and self._has_no_drain_or_alarm():
             self._move_short_queues(now_ms)
         else:
             self._meters.clear()
@@ -138,13 +138,13 @@ class MovePolicy:
 
     def _explain_balance(self) -> list[str]:
         roster = self._host.roster
-        sentences = [] if self.is_enabled else [explanation.DISABLED]
+        sentences = [] if self.is_enabled else [explanation.DISABLED_TEXT]
         if len(roster.node_names) <= roster.replicas:
             return [*sentences, explanation.FULLY_REPLICATED]
         if blocker := explanation.blocker(self._host):
             return [*sentences, blocker]
         if not self._disks.is_measured:
-            return sentences or [explanation.MEASURING]
+            return sentences or [explanation.MEASURING_TEXT]
         return sentences + explanation.explain_disks(roster, self._membership.lifecycle.usage)
 
     def choose_target(self, uid: int) -> int:
@@ -192,7 +192,11 @@ class MovePolicy:
         if self._metadata.moves.active or self._metadata.moves.plans or now_ms < self._paused_until_ms:
             return
         sources = sorted(led, key=lambda gid: -counts[gid])
-        choices = self._packing(sources, counts) if is_packing else self._spreading(sources, counts, now_ms)
+        choices = (
+            self._packing_moves(sources, counts)
+            if is_packing
+            else self._spreading_moves(sources, counts, now_ms)
+        )
         for source, chosen in choices:
             if chosen and (tolerated := self._sparing_disks(source, chosen)):
                 for uid, target in tolerated.items():
@@ -204,13 +208,13 @@ class MovePolicy:
     def _note_outcomes(self, now_ms: int) -> None:
         topology, roster = self._metadata.topology, self._membership.roster
         if roster.members.keys() != self._members:
-            self._members, self._pasts = set(roster.members), {}
+            self._members, self._move_histories = set(roster.members), {}
         self.watch()
-        for uid, plan in self._watched.items():
+        for uid, plan in self._watched_plans.items():
             self._disks.note(plan, has_ended=uid not in self._metadata.moves.plans)
-        for uid in [uid for uid in self._watched if uid not in self._metadata.moves.plans]:
-            move, record = self._watched.pop(uid), topology.queue_by_uid(uid)
-            past = self._pasts.setdefault(uid, _Past())
+        for uid in [uid for uid in self._watched_plans if uid not in self._metadata.moves.plans]:
+            move, record = self._watched_plans.pop(uid), topology.queue_by_uid(uid)
+            past = self._move_histories.setdefault(uid, _MoveHistory())
             past.backoff.start(now_ms)
             if record is not None and record.group == move.source:
                 past.aborts += 1
@@ -220,21 +224,23 @@ class MovePolicy:
             elif move.target <= roster.shard_count:
                 past.aborts, past.place = 0, roster.placements[move.target]
                 self._membership.lifecycle.usage.moved_ms |= {move.source: now_ms, move.target: now_ms}
-        for uid in [uid for uid in self._pasts if topology.queue_by_uid(uid) is None]:
-            del self._pasts[uid]
+        for uid in [uid for uid in self._move_histories if topology.queue_by_uid(uid) is None]:
+            del self._move_histories[uid]
 
-    def _cancel_futile(self, now_ms: int) -> None:
+    def _cancel_useless_plans(self, now_ms: int) -> None:
         """Only the source's leader knows how a copy fares. With one that is stuck go those that wait behind it."""
         plans, running = self._metadata.moves.plans, self._transfers.running
-        futile = [each.plan for uid, each in running.items() if self._is_futile(uid, each)]
-        self._futile_ms = {plan: self._futile_ms.get(plan, now_ms) for plan in futile}
-        overdue = [plan for plan, ms in self._futile_ms.items() if now_ms >= ms + FUTILE_MS]
+        futile = [each.plan for uid, each in running.items() if self._is_plan_useless(uid, each)]
+        self._useless_since_ms = {plan: self._useless_since_ms.get(plan, now_ms) for plan in futile}
+        overdue = [
+            plan for plan, ms in self._useless_since_ms.items() if now_ms >= ms + USELESS_PLAN_TIMEOUT_MS
+        ]
         routes = {(plan.source, plan.target, plan.reason) for plan in overdue}
         for uid, plan in plans.items() if overdue else ():
             if plan in overdue or (uid not in running and (plan.source, plan.target, plan.reason) in routes):
                 self._host.directory[METADATA_GROUP].submit(changes.cancel_plan(0, uid, plan.id))
 
-    def _is_futile(self, uid: int, transfer: Transfer) -> bool:
+    def _is_plan_useless(self, uid: int, transfer: Transfer) -> bool:
         plan, roster = transfer.plan, self._host.roster
         if plan.reason not in (MoveReason.LOAD, MoveReason.DISK):
             return False
@@ -246,9 +252,11 @@ class MovePolicy:
         if plan.reason is MoveReason.LOAD:
             return self._weight(plan.source, uid) > BUSY_BYTES_MAX
         shares = DiskShares(roster, self._membership.lifecycle.usage)
-        return not (self.is_enabled and is_downhill(roster, shares, source=plan.source, target=plan.target))
+        return not (
+            self.is_enabled and moves_to_emptier_nodes(roster, shares, source=plan.source, target=plan.target)
+        )
 
-    def _is_at_ease(self) -> bool:
+    def _has_no_drain_or_alarm(self) -> bool:
         """Short queues do not move during a drain or an alarm."""
         roster, health = self._host.roster, self._host.health
         if roster.ids(State.LEAVING) or health.shortage or health.detector.shortages():
@@ -276,15 +284,17 @@ class MovePolicy:
             membership.roster, gid, counts, large_shards(membership.lifecycle.usage.stored)
         )
 
-    def _packing(self, sources: list[int], counts: dict[int, int]) -> Iterator[tuple[int, dict[int, int]]]:
+    def _packing_moves(
+        self, sources: list[int], counts: dict[int, int]
+    ) -> Iterator[tuple[int, dict[int, int]]]:
         """Each source, with the target of each queue that it should give away."""
         for gid in sources:
             yield gid, dict.fromkeys(islice(self._movable(gid), MOVES_MAX), self._packing_target(gid, counts))
 
-    def _spreading(
+    def _spreading_moves(
         self, sources: list[int], counts: dict[int, int], now_ms: int
     ) -> Iterator[tuple[int, dict[int, int]]]:
-        """Like `_packing`. The busy queues come first, and no move for the sake of the numbers undoes theirs."""
+        """Like `_packing_moves`. The busy queues come first, and no move for the sake of the numbers undoes theirs."""
         roster, usage = self._membership.roster, self._membership.lifecycle.usage
         busy = {queue.uid: queue for gid in sources for queue in self._busy_queues(gid)}
         balancer = QueueBalancer(roster, usage, busy.values(), now_ms) if busy else None
@@ -293,7 +303,7 @@ class MovePolicy:
                 yield gid, balancer.choose_moves(gid, self._movable_of(gid, busy.values()))
 
         def stays(uid: int) -> bool:
-            has_moved = uid in self._pasts and self._pasts[uid].place is not None
+            has_moved = uid in self._move_histories and self._move_histories[uid].place is not None
             return has_moved or (balancer is not None and uid in busy and balancer.follows_clients(busy[uid]))
 
         for gid in sources:
@@ -308,12 +318,16 @@ class MovePolicy:
         load, total = self._membership.lifecycle.usage.load.get(gid, 0), meter.published_per_s - departed
         for uid, windows in meter.busy.items():
             if machine.has_queue(uid):
-                place = self._pasts[uid].place if uid in self._pasts else None
+                place = self._move_histories[uid].place if uid in self._move_histories else None
                 yield BusyQueue(uid, gid, load * rates[uid] / total, windows, place)
 
     def _movable_of(self, gid: int, busy: Collection[BusyQueue]) -> Iterator[BusyQueue]:
-        for queue in self._examined([queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX):
-            has_given_up = queue.uid in self._pasts and self._pasts[queue.uid].aborts >= ABORTS_MAX
+        for queue in self._next_to_examine(
+            [queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX
+        ):
+            has_given_up = (
+                queue.uid in self._move_histories and self._move_histories[queue.uid].aborts >= ABORTS_MAX
+            )
             if not has_given_up and self._is_movable(self._shards[gid], queue.uid, BUSY_BYTES_MAX):
                 yield queue
 
@@ -321,10 +335,10 @@ class MovePolicy:
         meter, machine = self._meters[gid], self._shards[gid]
         if meter.passes < STEADY_PASSES:
             return iter(())
-        examined = self._examined(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
+        examined = self._next_to_examine(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
         return (uid for uid in examined if self._is_movable(machine, uid, SHORT_BYTES_MAX))
 
-    def _examined(self, queues: Collection[T], count_max: int) -> Iterator[T]:
+    def _next_to_examine(self, queues: Collection[T], count_max: int) -> Iterator[T]:
         """Those whose turn it is in this pass."""
         start = self._passes * count_max % len(queues) if len(queues) > count_max else 0
         return islice(queues, start, start + count_max)
@@ -349,7 +363,9 @@ class MovePolicy:
         return weight_of(machine.stored_queues()[uid]) <= bytes_max
 
     def _is_backing_off(self, uid: int) -> bool:
-        return uid in self._pasts and not self._pasts[uid].backoff.is_due(self._host.clock.now_ms)
+        return uid in self._move_histories and not self._move_histories[uid].backoff.is_due(
+            self._host.clock.now_ms
+        )
 
     def _weight(self, gid: int, uid: int) -> int:
         queue = self._shards[gid].stored_queues().get(uid) if gid in self._shards else None

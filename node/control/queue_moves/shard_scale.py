@@ -29,7 +29,7 @@ class ShardScale:
         self.weights = Weights()
         self.as_of_ms: int | None = None
         self.factor = 0.0
-        self._weighing: Generator[int, None, Weights] | None = None
+        self._weighing_steps: Generator[int, None, Weights] | None = None
         self._began_ms = self._due_ms = 0
         self._changes = -1  # of the machine, when the last weighing began
 
@@ -38,21 +38,21 @@ class ShardScale:
 
     def step(self, budget: int, *, now_ms: int, moved_ms: int) -> int:
         """Returns the rest of the budget. `moved_ms`: when a backlog has last come or gone."""
-        if self._weighing is None:
+        if self._weighing_steps is None:
             if self.machine.changes == self._changes:
                 self.as_of_ms = now_ms
             if self.as_of_ms == now_ms or (now_ms < self._due_ms and self.is_newer(moved_ms)):
                 return budget
-            self._weighing, self._began_ms, self._changes = (
+            self._weighing_steps, self._began_ms, self._changes = (
                 weigh(self.machine, self._unit_of),
                 now_ms,
                 self.machine.changes,
             )
         try:
             while budget > 0:
-                budget -= next(self._weighing)
+                budget -= next(self._weighing_steps)
         except StopIteration as end:
-            self.weights, self.as_of_ms, self._weighing = end.value, self._began_ms, None
+            self.weights, self.as_of_ms, self._weighing_steps = end.value, self._began_ms, None
             self._due_ms = now_ms + PAUSE_MS + PAUSE_FACTOR * (now_ms - self._began_ms)
         return budget
 

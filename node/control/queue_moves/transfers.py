@@ -41,7 +41,7 @@ SHORT_ROUND_MS = 200
 PATIENT_ROUNDS = 4
 """So many rounds may fail to shrink. What no limit of publishers holds back, such as retries, then needs more: the copy
 ignores its rate limit, and each further such round doubles `SHORT_ROUND_MS`."""
-FUTILE_ROUNDS_MAX = 9
+ROUNDS_WITHOUT_PROGRESS_MAX = 9
 """Beyond these the plan is cancelled, because the target keeps the messages of all rounds until the import."""
 KEEP_UP_MS = 200
 """Between the rounds of a copy that waits for its companions to catch up."""
@@ -79,8 +79,13 @@ class Activity(StrEnum):
     AWAITS_REPAIR = "awaits_repair"  # messages are damaged on all replicas
 
 
-_SENDING = (Activity.COPYING, Activity.THROTTLING)
-_STUCK = (Activity.AWAITS_ROOM, Activity.AWAITS_MEMORY, Activity.AWAITS_NODES, Activity.AWAITS_REPAIR)
+_SENDING_ACTIVITIES = (Activity.COPYING, Activity.THROTTLING)
+_STUCK_ACTIVITIES = (
+    Activity.AWAITS_ROOM,
+    Activity.AWAITS_MEMORY,
+    Activity.AWAITS_NODES,
+    Activity.AWAITS_REPAIR,
+)
 
 
 class Transfers:
@@ -109,9 +114,11 @@ class Transfers:
         self.metadata = metadata
         self.coordinator = coordinator
         self._shards = shards
-        self._due: dict[QueueMachine, dict[tuple[int, MovePlan], None]] = {}
+        self._due_plans: dict[QueueMachine, dict[tuple[int, MovePlan], None]] = {}
         self._jobs = Jobs(
-            JobKind(self._due.__getitem__, self._run, cached_bytes=CACHED_BYTES), requests, host.directory
+            JobKind(self._due_plans.__getitem__, self._run, cached_bytes=CACHED_BYTES),
+            requests,
+            host.directory,
         )
         self.running: dict[int, Transfer] = {}
         self.sent_bytes = 0
@@ -123,11 +130,11 @@ class Transfers:
         led: dict[int, QueueMachine] = {}
         groups: set[object] = set()
         taken: Counter[tuple[int, MoveReason]] = Counter()
-        self._due.clear()
+        self._due_plans.clear()
         for uid, plan in self.metadata.moves.plans.items():
             if plan.source in self._shards and self.host.handles[plan.source].leads:
                 machine = led[plan.source] = self._shards[plan.source]
-                due = self._due.setdefault(machine, {})
+                due = self._due_plans.setdefault(machine, {})
                 group = (plan.source, self.metadata.colocation.key_of(uid) or uid)
                 if taken[plan.source, plan.reason] < RUNNING_MAX or group in groups or machine.is_sealed(uid):
                     groups.add(group)
@@ -138,15 +145,15 @@ class Transfers:
         self.has_more = bool(self.running) and self._jobs.budget <= 0
 
     def _relieve_memory(self) -> None:
-        alarmed, run_ms = sorted(self.memory.alarmed()) if self._due else [], self.host.clock.run_ms
-        keys = [(*key, node) for node in alarmed for due in self._due.values() for key in due]
+        alarmed, run_ms = sorted(self.memory.alarmed()) if self._due_plans else [], self.host.clock.run_ms
+        keys = [(*key, node) for node in alarmed for due in self._due_plans.values() for key in due]
         self._alarm_ms = {key: self._alarm_ms.get(key, run_ms) for key in keys}
         for uid, plan, node in keys:
             is_overdue = run_ms >= self._alarm_ms[uid, plan, node] + ALARM_MS_MAX
             if is_overdue and uid in self.running and self.running[uid].holds_memory_on(node):
                 self._alarm_ms |= {(uid, plan, each): run_ms for each in alarmed}
                 self.running[uid].give_up_for(node)
-        if alarmed and not any(each.activity in _SENDING for each in self.running.values()):
+        if alarmed and not any(each.activity in _SENDING_ACTIVITIES for each in self.running.values()):
             self._jobs.evict(0)
 
     def _run(self, job: Job, key: tuple[int, MovePlan]) -> Script:
@@ -174,23 +181,23 @@ class Transfer:
         self.activity = Activity.COPYING
         self._convergence = Convergence()
         self._is_caught_up = self._is_idle = False  # idle: it has stopped its rounds for a while
-        self._late: list[str] = []  # the members that the last cutover has waited for
+        self._late_members: list[str] = []  # the members that the last cutover has waited for
         self.short_of_memory = ""  # the node that it last waited for
         self._footprint, self._weigh_at_ms = Footprint(), 0
 
     @property
     def abort_cause(self) -> str:
         """Of the last cutover, for operators."""
-        if self._convergence.futile_rounds > FUTILE_ROUNDS_MAX:
+        if self._convergence.rounds_without_progress > ROUNDS_WITHOUT_PROGRESS_MAX:
             return "it changes faster than it can be copied"
-        if not self._late:
+        if not self._late_members:
             return "its shard did not seal it in time"
-        nodes = ", ".join(sorted(set(map(node_name_of, self._late))))
+        nodes = ", ".join(sorted(set(map(node_name_of, self._late_members))))
         return f"{nodes} did not pause its clients in time"
 
     def publish_limit(self) -> int:
         """Bytes a second for all who publish to the queue. 0: there is none."""
-        is_racing = self.activity in (*_SENDING, Activity.AWAITS_GROUP) and not self._is_idle
+        is_racing = self.activity in (*_SENDING_ACTIVITIES, Activity.AWAITS_GROUP) and not self._is_idle
         return self._convergence.limit(self._host.clock.now_ms) if is_racing else 0
 
     def holds_memory_on(self, node: int) -> bool:
@@ -199,7 +206,7 @@ class Transfer:
             return False
         if self.sender.copied_bytes + self.sender.state_bytes <= SHORT_ROUND_BYTES:
             return False
-        is_stuck_here = node == self._host.membership.node and self.activity in _STUCK
+        is_stuck_here = node == self._host.membership.node and self.activity in _STUCK_ACTIVITIES
         return is_stuck_here or node in self._transfers.memory.replicas(self.plan.target)
 
     def give_up_for(self, node: int) -> None:
@@ -240,7 +247,10 @@ class Transfer:
         while not self._is_sealed():
             yield from self._send_round()
             if not self._is_caught_up:
-                if self._convergence.futile_rounds > FUTILE_ROUNDS_MAX and not self._is_sealed():
+                if (
+                    self._convergence.rounds_without_progress > ROUNDS_WITHOUT_PROGRESS_MAX
+                    and not self._is_sealed()
+                ):
                     return False
             elif self._obstacle() is not None:
                 self._is_idle = True
@@ -266,17 +276,17 @@ class Transfer:
         while not self._is_sealed() and self._lacks_memory():  # the snapshot takes some too
             yield from self._wait(Activity.AWAITS_MEMORY)
             convergence.interrupt()
-        self.activity, began_ms = self._sending(), clock.now_ms
+        self.activity, began_ms = self._sending_activity(), clock.now_ms
         convergence.begin_round(self.sender.sent_bytes, began_ms)
         size_bytes = yield from self.sender.send_round()
-        short_ms = SHORT_ROUND_MS << max(convergence.futile_rounds - PATIENT_ROUNDS, 0)
+        short_ms = SHORT_ROUND_MS << max(convergence.rounds_without_progress - PATIENT_ROUNDS, 0)
         self._is_caught_up = size_bytes <= SHORT_ROUND_BYTES or clock.now_ms - began_ms <= short_ms
         if self._is_caught_up:
             convergence.catch_up(clock.now_ms)
         else:
             convergence.end_round(self.sender.sent_bytes, clock.now_ms)
 
-    def _sending(self) -> Activity:
+    def _sending_activity(self) -> Activity:
         return Activity.THROTTLING if self._convergence.limit(self._host.clock.now_ms) else Activity.COPYING
 
     def _companions(self) -> list["Transfer"]:
@@ -317,7 +327,8 @@ class Transfer:
         if not detector.peers.keys() <= set(detector.contacts):
             return Activity.AWAITS_NODES
         is_near = all(
-            each is self or (each.activity in (*_SENDING, Activity.AWAITS_GROUP) and not each.sender.has_bulk)
+            each is self
+            or (each.activity in (*_SENDING_ACTIVITIES, Activity.AWAITS_GROUP) and not each.sender.has_bulk)
             for each in self._companions()
         )
         return None if is_near else Activity.AWAITS_GROUP
@@ -360,8 +371,8 @@ class Transfer:
         for uid, move in moves.items():
             if (state := states.get(uid))[:2] != (move, Stage.STOPPING):
                 return False
-            self._late = [member.name for node, member in members.items() if node not in state.nodes]
-            if self._late:
+            self._late_members = [member.name for node, member in members.items() if node not in state.nodes]
+            if self._late_members:
                 return False
         return True
 
@@ -375,14 +386,14 @@ class Transfer:
             elif self._lacks_memory():
                 yield from self._wait(Activity.AWAITS_MEMORY)
                 self._convergence.interrupt()
-            elif self._convergence.futile_rounds < PATIENT_ROUNDS and (
+            elif self._convergence.rounds_without_progress < PATIENT_ROUNDS and (
                 not limit.has_refilled(0, clock.now_ms) or self._gives_way(clock.now_ms)
             ):
-                yield from self._wait(self._sending())
+                yield from self._wait(self._sending_activity())
             else:
                 done, added = self.sender.race()
                 self._convergence.observe(self.sender.sent_bytes, clock.now_ms, done=done, added=added)
-                self.activity = self._sending()
+                self.activity = self._sending_activity()
                 break
         limit.take(size_bytes, clock.now_ms)
         self._transfers.sent_bytes += size_bytes
@@ -412,7 +423,7 @@ class Transfer:
             self._footprint, self._weigh_at_ms = Footprint.of(queue), now_ms + WEIGH_MS
         needs: Counter[int] = Counter()
         for each in transfers.running.values():
-            if each is self or each.activity in _SENDING:
+            if each is self or each.activity in _SENDING_ACTIVITIES:
                 needs[each.plan.target] += each._footprint.missing_bytes(
                     state_bytes=each.sender.state_bytes, message_bytes=each.sender.copied_bytes
                 )

@@ -144,7 +144,8 @@ class AmqpDestination(AmqpClient):
                 message.is_in_doubt |= not (has_one_queue or 0 < self._unroutable_tag < tag)
             if messages:
                 self._refuse(
-                    messages, f"a queue refuses messages for {self._shown(messages[0])}: is it full?"
+                    messages,
+                    f"a queue refuses messages for {self._describe_address(messages[0])}: is it full?",
                 )
 
     def on_messages(self, messages: list[Message]) -> None:
@@ -184,9 +185,9 @@ class AmqpDestination(AmqpClient):
         self._link.refused(messages, f"{self.uri}: {reason}")
 
     def _no_route(self, message: Message) -> str:
-        return f"nothing takes messages for {self._shown(message)}: declare or bind a queue"
+        return f"nothing takes messages for {self._describe_address(message)}: declare or bind a queue"
 
-    def _shown(self, message: Message) -> str:
+    def _describe_address(self, message: Message) -> str:
         exchange, key = [name.decode(errors="replace") for name in self._address(message)]
         if self._queue or not exchange:
             return f"queue {self._queue or key!r}"

@@ -22,7 +22,7 @@ from node.broker.queue_arguments import age_ms
 from node.broker.queues.streams import gaps
 from node.links.amqp.client import AmqpClient
 from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, ORIGINAL_OFFSET, StreamError, Tail, offset_of
-from node.links.checkpointer import Checkpointer, Place
+from node.links.checkpointer import Checkpointer, ResumePoint
 from node.links.ends import Message
 from node.message.content_header import header_fields, with_header_fields
 from node.message.field_types import Long, Table, Timestamp
@@ -52,19 +52,20 @@ class StreamCursor:
         self._incarnations: Sequence[Incarnation] | None = None  # of all that this consumer gets
         self._tail: Tail | None = None
         self._end_min = 0  # the stream was as long before the present search of its tail
-        self._next = 0  # the offset behind the last delivery
-        self._resumed: Place | None = None  # until the first delivery
-        self._held: deque[tuple[int, int, int]] = deque()  # offset, checksum, and offsets missed before it
-        self._acked: set[int] = set()  # offsets in `_held`
+        self._next_offset = 0  # the offset behind the last delivery
+        self._resumed_from: ResumePoint | None = None  # until the first delivery
+        # Offset, checksum, and offsets missed before it.
+        self._held_offsets: deque[tuple[int, int, int]] = deque()
+        self._acked_offsets: set[int] = set()  # offsets in `_held_offsets`
         if checkpointer.find(self._origin) is not None:
-            self._next = self._place.offset
+            self._next_offset = self._place.offset
             self._note_length()
 
     @property
     def backlog(self) -> int | None:
         """At RabbitMQ it includes offsets without a message, but none behind the newest one."""
         tail = self._tail
-        if tail is None or self._is_filtered or (self._place.since_s and not self._next):
+        if tail is None or self._is_filtered or (self._place.since_s and not self._next_offset):
             return None
         if tail.end is None:
             return 0 if tail.count == 0 else None
@@ -82,14 +83,14 @@ class StreamCursor:
         return tail.end is not None and tail.end < self._end_min
 
     def gap_before(self, offset: int) -> range:
-        return range(self._next, offset)
+        return range(self._next_offset, offset)
 
     def explains(self, gap: range) -> bool:
         """Whether a filter, a start by time, or retention accounts for offsets that gave no message."""
         tail = self._tail
-        if self._is_filtered or (self._place.since_s and not self._next):
+        if self._is_filtered or (self._place.since_s and not self._next_offset):
             return True
-        if tail is None or tail.end is None or tail.count == 0 or self._resumed is None:
+        if tail is None or tail.end is None or tail.count == 0 or self._resumed_from is None:
             return False
         return tail.count is None or gap.stop <= tail.end - tail.count
 
@@ -98,7 +99,7 @@ class StreamCursor:
             raise StreamError(REPLACED)
         if self._checkpointer.place is None:
             self._checkpointer.place = self._first_place(tail)
-            self._next = self._place.offset
+            self._next_offset = self._place.offset
         if tail.end is not None or tail.count == 0:
             self._checkpointer.note_end(tail.end or 0)
         self._tail = tail
@@ -106,8 +107,8 @@ class StreamCursor:
 
     def resume(self) -> Table:
         """The arguments of a new consumer. The link holds no message."""
-        place = self._resumed = self._place
-        self._next = place.offset
+        place = self._resumed_from = self._place
+        self._next_offset = place.offset
         start = Long(place.offset - (place.checksum is not None))
         arguments = {**self._arguments, OFFSET: Timestamp(place.since_s) if place.since_s else start}
         return arguments | {INCARNATIONS_ARGUMENT: True} if self._client.is_numbered else arguments
@@ -130,26 +131,29 @@ class StreamCursor:
 
     def number(self, message: Message) -> bool:
         """Give a delivery its identity. False: it is the one that is read again."""
-        offset, resumed, self._resumed = offset_of(message), self._resumed, None
+        offset, resumed, self._resumed_from = offset_of(message), self._resumed_from, None
         expected = None if resumed is None else resumed.checksum
-        if expected is not None and offset == self._next - 1:
+        if expected is not None and offset == self._next_offset - 1:
             if not message.fault and _checksum(message) != expected:
                 raise StreamError(REPLACED)
             return False
-        if offset is None or offset < self._next:
-            offset, message.fault = self._next, f"the message at offset {self._next} has no valid {OFFSET}"
+        if offset is None or offset < self._next_offset:
+            offset, message.fault = (
+                self._next_offset,
+                f"the message at offset {self._next_offset} has no valid {OFFSET}",
+            )
         # RabbitMQ's offsets have gaps. There, only a missing repeat shows that retention was faster.
         is_gap_a_loss = self._client.is_numbered if resumed is None else expected is not None
         missed = self._count_up_to(offset) if is_gap_a_loss and not self._is_filtered else 0
-        self._held.append((offset, _checksum(message), missed))
-        message.number = self._next = offset + 1
+        self._held_offsets.append((offset, _checksum(message), missed))
+        message.number = self._next_offset = offset + 1
         message.sequence = self._place.sequence ^ incarnation_at(self._incarnations or (), offset)
         message.is_in_doubt = self._checkpointer.note_read(offset)
         return True
 
     def acked(self, messages: Sequence[Message]) -> None:
         """Move the checkpointer to the first message that has not arrived."""
-        held, acked, last = self._held, self._acked, None
+        held, acked, last = self._held_offsets, self._acked_offsets, None
         acked.update([message.number - 1 for message in messages if message.number])
         while held and held[0][0] in acked:
             offset, _, missed = last = held.popleft()
@@ -157,7 +161,7 @@ class StreamCursor:
             if missed:
                 self._checkpointer.note_missed(range(offset - missed, offset), self._client.context.now_ms())
         if last is not None:
-            self._checkpointer.place = Place(
+            self._checkpointer.place = ResumePoint(
                 self._origin,
                 self._place.sequence,
                 last[0] + 1,
@@ -168,23 +172,23 @@ class StreamCursor:
 
     def _count_up_to(self, offset: int) -> int:
         """The messages between the last delivery and an offset."""
-        return gaps.count_between(self._incarnations or (), self._next, offset)
+        return gaps.count_between(self._incarnations or (), self._next_offset, offset)
 
     def _incarnation_at(self, offset: int) -> int | None:
         return None if self._incarnations is None else incarnation_at(self._incarnations, offset)
 
     @property
-    def _place(self) -> Place:
+    def _place(self) -> ResumePoint:
         assert self._checkpointer.place is not None
         return self._checkpointer.place
 
     def _note_length(self) -> None:
         self._end_min = 0 if self._place.checksum is None else self._place.offset
 
-    def _first_place(self, tail: Tail) -> Place:
+    def _first_place(self, tail: Tail) -> ResumePoint:
         """Turn the start into a place that means the same at any later time."""
         context, start = self._client.context, self._start
-        place = Place(self._origin, int.from_bytes(context.random_bytes(8), "big"), stops_at_gaps=True)
+        place = ResumePoint(self._origin, int.from_bytes(context.random_bytes(8), "big"), stops_at_gaps=True)
         if start == "first":
             return place
         if isinstance(start, int) and not isinstance(start, bool):

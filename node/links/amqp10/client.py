@@ -66,7 +66,7 @@ class Amqp10Client(LinkConnection):
         self.frame_max = frames.FRAME_BYTES_MIN
         self.session = Session(0, self.write)
         self.lookup: management.QueueLookup | None = None
-        self._begun: dict[int, Session] = {}  # by our channel
+        self._sessions_by_channel: dict[int, Session] = {}  # by our channel
         self._sessions: dict[int, Session] = {}  # by the broker's
         self._attached_ms = 0
         self._buffer = b""
@@ -100,8 +100,8 @@ class Amqp10Client(LinkConnection):
 
     def on_lookup(self) -> None:
         """The broker has described the queue, or it will not."""
-        if self.session.channel not in self._begun:
-            self._begun[self.session.channel] = self.session
+        if self.session.channel not in self._sessions_by_channel:
+            self._sessions_by_channel[self.session.channel] = self.session
             self.session.begin()
 
     def on_detached(self, detach: p.Detach) -> None:
@@ -123,7 +123,7 @@ class Amqp10Client(LinkConnection):
     def close(self) -> None:
         super().close()
         self._read = len  # a method of its own would keep it in memory
-        for session in (self.session, *self._begun.values()):
+        for session in (self.session, *self._sessions_by_channel.values()):
             session.discard()
 
     def _send_close(self) -> None:
@@ -203,7 +203,7 @@ class Amqp10Client(LinkConnection):
         product = (body.properties or {}).get("product")
         self.is_rabbitmq = product == "RabbitMQ" and management.CAPABILITY in body.offered_capabilities
         if self.is_rabbitmq and body.channel_max and (queue := management.queue_in(self.terminus.address)):
-            session = self._begun[1] = Session(1, self.write)
+            session = self._sessions_by_channel[1] = Session(1, self.write)
             self.lookup = management.QueueLookup(
                 session, queue, self.on_lookup, declares=self.terminus.declares
             )
@@ -247,8 +247,8 @@ class Amqp10Client(LinkConnection):
             case p.Close():
                 self._fail_with(body.error, "the broker has closed the connection")
                 return
-            case p.Begin(remote_channel=int(ours)) if ours in self._begun:
-                self._sessions[channel] = self._begun[ours]
+            case p.Begin(remote_channel=int(ours)) if ours in self._sessions_by_channel:
+                self._sessions[channel] = self._sessions_by_channel[ours]
         session = self._session_of(channel)
         if isinstance(body, p.Begin | p.Flow):
             session.update(body)

@@ -13,7 +13,7 @@ from node.links.amqp10.messages import records_of
 from node.links.budget import LARGE_BYTES
 from node.links.ends import DestinationEvents, Message
 from node.links.interfaces import LinkContext
-from node.protocols.amqp10.connection.serial import MASK, remaining, unwrap
+from node.protocols.amqp10.connection.serial import MASK, remaining_credit, unwrap
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.codec import transfer_frames
 
@@ -148,7 +148,7 @@ class Amqp10Destination(Amqp10Client):
 
     def _on_flow(self, flow: p.Flow) -> None:
         if flow.link_credit is not None:
-            self._credit = remaining(
+            self._credit = remaining_credit(
                 flow.link_credit, seen=flow.delivery_count or 0, sent=self._delivery_count
             )
         if flow.drain:

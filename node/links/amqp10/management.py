@@ -51,7 +51,7 @@ class QueueLookup:
         self.is_busy = True
         self._queue, self._on_answer, self._declares = queue, on_answer, declares
         self._unsent_verb = "GET"
-        self._sent = self._sent_max = 0
+        self._sent_count = self._sent_max = 0
         self._broker_handle = -1  # of the link for requests
         self._first_reply: int | None = None  # the count at which the other link begins
         self._reply = b""
@@ -100,23 +100,28 @@ class QueueLookup:
         self.session.send(attach)
 
     def _send(self) -> None:
-        has_credit = self._sent < self._sent_max and self.session.room
+        has_credit = self._sent_count < self._sent_max and self.session.room
         if self._first_reply is None or not (self._unsent_verb and has_credit):
             return
         verb, self._unsent_verb = self._unsent_verb, ""
-        properties = Properties(str(self._sent), None, queue_address(self._queue), verb, "$me")
+        properties = Properties(str(self._sent_count), None, queue_address(self._queue), verb, "$me")
         request = Message(
             properties=properties, body=value_body({"durable": True} if verb == "PUT" else None)
         )
         session, is_settled = self.session, True
         frames = message_frames(
-            encode_message(request), session.channel, _REQUESTS, self._sent, is_settled, REQUEST_BYTES_MAX
+            encode_message(request),
+            session.channel,
+            _REQUESTS,
+            self._sent_count,
+            is_settled,
+            REQUEST_BYTES_MAX,
         )
         session.send_flow(
-            handle=_REPLIES, delivery_count=self._first_reply + self._sent & MASK, link_credit=1
+            handle=_REPLIES, delivery_count=self._first_reply + self._sent_count & MASK, link_credit=1
         )
         session.send_transfers(b"".join(frames), len(frames))
-        self._sent += 1
+        self._sent_count += 1
 
     def _on_reply(self) -> None:
         reply, self._reply = decode_message(self._reply), b""

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Any, Final
 
-from node.protocols.amqp10.connection.serial import HALF, MASK, remaining
+from node.protocols.amqp10.connection.serial import HALF, MASK, remaining_credit
 from node.protocols.amqp10.wire.composites import Composite
 from node.protocols.amqp10.wire.frames import encode_frame
 from node.protocols.amqp10.wire.performatives import Begin, Flow
@@ -60,7 +60,7 @@ class Session:
             self.next_incoming_id, self.room = body.next_outgoing_id, body.incoming_window
             return
         seen = body.next_incoming_id or 0
-        self.room = remaining(body.incoming_window, seen=seen, sent=self._next_outgoing_id)
+        self.room = remaining_credit(body.incoming_window, seen=seen, sent=self._next_outgoing_id)
         self._release()
         if body.echo and body.handle is None:
             self.send_flow()

@@ -60,7 +60,7 @@ class BindingCopies:
 
     def update(self) -> Script:
         """It binds first: a binding that replaces another must leave no gap."""
-        self._copied_version, wanted = self._version(), self._wanted()
+        self._copied_version, wanted = self._version(), self._wanted_bindings()
         yield from self._request(ExchangeBind, [each for each in wanted if each not in self._copies])
         yield from self._request(ExchangeUnbind, [each for each in self._copies if each not in wanted])
         self._copies = wanted
@@ -77,7 +77,7 @@ class BindingCopies:
         bindings = self._topology.bindings_from(self._federated.vhost, self._federated.name)
         return len(bindings), next(reversed(bindings.values())).uid if bindings else 0
 
-    def _wanted(self) -> dict[Copy, None]:
+    def _wanted_bindings(self) -> dict[Copy, None]:
         bindings = self._topology.bindings_from(self._federated.vhost, self._federated.name).values()
         copied = {table: self._copy(table) for table in dict.fromkeys([each.arguments for each in bindings])}
         return {(each.routing_key, table): None for each in bindings if (table := copied[each.arguments])}

@@ -24,7 +24,7 @@ class Demand:
     def __init__(self, consumers: Callable[[], ConsumerSummary | None]) -> None:
         self._consumers = consumers
         self.windows = 0
-        self._settled: dict[tuple[int, int], int] = {}  # at the last sample
+        self._settled_at_last_sample: dict[tuple[int, int], int] = {}  # at the last sample
         # When; and since the one before, how many were settled, and whether it was contested.
         self._samples: deque[tuple[int, int, bool]] = deque()
         self._pace = 0  # settled in all samples, beyond one window each
@@ -38,15 +38,21 @@ class Demand:
         if consumers is None:
             self.windows = self._pace = 0
             return
-        settled = sum([count - self._settled.get(key, count) for key, count in consumers.settled.items()])
+        settled = sum(
+            [count - self._settled_at_last_sample.get(key, count) for key, count in consumers.settled.items()]
+        )
         samples.append(
             (now_ms, settled, consumers.has_lower or consumers.attached_ever != self._attached_ever)
         )
         while samples[0][0] <= now_ms - READ_AHEAD_MS:
             samples.popleft()
-        self._settled, self.windows = consumers.settled, consumers.windows
+        self._settled_at_last_sample, self.windows = consumers.settled, consumers.windows
         self._attached_ever = consumers.attached_ever
-        self._pace = max(sum([count for _, count, _ in samples]) - self.windows, 0) if self._settled else 0
+        self._pace = (
+            max(sum([count for _, count, _ in samples]) - self.windows, 0)
+            if self._settled_at_last_sample
+            else 0
+        )
         self._is_contested = any(is_contested for _, _, is_contested in samples)
 
     def note_message(self, body_bytes: int, *, has_moved_before: bool) -> None:

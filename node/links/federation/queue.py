@@ -95,7 +95,7 @@ class QueueLink:
         if self._demand.windows:
             self._consumed_ms = now_ms
         if source is not None and source.is_open:
-            if source.is_consuming and self._is_misfit(source.prefetch):
+            if source.is_consuming and self._needs_new_prefetch(source.prefetch):
                 source.cancel()  # AMQP cannot change the prefetch of a consumer, so the link starts another
             elif not source.is_consuming and now_ms >= self._consumed_ms + RELEASE_MS:
                 source.release()
@@ -136,7 +136,7 @@ class QueueLink:
         prefetch = self._federated.upstream.prefetch or PREFETCH_MAX
         return min(prefetch, PREFETCH_MAX if self._must_stay() else self._demand.room(), PREFETCH_MAX)
 
-    def _is_misfit(self, prefetch: int) -> bool:
+    def _needs_new_prefetch(self, prefetch: int) -> bool:
         capacity = self._demand.windows + self._demand.read_ahead()
         return not self._must_stay() and (self._room() > 2 * prefetch or prefetch > 2 * capacity)
 

@@ -25,7 +25,7 @@ class Bridge:
 
     Args:
         checkpoint: that of its last `Status`, under whichever owner and settings.
-        has_heir: whether another bridge has its remote session, now that it is deleted.
+        has_successor: whether another bridge has its remote session, now that it is deleted.
         is_upgraded: whether each possible owner knows `Checkpoint.in_step_at` and overlaps.py.
     """
 
@@ -34,11 +34,11 @@ class Bridge:
         context: LinkContext,
         settings: BridgeSettings,
         checkpoint: str,
-        has_heir: Callable[[], bool] = lambda: False,
+        has_successor: Callable[[], bool] = lambda: False,
         is_upgraded: Callable[[], bool] = lambda: True,
     ) -> None:
         self._is_upgraded = is_upgraded
-        self._has_heir = has_heir
+        self._has_successor = has_successor
         self._context = context
         self._settings = settings
         self._status = Status(since_ms=context.now_ms())
@@ -77,7 +77,7 @@ class Bridge:
             return
         for link in self._links:
             link.tick()
-        if self._stop is Stop.DELETED and not self._remote.has_left and self._has_heir():
+        if self._stop is Stop.DELETED and not self._remote.has_left and self._has_successor():
             self._remote.close()
         self._local.tick(may_dial=self._stop is None)
         # An owner that is cut off from its cluster must not take the remote session from its successor.

@@ -25,7 +25,7 @@ from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.links.ends import DestinationEvents, Message
 from node.links.mqtt.client import REQUEST_MS, MqttClient
 from node.links.mqtt.message import MqttMessage, Receipt
-from node.links.mqtt.notices import CURE, Notices
+from node.links.mqtt.notices import REMEDY_TEXT, Notices
 from node.links.mqtt.packets import Answer
 from node.links.mqtt.source import MqttSource
 from node.protocols.mqtt.wire import properties
@@ -103,16 +103,16 @@ class MqttDestination:
         self._link: DestinationEvents | None = None
         self._waiting: deque[MqttMessage] = deque()
         self._exchanges: dict[int, _Exchange] = {}  # oldest first
-        self._interrupted: deque[int] = deque()  # those that this connection has not taken up yet
-        self._parked: dict[int, _Exchange] = {}  # those that wait for the source
-        self._unclaimed = -1  # a bit for each id that earlier connections may have left open
+        self._interrupted_ids: deque[int] = deque()  # those that this connection has not taken up yet
+        self._awaiting_source: dict[int, _Exchange] = {}  # those that wait for the source
+        self._unclaimed_id_bits = -1  # a bit for each id that earlier connections may have left open
         self._is_resumed = False
         self._window = 1  # a slow start: a message that ends each connection has none repeated with it
         self._unanswered_bytes = self._awaited_pong = 0
         self._confirmed: list[Message] = []
         self._refused: list[Message] = []
         self._refusal = ""
-        self._watched: tuple[object, int] = (None, 0)  # what is next to be answered, and since when
+        self._oldest_unanswered: tuple[object, int] = (None, 0)  # what is next to be answered, and since when
 
     # -- for its link
 
@@ -139,26 +139,26 @@ class MqttDestination:
 
     @property
     def has_open_ids(self) -> bool:
-        return bool(self._exchanges or self._parked)
+        return bool(self._exchanges or self._awaiting_source)
 
     @property
     def needs_releases(self) -> bool:
         """Whether its link, or the bridge's stop, is held up until the source's PUBREL is read."""
-        oldest = next(iter(self._parked.values()), None)
+        oldest = next(iter(self._awaiting_source.values()), None)
         return oldest is not None and bool(oldest.message or self._waiting or not self._source.is_consuming)
 
     @property
     def is_in_step(self) -> bool:
         """Whether each id that is or will be open here names the same message at the source."""
-        exchanges = chain(self._exchanges.values(), self._parked.values())
-        return not (self._unclaimed or self._source.orphans) and all(
+        exchanges = chain(self._exchanges.values(), self._awaiting_source.values())
+        return not (self._unclaimed_id_bits or self._source.orphans) and all(
             each.receipt is not None and not each.receipt.is_lost for each in exchanges
         )
 
     @property
     def is_idle(self) -> bool:
         """Whether nothing is in flight on this connection."""
-        return len(self._exchanges) == len(self._interrupted)
+        return len(self._exchanges) == len(self._interrupted_ids)
 
     @property
     def oldest(self) -> MqttMessage | None:
@@ -167,7 +167,9 @@ class MqttDestination:
 
     def is_free(self, packet_id: int) -> bool:
         return not (
-            packet_id in self._exchanges or packet_id in self._parked or self._unclaimed >> packet_id & 1
+            packet_id in self._exchanges
+            or packet_id in self._awaiting_source
+            or self._unclaimed_id_bits >> packet_id & 1
         )
 
     def connected(self, limits: Limits, connack: Answer) -> None:
@@ -176,7 +178,7 @@ class MqttDestination:
             released = {
                 key: each for key, each in self._exchanges.items() if each.awaited is PacketType.PUBCOMP
             }
-            self._exchanges, self._parked = released | self._parked | self._exchanges, {}
+            self._exchanges, self._awaiting_source = released | self._awaiting_source | self._exchanges, {}
         for packet_id, exchange in reversed(list(self._exchanges.items())):
             if (message := exchange.message) is not None:
                 message.is_in_doubt |= not goes_on or exchange.awaited is PacketType.PUBACK
@@ -185,13 +187,13 @@ class MqttDestination:
                 self._waiting.appendleft(message)
             del self._exchanges[packet_id]
         self._limits, self._window, self._unanswered_bytes, self._awaited_pong = limits, 1, 0, 0
-        self._interrupted, self._watched = deque(self._exchanges), (None, 0)
+        self._interrupted_ids, self._oldest_unanswered = deque(self._exchanges), (None, 0)
         self._is_resumed = connack.is_present
         if connack.open_ids is not None:
-            self._unclaimed = connack.open_ids
+            self._unclaimed_id_bits = connack.open_ids
         else:
-            self._unclaimed = _ALL_LOCAL_IDS if connack.is_present and limits.qos_max == 2 else 0
-        for packet_id, exchange in chain(self._exchanges.items(), self._parked.items()):
+            self._unclaimed_id_bits = _ALL_LOCAL_IDS if connack.is_present and limits.qos_max == 2 else 0
+        for packet_id, exchange in chain(self._exchanges.items(), self._awaiting_source.items()):
             if exchange.awaited is not PacketType.PUBACK:
                 self._claim(packet_id)
         self._source.ended.update(dict.fromkeys(self._source.releases))
@@ -202,7 +204,7 @@ class MqttDestination:
         exchange = self._exchanges.get(packet_id)
         if is_pubrec and self._is_resumed and self.is_free(packet_id):
             self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
-        if exchange is None or exchange.awaited is not answer.kind or packet_id in self._interrupted:
+        if exchange is None or exchange.awaited is not answer.kind or packet_id in self._interrupted_ids:
             return
         if is_pubrec:
             self._on_pubrec(client, packet_id, exchange)
@@ -218,24 +220,24 @@ class MqttDestination:
     def write(self, client: MqttClient, now_ms: int) -> None:
         if self._source.ended:
             self._pass_releases(client)
-        if self._unclaimed and not self.inherits:
+        if self._unclaimed_id_bits and not self.inherits:
             self._release_unclaimed(client)
-        while len(self._exchanges) - len(self._interrupted) < self._window:
-            if self._interrupted:
-                self._repeat(client, self._interrupted.popleft(), now_ms)
+        while len(self._exchanges) - len(self._interrupted_ids) < self._window:
+            if self._interrupted_ids:
+                self._repeat(client, self._interrupted_ids.popleft(), now_ms)
             elif self._waiting and not self._refused and self._may_publish(client, self._waiting[0]):
                 self._publish(client, self._waiting.popleft(), now_ms)
             else:
                 break
-        if len(self._parked) >= self._limits.in_flight_max and self._waiting and not self._confirmed:
+        if len(self._awaiting_source) >= self._limits.in_flight_max and self._waiting and not self._confirmed:
             self._break_deadlock(client)
 
     def watch(self, client: MqttClient, now_ms: int) -> None:
         """A packet may be repeated only on a new connection (4.4). This node forgets none, but it may have an alarm."""
-        awaited = next(chain(self._exchanges.values(), () if self._parked else self._waiting), None)
-        if awaited is None or awaited is not self._watched[0]:
-            self._watched = (awaited, now_ms)
-        waited_ms = now_ms - self._watched[1]
+        awaited = next(chain(self._exchanges.values(), () if self._awaiting_source else self._waiting), None)
+        if awaited is None or awaited is not self._oldest_unanswered[0]:
+            self._oldest_unanswered = (awaited, now_ms)
+        waited_ms = now_ms - self._oldest_unanswered[1]
         is_blocked = waited_ms > BLOCKED_MS
         self.blocked_reason = (
             f"{client.uri} does not acknowledge: does it have an alarm?" if is_blocked else ""
@@ -264,7 +266,7 @@ class MqttDestination:
             self._release(client, packet_id, exchange)
             return
         exchange.awaited = PacketType.PUBREL
-        self._parked[packet_id] = self._exchanges.pop(packet_id)
+        self._awaiting_source[packet_id] = self._exchanges.pop(packet_id)
         if client.uri.is_local:
             self._confirm(exchange)
         else:
@@ -281,9 +283,9 @@ class MqttDestination:
     def _pass_releases(self, client: MqttClient) -> None:
         ended, self._source.ended = self._source.ended, {}
         for packet_id in ended:
-            if packet_id in self._parked:
-                self._release(client, packet_id, self._parked.pop(packet_id))
-            elif self._unclaimed >> packet_id & 1 and packet_id not in self._exchanges:
+            if packet_id in self._awaiting_source:
+                self._release(client, packet_id, self._awaiting_source.pop(packet_id))
+            elif self._unclaimed_id_bits >> packet_id & 1 and packet_id not in self._exchanges:
                 self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
 
     def _break_deadlock(self, client: MqttClient) -> None:
@@ -291,12 +293,12 @@ class MqttDestination:
 
         If open ids leave it no room, one is released early. Only memory then knows that its message has arrived.
         """
-        if self._source.withholds(self._parked):
-            self._release(client, *self._parked.popitem())
+        if self._source.withholds(self._awaiting_source):
+            self._release(client, *self._awaiting_source.popitem())
 
     def _release_unclaimed(self, client: MqttClient) -> None:
         """An id that a message at QoS 1 is using has its turn later."""
-        rest = self._unclaimed
+        rest = self._unclaimed_id_bits
         while rest:
             packet_id = (rest & -rest).bit_length() - 1
             rest &= rest - 1
@@ -309,11 +311,11 @@ class MqttDestination:
         client.write(acks(PacketType.PUBREL, [packet_id], 0))
 
     def _claim(self, packet_id: int) -> None:
-        if self._unclaimed:
-            self._unclaimed &= ~(1 << packet_id)
+        if self._unclaimed_id_bits:
+            self._unclaimed_id_bits &= ~(1 << packet_id)
 
     def _may_publish(self, client: MqttClient, message: MqttMessage) -> bool:
-        packet_id, exchanges, parked = message.tag, self._exchanges, self._parked
+        packet_id, exchanges, parked = message.tag, self._exchanges, self._awaiting_source
         if self.inherits and packet_id and not message.is_redelivered:  # the source has no more repeats
             self.inherits = False
             self._release_unclaimed(client)
@@ -368,7 +370,7 @@ class MqttDestination:
             self._skip(message, f"{client.uri} does not take it: {reason}")
             return
         if not self._refused:
-            self._refusal = f"{client.uri} does not take {message.title}: {reason}; {CURE}"
+            self._refusal = f"{client.uri} does not take {message.title}: {reason}; {REMEDY_TEXT}"
         self._refused.append(message)
 
     def _skip(self, message: MqttMessage, reason: str) -> None:

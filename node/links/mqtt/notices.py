@@ -7,7 +7,7 @@ from typing import Final
 from node.links.interfaces import Status
 from node.links.mqtt.message import MqttMessage
 
-CURE: Final = 'remove the cause, or set on-refusal to "drop"'
+REMEDY_TEXT: Final = 'remove the cause, or set on-refusal to "drop"'
 
 
 @dataclass(slots=True)

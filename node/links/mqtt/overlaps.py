@@ -14,7 +14,7 @@ NAMED_MAX: Final = 256
 """Identifiers that are remembered. Each filter needs one, and more while the broker refuses others."""
 
 
-class Ranking:
+class FilterPrecedence:
     """An identifier names the filters that take precedence over its own, and that the session had when it was set.
 
     So a copy that has waited at the broker is judged rightly also after the bridge's filters have changed.

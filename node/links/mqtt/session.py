@@ -64,7 +64,7 @@ class Session:
     """
 
     destination: MqttDestination
-    _other: "Session"
+    _other_session: "Session"
 
     def __init__(
         self,
@@ -88,13 +88,13 @@ class Session:
         self._client: MqttClient | None = None
         self._backoff = Backoff(options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
         self._in_step_at = checkpoint.in_step_at
-        places = [self._place(uri) for uri in options.uris]
+        places = [self._broker_key(uri) for uri in options.uris]
         self._failures = places.index(self._in_step_at) if self._in_step_at in places else 0
         self._opened_ms = self._had_room_ms = 0
 
     def pair(self, other: "Session") -> None:
         """Call this first. It publishes what the other one receives."""
-        options, self._other = self._options, other
+        options, self._other_session = self._options, other
         self.destination = MqttDestination(
             other.source,
             options.limits,
@@ -128,8 +128,8 @@ class Session:
             self.subscriptions.tick(client, now_ms)
             self.destination.watch(client, now_ms)
             if not self._in_step_at and self.destination.is_in_step:
-                self._in_step_at = self._place(client.uri)
-        if client is None or client.intake.is_reading or not self._other.destination.needs_releases:
+                self._in_step_at = self._broker_key(client.uri)
+        if client is None or client.intake.is_reading or not self._other_session.destination.needs_releases:
             self._had_room_ms = now_ms
         elif self.client is not None and now_ms > self._had_room_ms + NO_ROOM_MS:
             self._reconnect_for_less(client)
@@ -137,7 +137,7 @@ class Session:
     def advance(self) -> bool:
         """Returns whether a link was told anything, so that either session may have more to do."""
         if (client := self.client) is not None:
-            self.source.write(client, self._other.destination.is_free)
+            self.source.write(client, self._other_session.destination.is_free)
             # Before SUBACK, a retained message would come back as one of the broker's own.
             if not (self.subscriptions.is_busy or self.source.needs_reconnect):
                 self.destination.write(client, self._context.now_ms())
@@ -150,7 +150,7 @@ class Session:
         awaits_answers = (
             self.destination.awaits_answers
             or self.subscriptions.is_busy
-            or self._other.destination.needs_releases
+            or self._other_session.destination.needs_releases
         )
         client.intake.want(is_reading=awaits_answers or not self.source.inbox, needs_answers=awaits_answers)
         if self.source.needs_reconnect and self.destination.is_idle:
@@ -179,7 +179,7 @@ class Session:
     def fall_out_of_step(self) -> None:
         self._in_step_at, self.destination.inherits = "", False
 
-    def _place(self, uri: Uri) -> str:
+    def _broker_key(self, uri: Uri) -> str:
         """Two URIs may lead to brokers that each have a session of this client id."""
         return f"{self._connect.client_id} at {uri}"
 
@@ -245,9 +245,9 @@ class Session:
             self._notices.add(f"{client.uri} {', and '.join(texts)}")
         self.error, self._opened_ms = "", self._context.now_ms()
         self._was_opened, self.is_lost = True, self.is_lost or is_lost
-        if not is_present or self._in_step_at != self._place(client.uri):
+        if not is_present or self._in_step_at != self._broker_key(client.uri):
             self.fall_out_of_step()
-            self._other.fall_out_of_step()
+            self._other_session.fall_out_of_step()
         self.source.connected(is_present=is_present)
         self.destination.connected(limits, connack)
         self.subscriptions.connected(client, connack)

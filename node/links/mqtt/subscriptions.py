@@ -10,7 +10,7 @@ from typing import Final
 from node.links.mqtt import packets
 from node.links.mqtt.client import REQUEST_MS, MqttClient
 from node.links.mqtt.notices import Notices
-from node.links.mqtt.overlaps import Ranking, covers_of, overlap
+from node.links.mqtt.overlaps import FilterPrecedence, covers_of, overlap
 from node.protocols.mqtt.wire.properties import SUBSCRIPTION_ID_AVAILABLE
 
 RETRY_MS: Final = 10_000
@@ -37,17 +37,17 @@ class Subscriptions:
         notices: Notices,
         is_upgraded: Callable[[], bool],
     ) -> None:
-        self.ranking = Ranking(wanted)
+        self.ranking = FilterPrecedence(wanted)
         self._wanted = self._planned = wanted
         self._covers = covers_of(wanted)
         self._tries = dict.fromkeys(self._covers, 0)  # since each was last granted
-        self._known = dict.fromkeys(former)
+        self._known_filters = dict.fromkeys(former)
         self._notices = notices
         self._is_upgraded = is_upgraded
         self._has_identifiers = False  # the broker
-        self._granted: dict[str, int] = {}  # with their identifiers
+        self._granted_filters: dict[str, int] = {}  # with their identifiers
         self._refusals: dict[str, str] = {}
-        self._declined: set[str] = set()  # refused, and not to be asked for until the next retry
+        self._declined_filters: set[str] = set()  # refused, and not to be asked for until the next retry
         self._requests: dict[int, tuple[str, int]] = {}
         self._packet_ids = cycle(_PACKET_IDS)
         self._asked_ms = 0
@@ -55,7 +55,7 @@ class Subscriptions:
     @property
     def filters(self) -> list[str]:
         """All that the session may have."""
-        return list({**self._planned, **self._known})
+        return list({**self._planned, **self._known_filters})
 
     @property
     def is_busy(self) -> bool:
@@ -74,16 +74,16 @@ class Subscriptions:
         for topic_filter, _ in self._requests.values():
             self._count_failure(client, topic_filter, 1)
         self._requests.clear()
-        self._declined.clear()
+        self._declined_filters.clear()
         is_v5 = client.version == packets.V5
         if is_v5 or not connack.is_present:
-            self._granted.clear()
+            self._granted_filters.clear()
         is_offered = bool(connack.values.get(SUBSCRIPTION_ID_AVAILABLE, 1))
         self._has_identifiers = is_v5 and (is_offered or client.uri.is_local)
-        self._ask(client)
+        self._send_next_changes(client)
 
     def fetch_retained(self, client: MqttClient, filters: Sequence[str]) -> None:
-        present = [each for each in filters if each in self._granted]
+        present = [each for each in filters if each in self._granted_filters]
         for each in filters:
             self._subscribe(client, each, self._identify(each, present), wants_retained=True)
 
@@ -92,19 +92,19 @@ class Subscriptions:
         if answer.packet_id not in self._requests:
             return
         topic_filter, identifier = self._requests.pop(answer.packet_id)
-        self._granted.pop(topic_filter, None)
+        self._granted_filters.pop(topic_filter, None)
         if answer.is_refusal:
-            self._declined.add(topic_filter)
+            self._declined_filters.add(topic_filter)
         if topic_filter not in self._planned:
             if answer.is_refusal:
                 self._notices.add(f"{client.uri} keeps the old filter {topic_filter!r}: {answer.text}")
             else:
-                del self._known[topic_filter]
+                del self._known_filters[topic_filter]
         elif answer.is_refusal:
             self._refusals[topic_filter] = f"{client.uri} refuses the filter {topic_filter!r}: {answer.text}"
             self._count_failure(client, topic_filter, COVER_TRIES_MAX)
         else:
-            self._granted[topic_filter], self._tries[topic_filter] = identifier, 0
+            self._granted_filters[topic_filter], self._tries[topic_filter] = identifier, 0
             self._refusals.pop(topic_filter, None)
             if answer.reason < self._planned[topic_filter]:
                 self._notices.add(f"{client.uri} grants only QoS {answer.reason} for {topic_filter!r}")
@@ -114,32 +114,36 @@ class Subscriptions:
                     "for the filters that overlap: to save traffic, use filters that do not"
                 )
         if not self._requests:
-            self._ask(client)
+            self._send_next_changes(client)
 
     def tick(self, client: MqttClient, now_ms: int) -> None:
         if self._requests and now_ms > self._asked_ms + REQUEST_MS:
             client.end(f"a subscription has had no answer for {REQUEST_MS // 1000} s")
         elif not self._requests and now_ms > self._asked_ms + RETRY_MS:
             self._asked_ms = now_ms
-            self._declined.difference_update(self._planned)
-            self._ask(client)
+            self._declined_filters.difference_update(self._planned)
+            self._send_next_changes(client)
 
-    def _ask(self, client: MqttClient) -> None:
+    def _send_next_changes(self, client: MqttClient) -> None:
         """Begin the next round, if anything is left to change. An identifier needs the answers for its superiors."""
         planned = self._plan()
         for each in [
-            each for each in self._granted if each in planned and planned[each] != self._planned.get(each)
+            each
+            for each in self._granted_filters
+            if each in planned and planned[each] != self._planned.get(each)
         ]:
-            del self._granted[each]
-        self._planned, granted = planned, self._granted
-        unanswered = planned.keys() - granted.keys() - self._declined
+            del self._granted_filters[each]
+        self._planned, granted = planned, self._granted_filters
+        unanswered = planned.keys() - granted.keys() - self._declined_filters
         for each in planned:
-            if each not in self._declined and unanswered.isdisjoint(self.ranking.superiors.get(each, ())):
+            if each not in self._declined_filters and unanswered.isdisjoint(
+                self.ranking.superiors.get(each, ())
+            ):
                 identifier = self._identify(each, granted)
                 if granted.get(each) != identifier:
                     self._subscribe(client, each, identifier)
-        for each in () if self._requests else self._known:
-            if each not in planned and each not in self._declined:
+        for each in () if self._requests else self._known_filters:
+            if each not in planned and each not in self._declined_filters:
                 client.write(packets.unsubscribe(client.version, self._request(each, 0), each))
 
     def _plan(self) -> Mapping[str, int]:
@@ -170,7 +174,7 @@ class Subscriptions:
     def _subscribe(
         self, client: MqttClient, topic_filter: str, identifier: int, *, wants_retained: bool = False
     ) -> None:
-        self._known[topic_filter] = None
+        self._known_filters[topic_filter] = None
         packet_id, qos = self._request(topic_filter, identifier), self._planned[topic_filter]
         client.write(
             packets.subscribe(

@@ -7,7 +7,7 @@ from node.broker.topics.filter_trie import FilterTrie
 from node.limits import MQTT_TOPIC_LEVELS_MAX
 from node.links.ends import Message
 from node.links.mqtt.message import MqttMessage
-from node.links.mqtt.notices import CURE, Notices
+from node.links.mqtt.notices import REMEDY_TEXT, Notices
 from node.links.mqtt.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX
 
@@ -66,7 +66,7 @@ class TopicMapper:
             self._notices.drop(message, message.fault)
             return False
         if message.fault:
-            message.fault = f"{message.title} cannot be forwarded: {message.fault}; {CURE}"
+            message.fault = f"{message.title} cannot be forwarded: {message.fault}; {REMEDY_TEXT}"
         topic = self._rules[min(positions)].rename(old)
         if topic == old:
             return True

@@ -36,7 +36,7 @@ _OLD_PROPERTIES: Final = {
 """RabbitMQ before 3.13 has stored these properties as annotations."""
 _TEXT_BYTES_MAX: Final = 4_096
 """RabbitMQ makes a binary of a longer header."""
-_UNCONVERTED: Final = b"\x00\x73\x98"
+_UNCONVERTED_TYPES: Final = b"\x00\x73\x98"
 """A described value, a char and a uuid."""
 _PROPERTIES: Final = 13
 _INTEGERS: Final = encoded.UINTS, encoded.ULONGS, b"\x54\x71", b"\x55\x81"
@@ -140,7 +140,7 @@ def keep_original(message: Message, original: bytes) -> None:
     ours, theirs = _contents(converted, find_sections(converted)), _contents(whole, sections)
     our_rest = [each for key, each in ours.items() if key not in theirs]
     their_rest = [each for key, each in theirs.items() if key not in ours]
-    if _meaning(converted, our_rest) != _meaning(whole, their_rest):
+    if _canonical_form(converted, our_rest) != _canonical_form(whole, their_rest):
         fields.append((ORIGINAL, b"x" + encode_longstr(original)))
         message.header = with_header_fields(message.header, fields)
 
@@ -159,12 +159,12 @@ def _contents(data: bytes, sections: layout.Sections) -> dict[object, tuple[int,
 
 def _is_unconverted(value: bytes) -> bool:
     if value[0] < 0xC0:
-        return value[0] in _UNCONVERTED
+        return value[0] in _UNCONVERTED_TYPES
     unlisted = b"" if value[0] in encoded.MAPS else encoded.ULONGS + encoded.ARRAYS
     return any(each[0] in unlisted or _is_unconverted(each) for each in encoded.elements(value))
 
 
-def _meaning(data: bytes, sections: layout.Sections) -> list[tuple[int, object]]:
+def _canonical_form(data: bytes, sections: layout.Sections) -> list[tuple[int, object]]:
     """What is equal for two encodings of a message with the same body."""
     found: list[tuple[int, object]] = []
     for code, _, value_at, end in sections:

@@ -32,7 +32,7 @@ class _Preview(NamedTuple):
 class Previews:
     def __init__(self) -> None:
         self.size_bytes = 0
-        self._twins: defaultdict[_Key, deque[_Preview]] = defaultdict(deque)
+        self._previews_by_key: defaultdict[_Key, deque[_Preview]] = defaultdict(deque)
 
     def add(self, seen: Encoded) -> None:
         counts: list[tuple[bytes, bytes]] = [
@@ -41,7 +41,7 @@ class Previews:
             if name in seen.annotations and (tagged := to_field(seen.annotations[name]))
         ]
         preview = _Preview(seen.original, not encoded.FLAGS.get(seen.header[3]), counts)
-        self._twins[_key(*seen.route(b""), seen.body)].append(preview)
+        self._previews_by_key[_key(*seen.route(b""), seen.body)].append(preview)
         self.size_bytes += _PREVIEW_BYTES + len(seen.original)
 
     def forget_unsure(self, messages: Sequence[Message]) -> bool:
@@ -49,16 +49,16 @@ class Previews:
         arrived = Counter([_key(each.exchange, each.routing_key, each.body) for each in messages])
         unsure = [
             key
-            for key, twins in self._twins.items()
+            for key, twins in self._previews_by_key.items()
             if 0 < arrived[key] < len(twins) and len({each.original for each in twins}) > 1
         ]
         for key in unsure:
-            del self._twins[key]
+            del self._previews_by_key[key]
         return bool(unsure)
 
     def complete(self, message: Message) -> bool:
         """Give a message its original, and undo the traces of its preview. False: there was none."""
-        twins = self._twins.get(_key(message.exchange, message.routing_key, message.body))
+        twins = self._previews_by_key.get(_key(message.exchange, message.routing_key, message.body))
         if not twins or not is_valid_header(message.header):
             return False
         preview = twins.popleft()

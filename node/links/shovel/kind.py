@@ -50,8 +50,8 @@ def _specs(_metadata: MetadataMachine, shovel: Shovel) -> Iterator[LinkSpec]:
         places=frozenset(
             [(uri.host, uri.vhost or "/", _source_queue(shovel), shovel.key) for uri in source.uris]
         ),
-        source=_shown(source),
-        destination=_shown(destination),
+        source=_describe_end(source),
+        destination=_describe_end(destination),
         build=partial(_build, shovel),
         details={key.replace("-", "_"): value for key, value in (_ends(settings) | protocols).items()},
     )
@@ -187,7 +187,7 @@ def _ends(settings: ShovelSettings) -> dict[str, str]:
     }
 
 
-def _shown(end: ShovelEnd) -> str:
+def _describe_end(end: ShovelEnd) -> str:
     names = [f"{key.removeprefix('exchange-')} {name or repr(name)}" for key, name in _names(end).items()]
     over = " over AMQP 1.0" if end.speaks_amqp10 else ""
     return f"{' '.join(names) or 'their own exchanges'} at {', '.join(map(str, end.uris))}{over}"

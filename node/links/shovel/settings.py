@@ -117,8 +117,8 @@ def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
             values.given.setdefault(new, values.given[old])
     values.choice("ack-mode", ACK_MODES)
     settings = ShovelSettings(
-        source=_end(values, "src"),
-        destination=_end(values, "dest"),
+        source=_parse_end(values, "src"),
+        destination=_parse_end(values, "dest"),
         prefetch=values.number("src-prefetch-count", 1_000),
         consumer_arguments=_consumer_arguments(values),
         consumer_tag=values.name("src-consumer-name") or "",
@@ -146,7 +146,7 @@ def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
     return settings
 
 
-def _end(values: Values, side: str) -> ShovelEnd:
+def _parse_end(values: Values, side: str) -> ShovelEnd:
     end = ShovelEnd(
         uris=values.uris(f"{side}-uri"),
         protocol=values.choice(f"{side}-protocol", ("amqp091", "local", AMQP10)),

@@ -10,7 +10,7 @@ T = TypeVar("T")
 
 REASON_SIZE_MAX = 2000
 """Characters of a reason. It may quote a value of the request, which can have megabytes."""
-UNDECIDED = "the login or its permissions cannot be checked now: try again, or see the node's log"
+AUTH_UNAVAILABLE_TEXT = "the login or its permissions cannot be checked now: try again, or see the node's log"
 
 
 class ApiError(Exception):
@@ -46,9 +46,9 @@ def invalid(error: ValueError) -> ApiError:
     return bad_request(f"Validation failed: {error}")
 
 
-def undecided() -> ApiError:
+def auth_unavailable() -> ApiError:
     """503 for a caller whose credentials may be right. With 401, tools give up and the page logs its user out."""
-    return ApiError(503, "unanswered", UNDECIDED)
+    return ApiError(503, "unanswered", AUTH_UNAVAILABLE_TEXT)
 
 
 def not_allowed(reason: str) -> ApiError:

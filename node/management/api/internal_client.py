@@ -47,7 +47,7 @@ class Wireless(ProtocolConnection[Any]):
             self.replies.append(reply)
             self._chunks.append(BELL)
 
-    def _shake_hands(self, data: bytes, offset: int, events: EventsOf[Any]) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: EventsOf[Any]) -> int:
         self._enter(LOGGING_IN)
         self._read(data[offset:], events)
         return len(data)
@@ -64,7 +64,7 @@ class Wireless(ProtocolConnection[Any]):
     def _release(self) -> None:
         self.requests = []  # they name this object as their channel
 
-    def _say_farewell(self, error: AmqpError | None) -> int:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
         self.answer(error and self._error_for_caller(error))
         return 0
 

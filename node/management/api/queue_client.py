@@ -23,7 +23,7 @@ from node.message.published_run import MANDATORY_FLAG
 from node.message.records import Record, read_record
 from node.protocols.amqp091.connection.content import Assembly, AssemblyBudget
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.unacked import merged
+from node.protocols.unacked import merge_adjacent
 from node.session.access import login
 from node.session.channels import consume
 from node.session.channels.channel import ClientChannel
@@ -41,7 +41,7 @@ FRAME_BYTES_MAX: Final = 1 << 20
 AnyScript = Callable[..., Generator[None, Any, Any]]
 
 
-class Fetched(NamedTuple):
+class FetchedMessage(NamedTuple):
     """`remaining`: the messages behind it in its queue. `delivery`: as in a `Settle`."""
 
     record: Record
@@ -65,7 +65,7 @@ class QueueClient(InternalClient):
 
     async def run(self, script: AnyScript, kind: str, name: str, *arguments: Any, **flags: Any) -> Any:
         """Return the result of `script(channel, name, ...)`. It concerns a "queue" or an "exchange", as `kind` says."""
-        name, *carried = self._carry(name, *arguments)
+        name, *carried = self._as_wire_values(name, *arguments)
         # An unbind must be able to name any binding that an earlier release has stored.
         if carried and flags.get("change") is not declare.unbind:
             check_size_and_depth(carried[-1])
@@ -73,7 +73,7 @@ class QueueClient(InternalClient):
         call = _Call(kind, name, lambda channel: script(channel, name, *carried, **flags))
         return await self.ask(Request(self._core, call))
 
-    def _carry(self, *values: Any) -> list[Any]:
+    def _as_wire_values(self, *values: Any) -> list[Any]:
         """Names and tables as a frame would deliver them."""
         try:
             parts = [
@@ -115,13 +115,15 @@ class QueueClient(InternalClient):
         is_accepted = await self.ask(Publish(self._core, [message.run()], 1))
         return self._core.is_routed, is_accepted
 
-    async def get(self, queue: str, *, no_ack: bool = False) -> Fetched | None:
-        fetched: Fetched | None = await self.run(_get, "queue", queue, no_ack=no_ack)
+    async def get(self, queue: str, *, no_ack: bool = False) -> FetchedMessage | None:
+        fetched: FetchedMessage | None = await self.run(_get, "queue", queue, no_ack=no_ack)
         return fetched
 
-    def settle(self, messages: list[Fetched], outcome: Disposition) -> None:
+    def settle(self, messages: list[FetchedMessage], outcome: Disposition) -> None:
         """It takes effect with the next request, or at `log_out`."""
-        self._core.requests.append(Settle(self._core, outcome, merged([each.delivery for each in messages])))
+        self._core.requests.append(
+            Settle(self._core, outcome, merge_adjacent([each.delivery for each in messages]))
+        )
 
     async def log_out(self) -> None:
         """On return, all earlier requests have taken effect."""
@@ -136,13 +138,15 @@ def _change_binding(
     )
 
 
-def _get(channel: ClientChannel, queue: str, *, no_ack: bool) -> Generator[None, Any, Fetched | None]:
+def _get(channel: ClientChannel, queue: str, *, no_ack: bool) -> Generator[None, Any, FetchedMessage | None]:
     if (got := (yield from consume.get(channel, queue, no_ack=no_ack))) is None:
         return None
     holder, result, data, offset = got
     record, end = read_record(data, offset)
     channel.count_output(end - offset)
-    return Fetched(record, bool(result.slice.redelivered), result.remaining, (holder, *result.slice.ids))
+    return FetchedMessage(
+        record, bool(result.slice.redelivered), result.remaining, (holder, *result.slice.ids)
+    )
 
 
 # The node's side

@@ -188,7 +188,7 @@ class ApiRequest:
         try:
             return await decided(self.caller.grant, check)
         except Unavailable:
-            raise errors.undecided() from None
+            raise errors.auth_unavailable() from None
 
     async def decide_vhosts(self) -> None:
         """Let `may_enter` answer for the vhost of the path, or for all if it names none."""

@@ -19,7 +19,7 @@ from node.management.api.parsing.json_reader import (
 from node.management.api.parsing.multipart import uploaded_file
 from node.management.api.request import NO_JSON, ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.definitions.files import note_repeated
+from node.management.definitions.files import record_repeated_keys
 from node.session.flow_control.budget import Budget, Tenant
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 
@@ -40,14 +40,14 @@ class Bodies:
 
     def __init__(self, bytes_max: int) -> None:
         self._budget: Budget[StreamReader] = Budget(bytes_max, ())
-        self._turn = asyncio.Lock()
+        self._lock = asyncio.Lock()
         self._freed = asyncio.Event()
 
     async def reserve(self, body: StreamReader, user: Tenant, size_bytes: int) -> None:
         """Wait for room. Meanwhile, requests whose bodies come too slowly are refused."""
         budget = self._budget
-        if not budget.is_modest(user, size_bytes):
-            async with self._turn:
+        if not budget.is_within_share(user, size_bytes):
+            async with self._lock:
                 while not self._fits(size_bytes):
                     await self._await_room(size_bytes)
         budget.set(body, user, size_bytes)
@@ -74,7 +74,7 @@ class Bodies:
         width_bytes = 1 if is_ascii else 4 if any(start in raw for start in WIDEST) else 2
         self._budget.set(body, user, len(raw) * width_bytes)
         self._freed.set()
-        if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_modest(user):
+        if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_within_share(user):
             raise ResourceError("low on memory: no room for so large a body now; try again, or send less")
 
     def remove(self, body: StreamReader) -> None:
@@ -124,7 +124,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         return NO_JSON
     except TooManyValues as error:
         raise errors.ApiError(413, "bad_request", f"{error}{advice}") from None
-    note_repeated(content, repeated)
+    record_repeated_keys(content, repeated)
     return content
 
 

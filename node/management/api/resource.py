@@ -20,7 +20,7 @@ class Created:
 
 
 @dataclass(slots=True)
-class Failed:
+class HealthCheckFailed:
     """503 from a health check, with a JSON body."""
 
     body: dict[str, Any]
@@ -56,7 +56,7 @@ Result: TypeAlias = (
     | EventStream
     | ByteStream
     | Created
-    | Failed
+    | HealthCheckFailed
     | None
 )
 """What a handler may return; None is 204."""

@@ -34,7 +34,7 @@ from node.management.api.request_body import Bodies, read_content
 from node.management.api.resource import (
     Created,
     EventStream,
-    Failed,
+    HealthCheckFailed,
     LargeRows,
     Payload,
     Resource,
@@ -54,7 +54,7 @@ from node.session.faults import REQUEST
 from node.session.interfaces import NOT_LOOPBACK
 
 REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
-UNTIMED: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
+NO_TIME_LIMIT: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 """Lets a client send and read at any pace: an administrator's definitions or backup may cross a slow link."""
 NEEDS_TLS: Final = (
     "a standby reads all messages and password hashes, so from another machine this request needs TLS: "
@@ -121,7 +121,7 @@ class Api:
             if identity == NOT_LOOPBACK:
                 raise errors.not_allowed("User can only log in via localhost")
             if isinstance(identity, TryLater):
-                raise errors.undecided()
+                raise errors.auth_unavailable()
             raise errors.ApiError(401, "not_authorized", "Login failed")
         needs_service = method != "GET" and not resource.serves_retired
         caller = changes.caller(identity)._replace(address=address, needs_service=needs_service)
@@ -130,7 +130,7 @@ class Api:
         changes.check_service(caller)
         # The body is read only after authorization.
         if resource.is_bulk:
-            http.app.get(UNTIMED, lambda _request: None)(http)
+            http.app.get(NO_TIME_LIMIT, lambda _request: None)(http)
         return await self._dispatch(http, resource, request)
 
     async def _dispatch(
@@ -146,7 +146,7 @@ class Api:
                 poll = partial(self._poll, http, request, result.paths)
                 return await stream_events(http, poll, self._health)
             if isinstance(result, ByteStream):
-                http.app.get(UNTIMED, lambda _request: None)(http)
+                http.app.get(NO_TIME_LIMIT, lambda _request: None)(http)
                 return await write_stream(http, result)
             if isinstance(result, Listing) and is_whole(http.query):
                 response = await _list_response(result, http.query)
@@ -273,7 +273,7 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
         return web.Response(body=result.body, headers={"Content-Disposition": "attachment"})
     if isinstance(result, LargeRows):
         return web.Response(body=stream_json(result.rows), content_type="application/json")
-    if isinstance(result, Failed):
+    if isinstance(result, HealthCheckFailed):
         return web.json_response(result.body, status=503)
     value: object = result
     if isinstance(result, Listing):
@@ -286,7 +286,7 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
 def _api_error(error: Exception) -> errors.ApiError:
     if isinstance(error, AccessRefused | NotAllowed):
         is_undecided = error.text.endswith(UNANSWERED)  # of an internal client
-        return errors.undecided() if is_undecided else errors.not_allowed("Access refused.")
+        return errors.auth_unavailable() if is_undecided else errors.not_allowed("Access refused.")
     status, name = next(answer for kind, answer in REFUSALS.items() if isinstance(error, kind))
     return errors.ApiError(status, name, error.text if isinstance(error, AmqpError) else str(error))
 

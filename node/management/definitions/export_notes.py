@@ -20,7 +20,7 @@ _OWN_KEYS = (
 )
 """Prefixes of the policy keys that RabbitMQ 4.2 rejects with any plugins: Warren's own, and those of other releases."""
 _OWN_LIMITS = (PUBLISH_RATE, STORED_BYTES)
-REFUSED = "RabbitMQ 4.2 refuses this file unless you remove"
+REFUSED_TEXT = "RabbitMQ 4.2 refuses this file unless you remove"
 
 
 def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterator[str]:
@@ -28,12 +28,12 @@ def refused_by_rabbitmq(metadata: MetadataMachine, vhost: str | None) -> Iterato
     for name in metadata.vhosts.names() if vhost is None else (vhost,):
         for policy in metadata.policies.in_vhost(name, is_operator=False):
             if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
-                yield f"{REFUSED} {', '.join(keys)} from the policy {policy.name!r} in the vhost {name!r}"
+                yield f"{REFUSED_TEXT} {', '.join(keys)} from the policy {policy.name!r} in the vhost {name!r}"
             if UNIQUE in policy.definition:
                 yield f"RabbitMQ needs its deduplication plugin for the policy {policy.name!r} in the vhost {name!r}"
         for policy in metadata.policies.in_vhost(name, is_operator=True):
             if keys := [key for key in policy.definition if key.startswith(_OWN_KEYS)]:
-                yield f"{REFUSED} {', '.join(keys)} from the operator policy {policy.name!r} in the vhost {name!r}"
+                yield f"{REFUSED_TEXT} {', '.join(keys)} from the operator policy {policy.name!r} in the vhost {name!r}"
         yield from _parameters(metadata, name)
         yield from _limits(metadata, Scope.VHOST, name)
     for user in metadata.accounts.users() if vhost is None else ():
@@ -65,13 +65,13 @@ def _has(argument: str, queue: QueueRecord) -> bool:
 def _parameters(metadata: MetadataMachine, vhost: str) -> Iterator[str]:
     for each in metadata.parameters.in_vhost(vhost):
         if each.component == "mqtt-bridge":
-            yield f"{REFUSED} the MQTT bridge {each.name!r} in the vhost {vhost!r}"
+            yield f"{REFUSED_TEXT} the MQTT bridge {each.name!r} in the vhost {vhost!r}"
         elif each.component == "shovel" and (
             keys := [key for key in OWN_KEYS + NEWER_KEYS if f'"{key}":' in each.text]
         ):
-            yield f"{REFUSED} {', '.join(keys)} from the shovel {each.name!r} in the vhost {vhost!r}"
+            yield f"{REFUSED_TEXT} {', '.join(keys)} from the shovel {each.name!r} in the vhost {vhost!r}"
 
 
 def _limits(metadata: MetadataMachine, scope: Scope, name: str) -> Iterator[str]:
     if keys := [key for key in metadata.limits.of(scope, name) if key in _OWN_LIMITS]:
-        yield f"{REFUSED} {', '.join(keys)} from the limits of the {scope.value} {name!r}"
+        yield f"{REFUSED_TEXT} {', '.join(keys)} from the limits of the {scope.value} {name!r}"

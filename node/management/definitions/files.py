@@ -14,10 +14,10 @@ BEFORE_1_1 = "warren_declared_before_1_1"
 ONLINE_ARGUMENTS = "warren_changed_arguments"
 """The arguments of a queue that were changed while it ran. Clients keep declaring it with `arguments`."""
 
-REPEATED = "warren_repeated_keys"
-"""The field that `note_repeated` adds. It travels with the definitions from the CLI to the node."""
+REPEATED_KEYS_FIELD = "warren_repeated_keys"
+"""The field that `record_repeated_keys` adds. It travels with the definitions from the CLI to the node."""
 
-OnRepeated = Callable[[str], None] | None
+OnRepeatedKey = Callable[[str], None] | None
 
 
 def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
@@ -37,11 +37,11 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
         raise TextError(f"{name} holds no definitions: it is not a JSON object")
     if is_deeper(definitions, JSON_DEPTH_MAX):
         raise too_deep
-    note_repeated(definitions, repeated)
+    record_repeated_keys(definitions, repeated)
     return definitions
 
 
-def make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def make_object(on_repeated: OnRepeatedKey, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """With `on_repeated`, the first value of a duplicate key wins, as in RabbitMQ. Without it, the last one."""
     result = dict(pairs)
     if on_repeated is None or len(result) == len(pairs):
@@ -55,10 +55,10 @@ def make_object(on_repeated: OnRepeated, pairs: list[tuple[str, Any]]) -> dict[s
     return result
 
 
-def note_repeated(definitions: object, keys: list[str]) -> None:
+def record_repeated_keys(definitions: object, keys: list[str]) -> None:
     """Record the duplicate keys of a file, so that the import can warn of them."""
     if keys and isinstance(definitions, dict):
-        definitions[REPEATED] = list(dict.fromkeys(keys))
+        definitions[REPEATED_KEYS_FIELD] = list(dict.fromkeys(keys))
 
 
 def merge(files: Iterable[dict[str, Any]]) -> dict[str, Any]:

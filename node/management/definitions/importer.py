@@ -4,11 +4,13 @@ import logging
 from collections.abc import Awaitable, Callable, Iterator
 
 from node.errors import AmqpError
-from node.management.administration import Imported
+from node.management.administration import ImportCommand
 from node.management.definitions.plan import ImportPlan, ImportStep, Remark
 from node.system.cooperative import drain, map_cooperatively, yield_if_due
 
-ChangeAll = Callable[[Iterator[Imported[ImportStep]], int], Awaitable[list[tuple[ImportStep, AmqpError]]]]
+ChangeAll = Callable[
+    [Iterator[ImportCommand[ImportStep]], int], Awaitable[list[tuple[ImportStep, AmqpError]]]
+]
 """See `Administration.change_all`."""
 
 logger = logging.getLogger(__name__)

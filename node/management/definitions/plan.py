@@ -15,7 +15,7 @@ from node.broker.version import Behaviour
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
 from node.management.consequences import Consequence, show_consequences
-from node.management.definitions.files import REPEATED
+from node.management.definitions.files import REPEATED_KEYS_FIELD
 from node.management.definitions.section import (
     Entity,
     EntityKey,
@@ -141,7 +141,7 @@ def _skipped_parts(
     for name, value in definitions.items():
         if name in HEADER or is_empty(value) or is_comment(name):
             continue
-        if name == REPEATED and isinstance(value, list):
+        if name == REPEATED_KEYS_FIELD and isinstance(value, list):
             for key in [str(key)[:NAME_BYTES_MAX] for key in value if not is_comment(str(key))]:
                 yield Remark(
                     {"kind": "member", "name": key}, "an object has it twice, and only the first one counts"

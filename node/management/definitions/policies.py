@@ -29,7 +29,7 @@ from node.management.links import LinkChanges, check_value
 
 OPERATOR_POLICY = "operator_policy"
 LIMITS = "vhost-limits"
-LOADED = "warren_definitions_loaded"
+LOADED_CHECKSUM_PARAMETER = "warren_definitions_loaded"
 """The global parameter with the checksum of the file that a node has imported at its start. No export has it."""
 IS_JSON_TEXT = "warren_value_is_json"
 """True: `value` is a string with the JSON of the real value, which nests too deep for the file itself."""
@@ -131,7 +131,7 @@ class GlobalParameterSection(Section):
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         for parameter in metadata.parameters.in_vhost(""):
-            if parameter.name != LOADED:
+            if parameter.name != LOADED_CHECKSUM_PARAMETER:
                 yield {"name": parameter.name, **_value(parameter.value)}
 
     def parse(self, raw: Entity) -> Entity:

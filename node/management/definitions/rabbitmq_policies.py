@@ -37,7 +37,7 @@ _OF_STREAMS: Final = {"max-age", "stream-max-segment-size-bytes", "initial-clust
 _OF_QUEUES: Final = {
     "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "max-length", "overflow",
 }  # fmt: skip
-_LACKED: Final = {
+_UNSUPPORTED_KEYS: Final = {
     "classic": _OF_QUORUM | _OF_STREAMS,
     "quorum": _OF_CLASSIC | _OF_STREAMS,
     "stream": _OF_CLASSIC | _OF_QUORUM | _OF_QUEUES,
@@ -60,7 +60,7 @@ def quorum_rules(version: object) -> dict[str, Any]:
 
 def lacked_keys(kind: str, keys: Collection[str], major: int) -> list[str]:
     """Those for which RabbitMQ skips a policy. `kind` is as in `APPLY_TO`."""
-    lacked = _LACKED.get(kind, set())
+    lacked = _UNSUPPORTED_KEYS.get(kind, set())
     if kind == "classic" and major < 4:
         lacked = lacked | {"queue-leader-locator"}
     return [key for key in keys if key in lacked]

@@ -55,7 +55,7 @@ from node.session.flow_control import charges
 
 TYPE = "x-queue-type"
 _TABLES = ("arguments", EXACT_KEYS["arguments"])
-_DECLARED = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABLES})
+_DECLARED_FIELDS = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABLES})
 _IN_EVERY_VHOST = {
     "": "direct",
     "amq.match": "headers",
@@ -72,7 +72,7 @@ class QueueSection(Section):
 
     name = "queues"
     title = "queue"
-    fields = _DECLARED | {ONLINE_ARGUMENTS, BEFORE_1_1, "exclusive"}
+    fields = _DECLARED_FIELDS | {ONLINE_ARGUMENTS, BEFORE_1_1, "exclusive"}
     is_updatable = False
 
     def __init__(self, place: Callable[[str, str], int]) -> None:
@@ -187,7 +187,7 @@ class QueueSection(Section):
 class ExchangeSection(Section):
     name = "exchanges"
     title = "exchange"
-    fields = _DECLARED | {"internal"}
+    fields = _DECLARED_FIELDS | {"internal"}
     is_updatable = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:

@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from node.broker.queue_arguments import UNIQUE, UNLIMITED_RETURNS, truth_of
+from node.broker.queue_arguments import UNIQUE, UNLIMITED_RETURNS, parse_boolean
 from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM_SET
 from node.management.consequences import Consequence, Effect, Proposal, federation_ends, find_consequences
@@ -45,12 +45,12 @@ async def find_warnings(
                 entity["vhost"], entity["name"], **policy_arguments(policy), is_operator=is_operator
             )
             if product != "Warren":
-                found += _skipped(entity, policy, major, is_operator=is_operator)
+                found += _skipped_policy_warnings(entity, policy, major, is_operator=is_operator)
         elif isinstance(step.section, ParameterSection) and entity["component"] == UPSTREAM_SET:
             found += _lost_upstreams(step)
         elif isinstance(step.section, QueueSection) and entity["arguments"].get("x-queue-type") == "quorum":
             quorum_queues[entity["vhost"]] += 1
-            if product not in (None, "Warren") and truth_of(entity["arguments"].get(UNIQUE)):
+            if product not in (None, "Warren") and parse_boolean(entity["arguments"].get(UNIQUE)):
                 text = f"{UNIQUE} has no effect on RabbitMQ's quorum queues, but drops duplicates on Warren"
                 found.append(
                     Consequence("queue", entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
@@ -72,7 +72,9 @@ def _policy_of(step: ImportStep) -> Entity | None:
     return step.entity if isinstance(step.section, PolicySection) else None
 
 
-def _skipped(entity: Entity, policy: Entity, major: int, *, is_operator: bool) -> Iterator[Consequence]:
+def _skipped_policy_warnings(
+    entity: Entity, policy: Entity, major: int, *, is_operator: bool
+) -> Iterator[Consequence]:
     title = "operator policy" if is_operator else "policy"
     for kind, keys in skipped_kinds(policy["apply-to"], policy["definition"], major).items():
         text = (

@@ -16,7 +16,7 @@ from node.auth.client_address import is_loopback
 from node.auth.failed_logins import FailedLoginLog
 from node.auth.forwarded_headers import is_forwarded
 from node.auth.http_login import address_of, has_own_host_name, is_loopback_with_domain_host, parse_login
-from node.management.api.errors import UNDECIDED, ApiError
+from node.management.api.errors import AUTH_UNAVAILABLE_TEXT, ApiError
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.interfaces import StatusSource
 from node.management.metrics.endpoints import KEYS_PATH, PATHS, QUEUE_PATHS, READABLE_UIDS, VISIBLE_VHOSTS
@@ -79,7 +79,7 @@ class AccessGuard:
         identity = await self.source.identify(*login, address)
         if isinstance(identity, str):
             self.failed_logins.note(login[0], f"{address} (HTTP)", identity)
-            return _undecided() if isinstance(identity, TryLater) else _challenge()
+            return _auth_unavailable() if isinstance(identity, TryLater) else _challenge()
         if self.managed is None:
             return None
         caller = self.managed.changes.caller(identity)
@@ -94,7 +94,7 @@ class AccessGuard:
             elif not api_request.has_tag(Tag.ADMINISTRATOR):
                 VISIBLE_VHOSTS.set(frozenset(await api_request.decided(api_request.open_vhosts)))
         except ApiError:
-            return _undecided()
+            return _auth_unavailable()
         return None
 
 
@@ -103,8 +103,8 @@ def _challenge() -> web.Response:
     return web.Response(status=401, text="a user and a password are needed\n", headers=headers)
 
 
-def _undecided() -> web.Response:
-    return web.Response(status=503, text=f"{UNDECIDED}\n")
+def _auth_unavailable() -> web.Response:
+    return web.Response(status=503, text=f"{AUTH_UNAVAILABLE_TEXT}\n")
 
 
 def _may_be_rebinding(request: web.Request) -> bool:

@@ -18,7 +18,7 @@ from node.errors import drop_traceback
 from node.management.alarm_privacy import with_visible_alarms
 from node.management.api.request import ManagedNode
 from node.management.api.responses.json_writer import encode_json
-from node.management.api.server import UNTIMED, Api
+from node.management.api.server import NO_TIME_LIMIT, Api
 from node.management.http import malformed_requests
 from node.management.http.access import AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
@@ -54,7 +54,7 @@ class AdminServer:
     def __init__(self, app: web.Application, on_input: Callable[[], None] = lambda: None) -> None:
         """`on_input` is called before anything that a client has sent is handled."""
         self._on_input = on_input
-        app[UNTIMED] = self._lift_time_limit
+        app[NO_TIME_LIMIT] = self._lift_time_limit
         app.middlewares.insert(0, self._note_request)
         # Never decompress a body, not even to discard it: a megabyte can inflate to a gigabyte, and stall clients.
         self._runner = web.AppRunner(
@@ -69,7 +69,7 @@ class AdminServer:
         self._share = app[SHARE]
         self._connections: dict[_Socket, None] = {}
         self._rejections = RejectionLog("HTTP connections")
-        self._sweeping: asyncio.TimerHandle | None = None
+        self._sweep_timer: asyncio.TimerHandle | None = None
         self._is_closed = False
 
     async def start(
@@ -87,18 +87,18 @@ class AdminServer:
         await self._runner.setup()
         # Not an aiohttp site, which would wait forever for the rest of a request.
         loop = asyncio.get_running_loop()
-        accept = partial(self._accept, self._serve)
+        accept = partial(self._accept, self._make_protocol)
         self._servers = [await loop.create_server(accept, sock=each) for each in listening]
         if protect is not None:
-            accept = partial(self._accept, protect(self._serve))
+            accept = partial(self._accept, protect(self._make_protocol))
             self._servers += [await loop.create_server(accept, sock=each) for each in protected]
 
     async def close(self) -> None:
         self._is_closed = True
         for server in self._servers:
             server.close()
-        if self._sweeping is not None:
-            self._sweeping.cancel()
+        if self._sweep_timer is not None:
+            self._sweep_timer.cancel()
         await self._runner.cleanup()
 
     def _accept(self, make: ProtocolFactory) -> asyncio.Protocol:
@@ -115,9 +115,9 @@ class AdminServer:
             oldest.abort()
         return _Socket(make(), self._connections, self._plan_sweep)
 
-    def _serve(self) -> asyncio.Protocol:
+    def _make_protocol(self) -> asyncio.Protocol:
         if self._is_closed:
-            return _Unserved()
+            return _RejectingProtocol()
         server = self._runner.server
         assert server is not None, "it is made by setup"
         return _Connection(server(), self._on_input)
@@ -137,17 +137,17 @@ class AdminServer:
         return [each for each in self._connections if each.peer == peer]
 
     def _plan_sweep(self) -> None:
-        if self._connections and self._sweeping is None:
-            self._sweeping = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
+        if self._connections and self._sweep_timer is None:
+            self._sweep_timer = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
 
     def _sweep(self) -> None:
-        self._sweeping = None
+        self._sweep_timer = None
         for connection in list(self._connections):
             connection.check_pace()
         self._plan_sweep()
 
 
-class _Unserved(asyncio.Protocol):
+class _RejectingProtocol(asyncio.Protocol):
     """Ends a connection whose TLS handshake has outlasted the server, so that its client connects to the next one."""
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -189,9 +189,11 @@ class _Socket(asyncio.Protocol):
     def begin(self, request: web.Request) -> None:
         """Call it in the task of the request, which ends when the answer is written."""
         self._request, self._moved_bytes = request, 0
-        cast("asyncio.Task[object]", asyncio.current_task()).add_done_callback(partial(self._end, request))
+        cast("asyncio.Task[object]", asyncio.current_task()).add_done_callback(
+            partial(self._end_request, request)
+        )
 
-    def _end(self, request: web.Request, _task: object) -> None:
+    def _end_request(self, request: web.Request, _task: object) -> None:
         if self._request is request:
             self._request = None
 

@@ -78,15 +78,15 @@ class _Cumulative:
     """Sums the histograms of replicas and gateways, which come and go. If it fell, Prometheus would see a restart."""
 
     def __init__(self) -> None:
-        self._gone = Histogram(LATENCIES_MS)
-        self._last: set[Histogram] = set()
+        self._retired_total = Histogram(LATENCIES_MS)
+        self._last_histograms: set[Histogram] = set()
 
     def sum(self, histograms: list[Histogram]) -> Histogram:
-        for histogram in self._last.difference(histograms):
-            self._gone.join(histogram)
-        self._last = set(histograms)
+        for histogram in self._last_histograms.difference(histograms):
+            self._retired_total.join(histogram)
+        self._last_histograms = set(histograms)
         total = Histogram(LATENCIES_MS)
-        for histogram in (self._gone, *histograms):
+        for histogram in (self._retired_total, *histograms):
             total.join(histogram)
         return total
 

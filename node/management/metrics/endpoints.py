@@ -62,7 +62,7 @@ class Scrapes:
         """`is_per_object`: /metrics names queues too. Not for a port that guards only `QUEUE_PATHS`."""
         app.router.add_get("/metrics", self._per_object if is_per_object else self._node)
         app.router.add_get("/metrics/per-object", self._per_object)
-        app.router.add_get("/metrics/detailed", self._detailed)
+        app.router.add_get("/metrics/detailed", self._serve_detailed)
         app.router.add_get("/metrics/queues", self._queues)
         app.router.add_get(KEYS_PATH, self._keys)
 
@@ -74,7 +74,7 @@ class Scrapes:
         """All metrics, with one series per queue."""
         return await self._serve(request, "per-object", _vhosts())
 
-    async def _detailed(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_detailed(self, request: web.Request) -> web.StreamResponse:
         """Only the families of metrics that the query names, of the queues that `vhost` and `queue` select."""
         pattern, *more = request.query.getall("queue", [""])
         if more:
@@ -168,7 +168,9 @@ class Scrapes:
     ) -> AsyncIterator[Parts]:
         if self._managed is not None:
             # Families may overlap, and a metric must appear only once.
-            columns = dict.fromkeys([each for family in families for each in queues.DETAILED.get(family, ())])
+            columns = dict.fromkeys(
+                [each for family in families for each in queues.DETAILED_FAMILIES.get(family, ())]
+            )
             yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
             core, prefix = self._managed.core, f"{PREFIX}detailed_"
             yield queues.lines(core, prefix, columns, selection)
@@ -198,7 +200,7 @@ class Scrapes:
             yield section
         yield queues.lines(core, "warren_", queues.HISTORY, selection, QueueMachine.history_summary)
         yield queues.lines(core, "warren_", queues.DEDUPLICATION, selection, QueueMachine.dedup_ids)
-        yield queues.lines(core, "warren_", queues.ORDERED, selection, QueueMachine.order)
+        yield queues.lines(core, "warren_", queues.ORDERED_QUEUE_COLUMNS, selection, QueueMachine.order)
         yield fairness.of_queues(core, selection)
         yield deliveries.of_queues(core, selection)
         for section in [] if manager is None else links.sections(manager, selection.vhosts):

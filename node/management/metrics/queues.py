@@ -51,7 +51,7 @@ DEAD_LETTERS: Final = Column[Counts](
 
 WARREN: Final = (READY, UNACKED, DELAYED, DEAD_LETTERS, CONSUMERS)
 RABBITMQ: Final = (READY, UNACKED, MESSAGES, CONSUMERS)
-DETAILED: Final = {
+DETAILED_FAMILIES: Final = {
     "queue_coarse_metrics": (READY, UNACKED, MESSAGES),
     "queue_consumer_count": (CONSUMERS,),
     "queue_metrics": (CONSUMERS,),
@@ -118,7 +118,7 @@ HISTORY: Final[tuple[Column[HistorySummary], ...]] = (
     ),
 )
 """Only of queues that retain acknowledged messages."""
-ORDERED: Final[tuple[Column[OrderSummary], ...]] = (
+ORDERED_QUEUE_COLUMNS: Final[tuple[Column[OrderSummary], ...]] = (
     Column(
         "queue_busy_keys",
         "Keys with a message that is unacknowledged or waits for a retry.",

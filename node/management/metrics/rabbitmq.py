@@ -20,12 +20,12 @@ from node.management.stats.shard_levels import GroupLevels, Levels
 from node.management.stats.totals import Totals, queues_among
 from node.protocols.stream.wire.codes import Code
 from node.session.clients.client import Row
-from node.session.monitoring.counters import Counted
+from node.session.monitoring.counters import TotalsAndRates
 from node.system.cooperative import map_cooperatively
 
 PREFIX: Final = "rabbitmq_"
 
-_UNLABELLED: Final = "amqp091"
+_DEFAULT_PROTOCOL_LABEL: Final = "amqp091"
 """The `protocol` of clients without a label of their own. Releases have counted MQTT here, too."""
 _STREAM: Final = "stream"
 _QUEUES: Final = {"queue_type": "rabbit_quorum_queue"}
@@ -198,7 +198,7 @@ def _clients(core: NodeCore) -> Iterator[Metric]:
         ("consumers", "Consumers connected to this node.", consumers),
         ("publishers", "Open channels that have published, and declared stream publishers.", publishers),
     ):
-        by_protocol = {label or _UNLABELLED: counts[label] for label in ("", *counters.protocols)}
+        by_protocol = {label or _DEFAULT_PROTOCOL_LABEL: counts[label] for label in ("", *counters.protocols)}
         yield Metric.gauge(f"global_{name}", text, by_label("protocol", by_protocol))
 
 
@@ -223,7 +223,7 @@ def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
             text,
             [
                 ({"protocol": protocol, **labels}, sum([counts[kind] for kind in kinds]))
-                for protocol, counts in {_UNLABELLED: unlabelled, **counters.protocols}.items()
+                for protocol, counts in {_DEFAULT_PROTOCOL_LABEL: unlabelled, **counters.protocols}.items()
             ],
         )
     for name, kind in _OF_CHANNELS:
@@ -261,5 +261,5 @@ def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
             yield gid, (handle.applied, handle.applied, handle.applied, 0, 0, handle.term)
 
 
-def _count(counted: Counted, kind: str) -> int:
+def _count(counted: TotalsAndRates, kind: str) -> int:
     return counted.get(kind, NONE)[0]

@@ -40,7 +40,9 @@ class SessionFilters(SessionQuery, about="mqtt filters"):
     """For each session, its client id with None, and then with each filter and its packed options."""
 
 
-def serve(queries: Queries, core: NodeCore, changes: Administration, name_of: Callable[[int], str]) -> None:
+def register_queries(
+    queries: Queries, core: NodeCore, changes: Administration, name_of: Callable[[int], str]
+) -> None:
     service = core.service(MqttService)
     queries.serve(ShardSessions, lambda query: _sessions(core, changes, query))
     queries.serve(SessionConnections, lambda query: _connections(service, query.sessions, name_of))

@@ -17,7 +17,7 @@ HALF_LIFE_S: Final = 5.0
 PAUSE_S_MIN: Final = 0.25
 PAUSE_S_PER_QUEUE: Final = 0.001
 """The mean time between two looks grows with the number of queues, so that their share of the processor does not."""
-RESTING_PAUSE_S: Final = 2.0
+IDLE_PAUSE_S: Final = 2.0
 """While a node rests, its queues do not change."""
 
 
@@ -31,12 +31,14 @@ async def look_forever(core: NodeCore, samples: Samples) -> None:
     queue_count = 0
     while True:
         pause_s = max(PAUSE_S_MIN, queue_count * PAUSE_S_PER_QUEUE) * random.uniform(0.5, 1.5)  # noqa: S311 - no secret
-        rested_s = RESTING_PAUSE_S if core.host.rest.is_on else 0
+        rested_s = IDLE_PAUSE_S if core.host.rest.is_on else 0
         await asyncio.sleep(pause_s + rested_s)
-        queue_count = await look(core, samples, pause_s + rested_s if core.host.rest.is_on else pause_s)
+        queue_count = await sample_queues(
+            core, samples, pause_s + rested_s if core.host.rest.is_on else pause_s
+        )
 
 
-async def look(core: NodeCore, samples: Samples, passed_s: float) -> int:
+async def sample_queues(core: NodeCore, samples: Samples, passed_s: float) -> int:
     """Returns the number of queues."""
     kept, before, averages = 0.5 ** (passed_s / HALF_LIFE_S), samples.capacities, {}
 

@@ -20,7 +20,7 @@ from node.management.stats.replicas import ShardSamples
 from node.management.stats.shard_queries import ShardQuery, ShardRows, query_shards
 from node.management.stats.time_series import Key, key_of
 from node.session.clients.client import Row
-from node.session.monitoring.counters import Counted
+from node.session.monitoring.counters import TotalsAndRates
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 TRAFFIC_S: Final = 2.0
@@ -51,7 +51,8 @@ class ClusterTraffic:
         self.stats: dict[int, Sequence[Any]] = {}
         self.capacities: dict[int, float] = {}
         self._latencies: dict[int, list[Sequence[int]]] = {}  # by uid, of each node that has any
-        self._counted: dict[tuple[str, Any], list[Counted]] = {}  # by each node that has counted something
+        # By each node that has counted something.
+        self._node_counters: dict[tuple[str, Any], list[TotalsAndRates]] = {}
 
     def merge(self, rows: list[Any]) -> None:
         for kind, name, value in rows:
@@ -70,14 +71,14 @@ class ClusterTraffic:
             elif kind == "latencies":
                 self._latencies.setdefault(name, []).append(value)
             else:
-                self._counted.setdefault(key_of(kind, name), []).append(value)
+                self._node_counters.setdefault(key_of(kind, name), []).append(value)
 
     @property
-    def churn(self) -> Counted:
-        return add(self._counted.get(("churn", ""), []))
+    def churn(self) -> TotalsAndRates:
+        return add(self._node_counters.get(("churn", ""), []))
 
-    def queue(self, uid: int) -> Counted:
-        return add(self._counted.get(("queue", uid), []))
+    def queue(self, uid: int) -> TotalsAndRates:
+        return add(self._node_counters.get(("queue", uid), []))
 
     def latencies(self, uid: int) -> Sequence[int] | None:
         """The recent ones of a queue, if it has any."""
@@ -86,13 +87,13 @@ class ClusterTraffic:
 
     def growth(self, key: Key) -> dict[str, float]:
         """How fast the numbers of messages change in an exclusive queue, or in those of a vhost."""
-        return {name: rate for name, (_, rate) in add(self._counted.get(key, [])).items()}
+        return {name: rate for name, (_, rate) in add(self._node_counters.get(key, [])).items()}
 
-    def exchange(self, vhost: str, name: str) -> Counted:
-        return add(self._counted.get(("exchange", (vhost, name)), []))
+    def exchange(self, vhost: str, name: str) -> TotalsAndRates:
+        return add(self._node_counters.get(("exchange", (vhost, name)), []))
 
-    def vhosts(self, names: Iterable[str]) -> Counted:
-        return add([each for name in names for each in self._counted.get(("vhost", name), [])])
+    def vhosts(self, names: Iterable[str]) -> TotalsAndRates:
+        return add([each for name in names for each in self._node_counters.get(("vhost", name), [])])
 
 
 class ClusterStats:

@@ -47,7 +47,7 @@ class Choice(NamedTuple):
     is_by_state: bool = False
 
 
-class Seen(NamedTuple):
+class ConsumerSample(NamedTuple):
     """A consumer at one moment; see `state_of`."""
 
     session: ClientSession
@@ -56,14 +56,14 @@ class Seen(NamedTuple):
     quiet_ms: int
 
 
-def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[Seen]]:
+def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[ConsumerSample]]:
     """The consumers of this node, in batches. Without `with_idle`, most of those that have no work are left out."""
     context = core.frontend.context
     consumers = list(context.consumers.by_id.values())
     for start in range(0, len(consumers), SCAN_BATCH):
         now_ms = context.stopwatch.now_ms()
         yield [
-            Seen(session, each, *state_of(each, session, now_ms))  # type: ignore[arg-type]  # all are sessions
+            ConsumerSample(session, each, *state_of(each, session, now_ms))  # type: ignore[arg-type]  # all are sessions
             for each in consumers[start : start + SCAN_BATCH]
             if each.writer is not None
             and not (session := each.writer.session).ended
@@ -77,7 +77,7 @@ def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[Seen]]:
         ]
 
 
-def _visible(choice: Choice, name_of: Callable[[int], str]) -> Callable[[Seen], bool]:
+def _visible(choice: Choice, name_of: Callable[[int], str]) -> Callable[[ConsumerSample], bool]:
     """An internal client has no name, and is not listed."""
     vhosts = set(choice.vhosts)
     return lambda seen: bool(
@@ -91,7 +91,7 @@ def choose(
     core: NodeCore, choice: Choice, name_of: Callable[[int], str], describe: Describe
 ) -> Iterator[Any]:
     """How many further consumers match, and how many do not; and then the rows of the chosen ones."""
-    chosen: list[tuple[int, str, str, int, Seen]] = []
+    chosen: list[tuple[int, str, str, int, ConsumerSample]] = []
     matching, others, is_visible = 0, 0, _visible(choice, name_of)
 
     @lru_cache(maxsize=1)  # the consumers of a connection are mostly neighbours
@@ -137,7 +137,7 @@ def summarize(
     core: NodeCore, choice: Choice, name_of: Callable[[int], str], describe: Describe
 ) -> Iterator[Any]:
     """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits."""
-    worst: list[tuple[int, int, Seen]] = []
+    worst: list[tuple[int, int, ConsumerSample]] = []
     count, is_visible = 0, _visible(choice, name_of)
     for batch in scan(core, with_idle=False):
         for seen in batch:

@@ -22,11 +22,11 @@ class History:
 
     def __init__(self) -> None:
         self._tiers = [deque[Row](maxlen=kept) for _, kept in TIERS]
-        self._waiting: list[list[Row]] = [[] for _ in TIERS]  # until they make a row of their tier
+        self._unmerged_rows: list[list[Row]] = [[] for _ in TIERS]  # until they make a row of their tier
         self._before: Sequence[Row] = ()
 
     def add(self, row: Row) -> None:
-        for (steps, _), tier, waiting in zip(TIERS, self._tiers, self._waiting, strict=True):
+        for (steps, _), tier, waiting in zip(TIERS, self._tiers, self._unmerged_rows, strict=True):
             waiting.append(row)
             if len(waiting) == steps:
                 tier.append(_mean(waiting))

@@ -23,7 +23,7 @@ from node.session.clients.client import ClientSession, Kind, Row
 from node.session.delivery.consumer import ClientConsumer
 from node.system.log_buffer import LogBuffer, LogQuery
 
-CLOSED: Final = "Closed via management plugin"
+DEFAULT_CLOSE_REASON: Final = "Closed via management plugin"
 """RabbitMQ's text for a connection closed without a reason."""
 SCANNED_SESSIONS: Final = 100
 """Between two checks of the time slice."""
@@ -178,7 +178,7 @@ class LocalStats:
         queries.serve(NodeInfo, lambda _: [self._node()])
         queries.serve(OwnTotals, self._totals)
         queries.serve(HistoryRows, lambda _: [(self.name, *row) for row in self.history.rows()])
-        replicas.serve(queries, self.core, self.samples, self.levels)
+        replicas.register_queries(queries, self.core, self.samples, self.levels)
 
     async def _totals(self, _: OwnTotals) -> AsyncIterator[list[Any]]:
         yield [await own_totals(self.core, self.levels)]
@@ -392,7 +392,7 @@ class LocalStats:
     def _close(self, query: CloseConnection) -> Iterator[bool | None]:
         for session in self.core.frontend.sessions():
             if self.name_of(session.conn) == query.name:
-                self.core.frontend.close(session.conn, query.reason or CLOSED)
+                self.core.frontend.close(session.conn, query.reason or DEFAULT_CLOSE_REASON)
                 self.wake()
                 yield True
             else:
@@ -402,6 +402,6 @@ class LocalStats:
         for session in self.core.frontend.sessions():
             name = self.name_of(session.conn) if session.user == query.name and session.vhost else ""
             if name:
-                self.core.frontend.close(session.conn, query.reason or CLOSED)
+                self.core.frontend.close(session.conn, query.reason or DEFAULT_CLOSE_REASON)
                 self.wake()
             yield name or None

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Iterable
 from typing import Any, Final
 
-from node.session.monitoring.counters import Churn, Counted, Traffic
+from node.session.monitoring.counters import Churn, TotalsAndRates, Traffic
 
 EXCHANGE_NAMES: Final = {"publish": "publish_in", "publish_out": "publish_out"}
 """The counters of an exchange, and their names in JSON."""
@@ -14,7 +14,7 @@ _RATE: Final = "_details.rate"
 _CHURN: Final = {kind: kind for kind in Churn.kinds}
 
 
-def add(counted: list[Counted]) -> Counted:
+def add(counted: list[TotalsAndRates]) -> TotalsAndRates:
     """The sum of several nodes' counters."""
     if len(counted) < 2:  # most queues are used on one node
         return counted[0] if counted else {}
@@ -22,13 +22,13 @@ def add(counted: list[Counted]) -> Counted:
     return {kind: _sum([each.get(kind, NONE) for each in counted]) for kind in kinds}
 
 
-def message_stats(counted: Counted) -> dict[str, Any]:
+def message_stats(counted: TotalsAndRates) -> dict[str, Any]:
     """The `message_stats` of a queue, a channel, a vhost or the whole."""
     delivered = {"deliver_get": _sum([counted.get(kind, NONE) for kind in DELIVERIES])}
     return _with_details(counted, _KINDS) | _with_details(delivered, {"deliver_get": "deliver_get"})
 
 
-def counter(name: str) -> Callable[[Counted], float] | None:
+def counter(name: str) -> Callable[[TotalsAndRates], float] | None:
     """A getter for one value, such as `publish` or `publish_details.rate`, that avoids building all of them."""
     kind = name.removesuffix(_RATE)
     at = 0 if kind == name else 1
@@ -37,11 +37,11 @@ def counter(name: str) -> Callable[[Counted], float] | None:
     return (lambda counted: counted.get(kind, NONE)[at]) if kind in _KINDS else None
 
 
-def exchange_stats(counted: Counted) -> dict[str, Any]:
+def exchange_stats(counted: TotalsAndRates) -> dict[str, Any]:
     return _with_details(counted, EXCHANGE_NAMES)
 
 
-def churn_rates(counted: Counted) -> dict[str, Any]:
+def churn_rates(counted: TotalsAndRates) -> dict[str, Any]:
     """Creations and deletions of connections, channels and queues."""
     return _with_details(counted, _CHURN)
 
@@ -51,7 +51,7 @@ def _sum(pairs: Iterable[tuple[int, float]]) -> tuple[int, float]:
     return sum(counts), sum(rates)
 
 
-def _with_details(counted: Counted, names: dict[str, str]) -> dict[str, Any]:
+def _with_details(counted: TotalsAndRates, names: dict[str, str]) -> dict[str, Any]:
     stats: dict[str, Any] = {}
     for kind, name in names.items():
         count, rate = counted.get(kind, NONE)

@@ -10,7 +10,7 @@ from node.broker.queues.machine import QueueMachine
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats, ClusterTraffic
 from node.management.stats.replicas import (
-    IDLE,
+    IDLE_QUEUE_STATS,
     QueueStats,
     ShardQueues,
     ShardVhosts,
@@ -42,7 +42,7 @@ class QueueReader:
         self._stats = stats
         self._core = core = stats.local.core
         self._machines = dict(core.queues)  # a replica may leave during the request
-        self._loaded: dict[int, QueueStats] = {}
+        self._loaded_stats: dict[int, QueueStats] = {}
         self._has_books = False
         self.unreachable: set[int] = set()
 
@@ -58,7 +58,7 @@ class QueueReader:
 
     async def find_notable(self) -> Callable[[QueueRecord], bool]:
         """A quick test that is false for most queues that neither hold a message nor have lost one."""
-        uids, machines = set(self._loaded), self._machines
+        uids, machines = set(self._loaded_stats), self._machines
         for gid, machine in machines.items():
             uids |= (await self._stats.local.levels.of(gid, machine)).notable()
         return lambda record: record.uid in uids or record.group not in machines
@@ -79,11 +79,11 @@ class QueueReader:
         )
         self.unreachable.update(unreachable)
         for uid, *values in rows:
-            self._loaded[uid] = read_row(QueueStats, values)
+            self._loaded_stats[uid] = read_row(QueueStats, values)
             await yield_if_due()
 
     def _machine_of(self, record: QueueRecord) -> QueueMachine | None:
-        return None if record.uid in self._loaded else self._machines.get(record.group)
+        return None if record.uid in self._loaded_stats else self._machines.get(record.group)
 
     def is_known(self, record: QueueRecord) -> bool:
         """Whether its numbers come from a replica."""
@@ -106,7 +106,7 @@ class QueueReader:
                 capacity=self.traffic.capacities.get(uid),
             )
         else:
-            return None if group in self.unreachable else self._loaded.get(uid, IDLE)
+            return None if group in self.unreachable else self._loaded_stats.get(uid, IDLE_QUEUE_STATS)
         if not owner_of(group):
             return found
         ready_rate, unacked_rate = length_rates(self.traffic.growth(lengths_key(record)))
@@ -128,7 +128,7 @@ class QueueReader:
         machine = self._machine_of(record)
         if machine is not None:
             return read_oldest_s(self._core, machine, record.group, record.uid)
-        return self._loaded.get(record.uid, IDLE).oldest_s
+        return self._loaded_stats.get(record.uid, IDLE_QUEUE_STATS).oldest_s
 
     def growth(self, record: QueueRecord) -> int:
         """0 if it is out of reach."""
@@ -137,7 +137,7 @@ class QueueReader:
         machine = self._machine_of(record)
         if machine is not None:
             return read_growth(self._stats.local.samples, machine, record.uid)
-        return self._loaded.get(record.uid, IDLE).growth
+        return self._loaded_stats.get(record.uid, IDLE_QUEUE_STATS).growth
 
     def losses(self, record: QueueRecord) -> Sequence[int]:
         """See `losses_of`. 0 if it is out of reach."""
@@ -146,14 +146,14 @@ class QueueReader:
         elif owner_of(record.group):
             found = self.traffic.losses.get(record.uid)
         else:
-            found = self._loaded.get(record.uid, IDLE).losses
+            found = self._loaded_stats.get(record.uid, IDLE_QUEUE_STATS).losses
         return found or (0, 0)
 
     def sole_consumer(self, record: QueueRecord) -> tuple[int, int] | None:
         machine = self._machine_of(record)
         if machine is not None:
             return machine.sole_consumer(record.uid)
-        key = self._loaded.get(record.uid, IDLE).sole_consumer
+        key = self._loaded_stats.get(record.uid, IDLE_QUEUE_STATS).sole_consumer
         return None if key is None else (key[0], key[1])
 
 

@@ -23,7 +23,7 @@ BATCH_SERIES: Final = 50
 """Series recorded between two checks of the time slice."""
 SAMPLING_SHARE: Final = 0.1
 """Of the time. A node that needs more, because it is busy and has many queues, leaves out samples."""
-REST_S_MAX: Final = 60
+EXTRA_PAUSE_S_MAX: Final = 60
 FETCH_ATTEMPTS_MAX: Final = 30
 """Attempts of a new process to fetch its peers' history. It stops once all have responded."""
 
@@ -50,7 +50,7 @@ async def _record_totals(
         applied = [handle.applied for handle in core.host.handles.values()]
         if (began_s := time.monotonic()) >= due_s and (applied != counted_at or not core.host.rest.is_deep):
             counted = await count_shards(stats)
-            due_s = 0 if counted.unreachable else began_s + _rest_s(began_s)
+            due_s = 0 if counted.unreachable else began_s + _extra_pause_s(began_s)
             shards |= counted.by_shard  # a shard that is out of reach still has its messages
             counted_at = [] if counted.unreachable else applied
             await update_copied()  # the alarm about stuck moves goes by it
@@ -80,13 +80,13 @@ async def sample_forever(core: NodeCore, local: LocalStats) -> None:
         if now_s != last_s:  # a sleep can end a moment early by the wall clock
             began_s = time.monotonic()
             await sample(core, local, now_s)
-            await asyncio.sleep(_rest_s(began_s))
+            await asyncio.sleep(_extra_pause_s(began_s))
         last_s = now_s
 
 
-def _rest_s(began_s: float) -> float:
+def _extra_pause_s(began_s: float) -> float:
     """Beyond the usual pause."""
-    return min((time.monotonic() - began_s) / SAMPLING_SHARE, REST_S_MAX) - SAMPLE_S
+    return min((time.monotonic() - began_s) / SAMPLING_SHARE, EXTRA_PAUSE_S_MAX) - SAMPLE_S
 
 
 async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:

@@ -68,7 +68,7 @@ class QueueStats(NamedTuple):
     priorities: Sequence[Sequence[int]] | None = None
 
 
-IDLE: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
+IDLE_QUEUE_STATS: Final = QueueStats(ready_bytes=0, unacked_bytes=0)
 """Most queues of a large cluster are like this, so it is not sent."""
 
 
@@ -184,7 +184,7 @@ class ShardSamples(ShardQuery, about="lengths"):
     times: list[int]
 
 
-def serve(queries: Queries, core: NodeCore, samples: Samples, levels: ShardLevels) -> None:
+def register_queries(queries: Queries, core: NodeCore, samples: Samples, levels: ShardLevels) -> None:
     def answer(read: Callable[[_Replicas, Any], Iterator[Any]], query: ShardQuery) -> Iterator[Any]:
         replicas = _Replicas(core, samples, levels, query.shards)
         return chain([list(replicas.machines)], read(replicas, query))
@@ -212,7 +212,7 @@ class _Replicas:
                 queue_stats = read_queue_stats(
                     self._core, self._samples, machine, gid, uid, has_books=query.has_books
                 )
-                yield None if queue_stats == IDLE else (uid, *queue_stats)
+                yield None if queue_stats == IDLE_QUEUE_STATS else (uid, *queue_stats)
 
     def readers(self, query: ShardReaders) -> Iterator[Any]:
         names = None if query.name is None else [query.name.encode(errors="surrogateescape")]

@@ -44,7 +44,7 @@ class ShardLevels:
 
     def __init__(self, core: NodeCore) -> None:
         self._core = core
-        self._kept: dict[int, tuple[object, Levels]] = {}
+        self._cached_levels: dict[int, tuple[object, Levels]] = {}
 
     async def of(self, gid: int, machine: QueueMachine) -> Levels:
         for levels in self.steps(gid, machine):
@@ -65,8 +65,8 @@ class ShardLevels:
         is_kept = is_kept and not core.frontend.moves.has_work
         records = (core.metadata.revision, len(core.metadata.topology.uids_in(gid)))
         state = (id(machine), machine.changes, records) if is_kept else None
-        if gid in self._kept and self._kept[gid][0] == state:
-            yield self._kept[gid][1]
+        if gid in self._cached_levels and self._cached_levels[gid][0] == state:
+            yield self._cached_levels[gid][1]
             return
         levels = Levels()
         for plain, others in read_levels(machine):
@@ -84,8 +84,10 @@ class ShardLevels:
                     self._add(levels, [(uid, *machine.counts(uid))], 0 if machine.stream(uid) is None else 3)
                 yield None
         if is_kept:
-            self._kept = {each: kept for each, kept in self._kept.items() if each in core.shards}
-            self._kept[gid] = state, levels
+            self._cached_levels = {
+                each: kept for each, kept in self._cached_levels.items() if each in core.shards
+            }
+            self._cached_levels[gid] = state, levels
         yield levels
 
     def _counts_in(self, gid: int, uid: int, *, is_here: bool) -> bool:

@@ -56,12 +56,12 @@ def _times(kind: str, series: Series) -> Sequence[int]:
     return memoryview(series).cast("q")[:: len(COLUMNS[kind]) + 1]
 
 
-def _at(kind: str, series: Series, at_s: int) -> Values:
+def _values_at(kind: str, series: Series, at_s: int) -> Values:
     index, values = max(bisect_right(_times(kind, series), at_s) - 1, 0), _VALUES[kind]
     return values.unpack_from(series, index * (_TIME.size + values.size) + _TIME.size)
 
 
-def _thin(kind: str, series: Series, now_s: int, points_max: int) -> Series:
+def _downsample(kind: str, series: Series, now_s: int, points_max: int) -> Series:
     """Keep the last point of each interval of `RETENTION`, so that the values at its end stay exact."""
     last_in: dict[int, int] = {}  # by the end of the interval; 0: all that is too old
     for index, at_s in enumerate(_times(kind, series)):
@@ -84,8 +84,9 @@ class Samples:
         self._budget_bytes = budget_bytes
         self.capacities: dict[int, float] = {}
         self._series: dict[str, dict[Hashable, Series]] = {kind: {} for kind in COLUMNS}
-        self._seen: dict[str, list[Hashable]] = {}  # in this round, of the kinds that are not repeated
-        self._shared: dict[tuple[Series, bytes], Series] = {}  # by the former series and the new values
+        self._seen_keys: dict[str, list[Hashable]] = {}  # in this round, of the kinds that are not repeated
+        # By the former series and the new values.
+        self._interned_series: dict[tuple[Series, bytes], Series] = {}
         self._now_s = 0  # of the round that runs
         self._complete_s = (0, 0)  # of the last two rounds that have ended
 
@@ -93,12 +94,12 @@ class Samples:
         """Begin a round, and return whether it follows one. If the clock was set back, all series are dropped."""
         if now_s < self._now_s:
             self._series, self._complete_s = {kind: {} for kind in COLUMNS}, (0, 0)
-        self._now_s, self._seen, self._shared = now_s, {kind: [] for kind in COLUMNS}, {}
+        self._now_s, self._seen_keys, self._interned_series = now_s, {kind: [] for kind in COLUMNS}, {}
         return bool(self._complete_s[1])
 
     def record(self, kind: str, rows: Iterable[tuple[Hashable, Values]], *, is_first: bool = False) -> None:
         """`is_first`: the last round could not see these, as in a replica that has just arrived."""
-        table, seen, layout = self._series[kind], self._seen[kind], _VALUES[kind]
+        table, seen, layout = self._series[kind], self._seen_keys[kind], _VALUES[kind]
         zeros, size = (0,) * len(COLUMNS[kind]), _TIME.size + layout.size
         share = self._budget_bytes // (sum(map(len, self._series.values())) or 1) // size
         points_max = max(POINTS_MIN, min(POINTS_MAX, share))
@@ -110,22 +111,22 @@ class Samples:
                 seen.append(name)
                 series, packed = table.get(name, start), layout.pack(*values)
                 if not series.endswith(packed) or len(series) > points_max * size:
-                    table[name] = self._shared.get((series, packed)) or self._extend(
+                    table[name] = self._interned_series.get((series, packed)) or self._extend(
                         kind, series, packed, points_max
                     )
 
     def _extend(self, kind: str, series: Series, packed: bytes, points_max: int) -> Series:
         longer = series if series.endswith(packed) else series + _TIME.pack(self._now_s) + packed
         if len(_times(kind, longer)) > points_max:
-            longer = _thin(kind, longer, self._now_s, max(POINTS_MIN, points_max * 9 // 10))
-        if len(self._shared) >= SHARED_MAX:
-            self._shared.clear()
-        self._shared[series, packed] = longer
+            longer = _downsample(kind, longer, self._now_s, max(POINTS_MIN, points_max * 9 // 10))
+        if len(self._interned_series) >= SHARED_MAX:
+            self._interned_series.clear()
+        self._interned_series[series, packed] = longer
         return longer
 
     def repeat(self, kind: str) -> None:
         """All of this kind are as in the last round."""
-        del self._seen[kind]
+        del self._seen_keys[kind]
 
     def names(self, kind: str) -> Collection[Any]:
         """Of those that have a series. A live view."""
@@ -133,11 +134,11 @@ class Samples:
 
     def end(self) -> None:
         """Evict the series of all that is gone."""
-        for kind, seen in self._seen.items():
+        for kind, seen in self._seen_keys.items():
             table = self._series[kind]
             for name in table.keys() - seen if len(seen) != len(table) else ():
                 del table[name]
-        self._seen, self._shared = {}, {}
+        self._seen_keys, self._interned_series = {}, {}
         self._complete_s = (self._complete_s[1], self._now_s)
 
     def rates(self, key: Key) -> dict[str, float]:
@@ -145,7 +146,7 @@ class Samples:
         series, (before_s, last_s) = self._find(key), self._complete_s
         if series is None or before_s == last_s or _times(key[0], series)[-1] <= before_s:
             return {}
-        changes = _changes(key, _at(key[0], series, before_s), _at(key[0], series, last_s))
+        changes = _changes(key, _values_at(key[0], series, before_s), _values_at(key[0], series, last_s))
         return {name: change / (last_s - before_s) for name, change in changes.items()}
 
     def growth(self, key: Key, total: int) -> int:
@@ -157,7 +158,7 @@ class Samples:
         series = self._find(key)
         if series is None:
             return 0
-        totals = [sum(_at(key[0], series, self._complete_s[1] - age_s)) for age_s in GROWTH_AGES_S]
+        totals = [sum(_values_at(key[0], series, self._complete_s[1] - age_s)) for age_s in GROWTH_AGES_S]
         is_steady = 0 < totals[0] < totals[len(totals) // 2] < totals[-1] and totals == sorted(totals)
         return max(total - totals[0], 0) if is_steady else 0
 
@@ -168,7 +169,7 @@ class Samples:
             return
         before: Sequence[int] = (0,) * len(COLUMNS[key[0]])
         for index, at_s in enumerate(times_s):
-            values = _at(key[0], series, at_s)
+            values = _values_at(key[0], series, at_s)
             if changes := _changes(key, before, values):
                 yield index, changes
             before = values

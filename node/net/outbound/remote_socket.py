@@ -35,7 +35,7 @@ class RemoteSocket(asyncio.Protocol):
         self._has_answered = False
         self._read_bytes = 0  # since others last had their turn
         self._timer: asyncio.TimerHandle | None = None
-        self._opening = self._loop.create_task(self._open(connect))
+        self._connect_task = self._loop.create_task(self._open(connect))
         sockets.add(self)
 
     # The link's side
@@ -52,9 +52,9 @@ class RemoteSocket(asyncio.Protocol):
         if self._receiver.is_attached:
             self._is_reading = is_reading
             if is_reading:
-                self._loop.call_soon(self._follow_reading)  # with TLS, resuming may deliver at once
+                self._loop.call_soon(self._pause_or_resume_reading)  # with TLS, resuming may deliver at once
             else:
-                self._follow_reading()
+                self._pause_or_resume_reading()
 
     def close(self) -> None:
         """What still comes is read and dropped: closing with unread bytes is a reset, which discards the last acks."""
@@ -64,7 +64,7 @@ class RemoteSocket(asyncio.Protocol):
             self._timer = self._loop.call_later(GRACE_S, self._end_stream)
 
     def abort(self) -> None:
-        self._opening.cancel()
+        self._connect_task.cancel()
         self._sockets.discard(self)
         if self._timer is not None:
             self._timer.cancel()
@@ -79,7 +79,7 @@ class RemoteSocket(asyncio.Protocol):
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._receiver.failed(error)
 
-    def _follow_reading(self) -> None:
+    def _pause_or_resume_reading(self) -> None:
         if self._transport is not None and not self._transport.is_closing():
             may_read = self._is_reading and not self._unread
             (self._transport.resume_reading if may_read else self._transport.pause_reading)()
@@ -108,23 +108,23 @@ class RemoteSocket(asyncio.Protocol):
             self._has_answered = True
             # Not earlier: uvloop would ignore it, or hold back the end of the handshake.
             if not self._is_reading:
-                self._follow_reading()
+                self._pause_or_resume_reading()
         self._read_bytes += len(data)
         if self._read_bytes >= READ_BYTES_MAX and self._transport and not self._transport.is_closing():
             self._read_bytes = 0
             self._transport.pause_reading()  # otherwise uvloop would read up to 32 times in a row
-            self._loop.call_soon(self._follow_reading)
+            self._loop.call_soon(self._pause_or_resume_reading)
         is_waiting, self._unread = bool(self._unread), self._unread + data
         if not is_waiting:
-            self._pacer.run(self._hand_over)
+            self._pacer.run(self._deliver_input)
         if self._unread:
-            self._follow_reading()
+            self._pause_or_resume_reading()
 
-    def _hand_over(self) -> None:
+    def _deliver_input(self) -> None:
         data, self._unread = self._unread, b""
         if data:
             if self._pacer.waiting:  # so it may have been deferred
-                self._loop.call_soon(self._follow_reading)
+                self._loop.call_soon(self._pause_or_resume_reading)
             self._receiver.received(data)
 
     def connection_lost(self, exc: Exception | None) -> None:
@@ -135,5 +135,5 @@ class RemoteSocket(asyncio.Protocol):
         advice = (
             "" if self._has_answered else f", without an answer: check the port, and whether it needs {need}"
         )
-        self._hand_over()
+        self._deliver_input()
         self._end(reason_of(exc) + advice)

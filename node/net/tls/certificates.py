@@ -126,9 +126,9 @@ def find_first_to_expire(files: CertificateFiles) -> list[tuple[Path, x509.Certi
     Every certificate of the node's chain is needed. Of the client CAs, the one that is valid for longest is enough:
     an old one stays in the file until all clients are renewed.
     """
-    certificates = [(files.certificate, min(_read_all(files.certificate), key=_end))]
+    certificates = [(files.certificate, min(_read_all(files.certificate), key=_expiry_of))]
     if files.ca is not None:
-        certificates.append((files.ca, max(_read_all(files.ca), key=_end)))
+        certificates.append((files.ca, max(_read_all(files.ca), key=_expiry_of)))
     return certificates
 
 
@@ -139,7 +139,7 @@ def _read_all(path: Path) -> list[x509.Certificate]:
         raise CertificateError(f"{path} is not a certificate in PEM") from None
 
 
-def _end(certificate: x509.Certificate) -> dt.datetime:
+def _expiry_of(certificate: x509.Certificate) -> dt.datetime:
     return certificate.not_valid_after_utc
 
 

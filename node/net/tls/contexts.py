@@ -30,7 +30,7 @@ CONNECTION_BYTES = 40 << 10
 """What OpenSSL takes for a connection: more in the handshake, less afterwards."""
 
 
-class _Watched:
+class _WatchedFiles:
     """Calls `install` at the start and whenever the files change. It raises CertificateError if they are unusable.
 
     Attributes:
@@ -84,10 +84,10 @@ class TlsContexts:
     def __init__(self, config: Config) -> None:
         self.has_user: Callable[[str], bool] = lambda _name: False
         self._handshakes = Handshakes()
-        self._watched: list[_Watched] = []
+        self._watched_files: list[_WatchedFiles] = []
         self.for_peers: PeerCertificate | None = None
         self._peer_fault: str | None = None
-        self._of_clients: _Watched | None = None
+        self._of_clients: _WatchedFiles | None = None
         self.configure_clients(config)
         certificate, key, ca = (
             config.cluster_certificate_file,
@@ -95,7 +95,9 @@ class TlsContexts:
             config.cluster_ca_file,
         )
         if certificate is not None and key is not None and ca is not None:
-            self._watched.append(_Watched(CertificateFiles(certificate, key, ca), self._install_for_peers))
+            self._watched_files.append(
+                _WatchedFiles(CertificateFiles(certificate, key, ca), self._install_for_peers)
+            )
             # Alarms begin when the node has found its cluster, which it may never do with this certificate.
             if text := self.alarm():
                 logger.error("%s", text)
@@ -105,8 +107,11 @@ class TlsContexts:
         certificate, key = config.tls_certificate_file, config.tls_key_file
         if certificate is not None and key is not None:
             files = CertificateFiles(certificate, key, config.tls_ca_file)
-            watched = _Watched(files, partial(self._install_for_clients, config))
-            self._watched = [watched, *(each for each in self._watched if each is not self._of_clients)]
+            watched = _WatchedFiles(files, partial(self._install_for_clients, config))
+            self._watched_files = [
+                watched,
+                *(each for each in self._watched_files if each is not self._of_clients),
+            ]
             self._of_clients = watched
         self._rule = NameRule(config.tls_login_from, config.tls_login_san_type, config.tls_login_san_index)
 
@@ -146,19 +151,19 @@ class TlsContexts:
 
     def reload(self) -> None:
         """Load the certificates whose files have changed."""
-        for watched in self._watched:
+        for watched in self._watched_files:
             watched.reload()
 
     def alarm(self) -> str | None:
         """The text of the certificate alarm; None if it is off."""
-        texts = [self._peer_fault, *[watched.alarm() for watched in self._watched]]
+        texts = [self._peer_fault, *[watched.alarm() for watched in self._watched_files]]
         return "; ".join(filter(None, texts)) or None
 
     def expiries(self) -> list[tuple[Path, dt.datetime]]:
         """The files of the certificates that are in use, and when the first one in each expires."""
         return [
             (path, certificate.not_valid_after_utc)
-            for watched in self._watched
+            for watched in self._watched_files
             for path, certificate in watched.certificates
         ]
 

@@ -12,7 +12,7 @@ from typing import Any
 
 from node.net.layer import Layer, ProtocolFactory
 from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.net.socketless import GONE
+from node.net.socketless import LOST_SOCKET
 from node.net.sockets import has_peer_closed
 from node.net.tls.handshakes import Handshakes, describe
 from node.net.tls.server_name import server_name
@@ -80,7 +80,7 @@ class TlsTransport(Layer):
             return
         if self._client is not None:
             self._read(self._client, data)
-        elif self._socket is not GONE:
+        elif self._socket is not LOST_SOCKET:
             waited_s = self._unfinished.remove(self)
             if self._tls is not None:  # before its first step, the client may have waited to be admitted
                 self._waited_s += waited_s
@@ -134,7 +134,7 @@ class TlsTransport(Layer):
 
     def on_step_done(self, result: bool | Exception) -> None:
         self._is_computing = False
-        if self._socket is GONE:
+        if self._socket is LOST_SOCKET:
             return
         match result:
             case ssl.SSLError():

@@ -14,16 +14,20 @@ _MASK_BYTES: Final = 4
 _SHORT_MAX: Final = 125
 """The longest payload whose length fits in the second byte. Control frames, which must stay whole, are no longer."""
 _LENGTH_BYTES: Final = {126: 2, 127: 8}
-_SHORT, _MEDIUM, _LONG = struct.Struct(">BB4s"), struct.Struct(">BBH4s"), struct.Struct(">BBQ4s")
+_SHORT_HEADER, _MEDIUM, _LONG_HEADER = (
+    struct.Struct(">BB4s"),
+    struct.Struct(">BBH4s"),
+    struct.Struct(">BBQ4s"),
+)
 
 
 class Fragmenter:
     """For the frames of one client."""
 
-    __slots__ = ("_first_byte", "_held", "_left_bytes", "_mask")
+    __slots__ = ("_first_byte", "_left_bytes", "_mask", "_partial_frame")
 
     def __init__(self) -> None:
-        self._held = b""  # the start of a header, or of a short frame
+        self._partial_frame = b""  # the start of a header, or of a short frame
         self._left_bytes = 0  # of the payload of the frame that is being cut
         self._first_byte = 0  # of its last fragment
         self._mask = b""  # of its next fragment
@@ -34,7 +38,7 @@ class Fragmenter:
         if self._left_bytes:
             payload, data = data[: self._left_bytes], data[self._left_bytes :]
             rest_of_frame = self._fragment(payload)
-        data, self._held = self._held + data, b""
+        data, self._partial_frame = self._partial_frame + data, b""
         start, size = 0, len(data)
         while start + 1 < size:
             if not data[start + 1] & _MASKED:
@@ -51,7 +55,7 @@ class Fragmenter:
             else:
                 self._first_byte, self._mask, self._left_bytes = data[start], data[mask_at:payload_at], length
                 return rest_of_frame + data[:start] + self._fragment(data[payload_at:])
-        self._held = data[start:]
+        self._partial_frame = data[start:]
         return rest_of_frame + data[:start]
 
     def _fragment(self, payload: bytes) -> bytes:
@@ -61,7 +65,7 @@ class Fragmenter:
         self._first_byte &= _FIN  # opcode 0: a continuation
         self._mask = mask[size % _MASK_BYTES :] + mask[: size % _MASK_BYTES]
         if size <= _SHORT_MAX:
-            return _SHORT.pack(first_byte, _MASKED | size, mask) + payload
+            return _SHORT_HEADER.pack(first_byte, _MASKED | size, mask) + payload
         if size < 1 << 16:
             return _MEDIUM.pack(first_byte, _MASKED | 126, size, mask) + payload
-        return _LONG.pack(first_byte, _MASKED | 127, size, mask) + payload
+        return _LONG_HEADER.pack(first_byte, _MASKED | 127, size, mask) + payload

@@ -51,10 +51,10 @@ class WebSocketTransport(Layer):
         "_is_behind",
         "_is_remote",
         "_linger_timer",
+        "_parse_pause_timer",
         "_parse_s",
         "_pong",
         "_request",
-        "_rest_timer",
     )
 
     def __init__(
@@ -66,7 +66,7 @@ class WebSocketTransport(Layer):
         self._fragmenter = Fragmenter()
         self._frames = Protocol(Side.SERVER, max_size=None, logger=LIBRARY_LOG)
         self._is_remote = True
-        self._rest_timer: asyncio.TimerHandle | None = None  # see `PARSE_S_MAX`
+        self._parse_pause_timer: asyncio.TimerHandle | None = None  # see `PARSE_S_MAX`
         self._parse_s = 0.0
         self._is_behind = False  # True: the client does not read as fast as it is written to
         self._pong = b""  # waits while the client is behind
@@ -92,7 +92,7 @@ class WebSocketTransport(Layer):
         self._send_pong()
 
     def _on_lost(self) -> None:
-        for timer in (self._linger_timer, self._rest_timer):
+        for timer in (self._linger_timer, self._parse_pause_timer):
             if timer is not None:
                 timer.cancel()
         dispose(self._frames)
@@ -162,13 +162,13 @@ class WebSocketTransport(Layer):
         if self._parse_s >= PARSE_S_MAX:
             self._parse_s = 0.0
             self._socket.pause_reading()
-            if self._rest_timer is not None:
-                self._rest_timer.cancel()
+            if self._parse_pause_timer is not None:
+                self._parse_pause_timer.cancel()
             rest_s = spent_s if spent_s >= PARSE_S_MAX else 0.0
-            self._rest_timer = asyncio.get_running_loop().call_later(rest_s, self._end_rest)
+            self._parse_pause_timer = asyncio.get_running_loop().call_later(rest_s, self._end_parse_pause)
 
-    def _end_rest(self) -> None:
-        self._rest_timer = None
+    def _end_parse_pause(self) -> None:
+        self._parse_pause_timer = None
         if not self._is_paused:
             self.resume_reading()
 
@@ -215,7 +215,7 @@ class WebSocketTransport(Layer):
 
     def resume_reading(self) -> None:
         self._is_paused = False
-        if self._rest_timer is None and not self._socket.is_closing():
+        if self._parse_pause_timer is None and not self._socket.is_closing():
             self._socket.resume_reading()
 
     def write_eof(self) -> None:

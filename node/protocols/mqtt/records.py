@@ -46,7 +46,7 @@ CACHED_BYTES_MAX: Final = 512
 _QOS, _RETAIN, _SCAN_ID = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
 _PUBLISHED_MS, _PROPERTIES = "x-mqtt-published-ms", "x-mqtt-properties"
 _WILL_USER = "x-mqtt-will-user"
-_UNMAPPED = "x-mqtt-unmapped-properties"
+_UNMAPPED_PROPERTIES_HEADER = "x-mqtt-unmapped-properties"
 """In place of all others, if a frame has no space for the properties in both forms."""
 _REPLY_TO_TOPIC, _CORRELATION_ID = "x-reply-to-topic", "x-correlation-id"
 
@@ -157,7 +157,9 @@ def _head(header: Header) -> tuple[bytes, bytes]:
     is_exact = _to_mqtt(mapped) == header.properties
     encoded = _encode(header, mapped, extras if is_exact else {**extras, _PROPERTIES: header.properties})
     if len(encoded) + _FRAME_OVERHEAD_BYTES > FRAME_MAX_BYTES_DEFAULT:
-        encoded = _encode(header, BasicProperties(), {**extras, _UNMAPPED: header.properties})
+        encoded = _encode(
+            header, BasicProperties(), {**extras, _UNMAPPED_PROPERTIES_HEADER: header.properties}
+        )
     return before, encoded[12:]
 
 
@@ -212,7 +214,7 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
     retain = headers.get(_RETAIN) is True
     scan_id = _number(headers.get(_SCAN_ID), VARINT_MAX)
     share_uid = max(_number(headers.get(SHARE_HEADER), 1 << 62), 0)
-    return Header(topic, qos, retain, _forwarded(amqp), *_expiry(amqp), scan_id, share_uid)
+    return Header(topic, qos, retain, _forwarded_properties(amqp), *_expiry(amqp), scan_id, share_uid)
 
 
 _header_cached = lru_cache(CACHED_MAX)(_header)
@@ -239,12 +241,12 @@ def _expiry(amqp: BasicProperties) -> tuple[int, int]:
     return min(int(text) // 1000, 0xFFFFFFFF), published_ms
 
 
-def _forwarded(amqp: BasicProperties) -> bytes:
+def _forwarded_properties(amqp: BasicProperties) -> bytes:
     """The properties as their MQTT publisher sent them, and headers added since. Else those that AMQP's map to."""
     headers = amqp.headers or {}
     if ORIGINAL_HEADER in headers:
         return _to_mqtt(_from_amqp10(amqp, headers))
-    original = headers.get(_PROPERTIES, headers.get(_UNMAPPED))
+    original = headers.get(_PROPERTIES, headers.get(_UNMAPPED_PROPERTIES_HEADER))
     if not isinstance(original, bytes):
         return _to_mqtt(amqp)
     try:

@@ -67,7 +67,7 @@ class Exporter:
         self._transport = GrpcTransport(settings) if settings.is_grpc else HttpTransport(settings)
         own = {"service.name": "warren", "service.version": __version__, "service.instance.id": node_name}
         self._resource = own | settings.resource
-        self._waiting: deque[Note] = deque()  # a span stays here until its request has ended
+        self._unexported_spans: deque[Note] = deque()  # a span stays here until its request has ended
         self._has_work, self._closing = asyncio.Event(), asyncio.Event()
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._throttled_until_s = self._report_s = 0.0
@@ -87,24 +87,25 @@ class Exporter:
         self._task.cancel()
         await asyncio.wait([self._task])
         await self._transport.close()
-        if self._waiting:
-            self._counts.dropped += len(self._waiting)
+        if self._unexported_spans:
+            self._counts.dropped += len(self._unexported_spans)
             logger.warning(
-                "%d spans are dropped: the node stops before the collector has them", len(self._waiting)
+                "%d spans are dropped: the node stops before the collector has them",
+                len(self._unexported_spans),
             )
 
     def _add(self, note: Note) -> None:
         if not is_sampled(note):
             return
-        if len(self._waiting) < WAITING_MAX:
-            self._waiting.append(note)
+        if len(self._unexported_spans) < WAITING_MAX:
+            self._unexported_spans.append(note)
             self._has_work.set()
         else:
             self._counts.dropped += 1
             self._warn("it takes them too slowly")
 
     async def _run(self) -> None:
-        waiting = self._waiting
+        waiting = self._unexported_spans
         while waiting or not self._closing.is_set():
             await self._has_work.wait()
             if len(waiting) < BATCH_MAX:

@@ -44,7 +44,7 @@ class Child:
     report: Report = field(default_factory=Report)
     heard_s: float | None = None
     due_s: float = 0.0
-    _other_end: socket.socket | None = (
+    _peer_socket: socket.socket | None = (
         None  # stays open, or `channel` would be readable while the process exits
     )
     _started_s: float = 0.0
@@ -57,8 +57,8 @@ class Child:
 
     def start(self, lock: int, now_s: float) -> None:
         """Run the command of this process again, with orders. Raises OSError."""
-        self.channel, self._other_end = make_channel()
-        channel = self._other_end.fileno()
+        self.channel, self._peer_socket = make_channel()
+        channel = self._peer_socket.fileno()
         orders = Orders(self.config, self.number, channel, lock).write()
         try:
             self.process = subprocess.Popen(  # noqa: S603 - the very same command
@@ -81,9 +81,9 @@ class Child:
         """The exit code, once, if the process has ended. It is negative for a signal."""
         if self.process is None or (code := self.process.poll()) is None:
             return None
-        assert self.channel is not None and self._other_end is not None
+        assert self.channel is not None and self._peer_socket is not None
         self.channel.close()
-        self._other_end.close()
+        self._peer_socket.close()
         self.process, self.channel, self.heard_s = None, None, None
         self.report = Report("has ended", is_done=True)
         return code

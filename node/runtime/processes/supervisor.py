@@ -97,7 +97,7 @@ class Supervisor:
         self._code: int | None = None  # the exit code, once the node stops
         self.must_restart = False  # the node becomes a standby, for which all its processes must have ended
         self._now_s = 0.0  # does not count the times when the supervisor itself stood still
-        self._published: Reports = {}
+        self._published_reports: Reports = {}
         self._publish_s = 0.0
         self._wakeup, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
@@ -108,7 +108,7 @@ class Supervisor:
         try:
             while self._code is None:
                 for child in list(self._children.values()):
-                    self._tend(child)
+                    self._supervise_child(child)
                 self._exchange_reports()
         finally:
             self._stop_all()
@@ -118,7 +118,7 @@ class Supervisor:
         if number != signal.SIGCHLD:
             self._code, self.must_restart = self._code or 0, False
 
-    def _tend(self, child: Child) -> None:
+    def _supervise_child(self, child: Child) -> None:
         if (code := child.reap()) is not None and self._code is None:
             self._on_exit(child, code)
         if self._code is not None:
@@ -202,8 +202,8 @@ class Supervisor:
 
     def _publish(self) -> None:
         reports = {number: child.report for number, child in self._children.items()}
-        if reports != self._published or self._now_s >= self._publish_s:
-            self._published, self._publish_s = reports, self._now_s + POLL_S
+        if reports != self._published_reports or self._now_s >= self._publish_s:
+            self._published_reports, self._publish_s = reports, self._now_s + POLL_S
             for child in self._children.values():
                 if child.channel is not None:
                     send(child.channel, reports)

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from node.auth.remote.ldap_queries import read_query, read_tag_queries
-from node.config.auth_backends import REMOTE_BACKENDS, Step, parse_step
+from node.config.auth_backends import REMOTE_BACKENDS, BackendPair, parse_step
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys
@@ -88,7 +88,7 @@ class Backends:
 
     # The chain
 
-    def _usable(self, entries: list[ConfEntry]) -> Iterator[tuple[Step, ConfEntry, bool]]:
+    def _usable(self, entries: list[ConfEntry]) -> Iterator[tuple[BackendPair, ConfEntry, bool]]:
         """Each step with its entry, and whether it is cached. As RabbitMQ, it skips one whose plugin is not enabled."""
         places: dict[str, list[ConfEntry]] = {}
         for entry in entries:

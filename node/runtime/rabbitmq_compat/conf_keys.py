@@ -220,7 +220,7 @@ def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
         yield ConfEntry(key, str(term), source, name)
     elif not term:
         yield ConfEntry(key, "none", source, name)
-    elif (listed := _listed(key, term)) is not None:
+    elif (listed := _list_entries(key, term)) is not None:
         yield from (ConfEntry(f"{key}{ending}", str(value), source, name) for ending, value in listed)
     elif key.endswith(".ip") and isinstance(term, tuple):
         yield ConfEntry(key, _host(term), source, name)
@@ -231,7 +231,7 @@ def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
         yield ConfEntry(key, "", source, name)
 
 
-def _listed(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | None:
+def _list_entries(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | None:
     """If rabbitmq.conf has a line for each item of this list: how the key of each ends, and its value."""
     numbered = [(f".{number}", each) for number, each in enumerate(items, start=1)]
     if key == "loopback_users":

@@ -45,7 +45,7 @@ class LivePlugins:
             self._server = await asyncio.start_unix_server(self._answer, path)
             path.chmod(0o600)
             if read_plugins(os.environ) != self._config.plugins:
-                await self._follow()
+                await self._apply_plugin_changes()
         except _ERRORS as error:
             logger.warning("changes of the plugins may need a restart: %s", error)
 
@@ -56,14 +56,14 @@ class LivePlugins:
     async def _answer(self, _reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         with closing(writer):
             try:
-                notes, reason = await self._follow(), ""
+                notes, reason = await self._apply_plugin_changes(), ""
             except _ERRORS as error:
                 logger.warning("the plugins stay as they were: %s", error)
                 notes, reason = [], str(error)
             if not writer.is_closing():
                 writer.write(json.dumps({"notes": notes, "error": reason}).encode())
 
-    async def _follow(self) -> list[str]:
+    async def _apply_plugin_changes(self) -> list[str]:
         """Returns the warnings that the node did not have at its start."""
         async with self._lock:
             fresh = await asyncio.to_thread(self._load)

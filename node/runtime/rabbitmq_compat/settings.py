@@ -125,13 +125,15 @@ def _merged(
 
             make_chain(config)  # it reads the backends' files, and connects to nothing
     except ConfigError as error:
-        raise _blamed(error, translated, explicit) from None
+        raise _error_with_rabbitmq_key(error, translated, explicit) from None
     if "loopback_users" in defaults and "loopback_users" not in explicit:
         config = config.with_guest_open_while_alone()
     return config.with_notes([*notes, *_notes_on_unused(translation.unused, rabbitmq)])
 
 
-def _blamed(error: ConfigError, translated: Mapping[str, Setting], explicit: set[str]) -> ConfigError:
+def _error_with_rabbitmq_key(
+    error: ConfigError, translated: Mapping[str, Setting], explicit: set[str]
+) -> ConfigError:
     """Names the key of RabbitMQ in place of its setting, and the backend that the node can do without."""
     flag, _, reason = str(error).partition(": ")
     name = flag.removeprefix("--").replace("-", "_")

@@ -26,9 +26,9 @@ def translate_thresholds(keys: Keys, processes: int) -> None:
         total_bytes = size_of(entry) or total_bytes
     if entry := keys.remaining.get(f"{_DISK}.absolute"):
         size_of(entry)  # it keeps a disk from filling up, so a mistake stops the start
-    if disk := _take(keys, _DISK, total_bytes):
+    if disk := _take_threshold(keys, _DISK, total_bytes):
         keys.put("disk_free_bytes_min", *disk)
-    if memory := _take(keys, _WATERMARK, total_bytes):
+    if memory := _take_threshold(keys, _WATERMARK, total_bytes):
         _watermark(keys, *memory, total_bytes=total_bytes, bytes_min=processes * MEMORY_BYTES_MIN)
 
 
@@ -43,7 +43,7 @@ def _watermark(keys: Keys, alarm_bytes: int, entry: ConfEntry, *, total_bytes: i
         keys.notes.append(f"{entry.origin}: the memory alarm begins at {begins_mib} MiB: {reason}")
 
 
-def _take(keys: Keys, key: str, total_bytes: int) -> tuple[int, ConfEntry] | None:
+def _take_threshold(keys: Keys, key: str, total_bytes: int) -> tuple[int, ConfEntry] | None:
     """As in RabbitMQ, an Erlang term or a variable goes before the keys, and the absolute key before the other."""
     entries = [each for each in keys.entries if each.key in (key, f"{key}.absolute", f"{key}.relative")]
     entries.sort(key=lambda each: 2 if each.name != each.key else each.key.endswith(".absolute"))

@@ -18,8 +18,8 @@ from node.runtime.rabbitmq_compat.keys import Keys, Setting
 from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, cannot_follow, check_restrictions
 from node.runtime.rabbitmq_compat.thresholds import translate_thresholds
 
-_ALL = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
-_SAME = {
+_ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
+_DIRECTLY_MAPPED_KEYS = {
     "default_user": "default_user",
     "default_pass": "default_password",
     "default_vhost": "default_vhost",
@@ -38,9 +38,9 @@ _LIMITS = {
     "frame_max": ("frame_size_bytes_max", 128 << 20),
 }
 """Each with its setting and the largest value of that. RabbitMQ writes no limit as 0 or `infinity`."""
-_RENAMED = {"max_channels_per_connection": "channel_max", "max_connections": "connection_max"}
+_RENAMED_KEYS = {"max_channels_per_connection": "channel_max", "max_connections": "connection_max"}
 """The names since RabbitMQ 4.3.1, each with the older one, which is also that in advanced.config."""
-_RETAINED = {
+_RETAINED_LIMIT_KEYS = {
     "mqtt.retained_message_store.max_messages": ("mqtt_retained_messages_max", (1 << 31) - 1),
     "mqtt.retained_message_store.max_size_bytes": ("mqtt_retained_bytes_max", 1 << 40),
 }
@@ -97,7 +97,7 @@ def translate(
 ) -> Keys:
     """Raises ConfigError for a wrong value. `plugins`: see `Keys`. `unusable`: see `Backends`."""
     keys = Keys(entries, plugins)
-    for key, setting in _SAME.items():
+    for key, setting in _DIRECTLY_MAPPED_KEYS.items():
         keys.copy(key, setting)
     password = keys.settings.get("default_password")
     if password is not None and password.entry.source and password.value.startswith("encrypted:"):
@@ -135,7 +135,7 @@ def translate(
 
 
 def _limits(keys: Keys) -> None:
-    for new, old in _RENAMED.items():
+    for new, old in _RENAMED_KEYS.items():
         if entry := keys.take_limit(new):
             first, *later = sorted({entry, keys.remaining.get(old, entry)}, key=keys.entries.index)
             keys.remaining[old] = later[0] if later else first
@@ -178,7 +178,7 @@ def _listeners(keys: Keys) -> None:
 def _management_listeners(keys: Keys) -> None:
     _port_and_ip(keys, "http", "management.tcp", 15672)
     if tls := keys.take_flag("management.listener.ssl"):
-        keys.put("https", f"{_ALL}:15672", tls)
+        keys.put("https", f"{_ALL_INTERFACES}:15672", tls)
     _port_and_ip(keys, "https" if tls else "http", "management.listener", 15672)
     if "management.ssl.port" in keys.remaining or tls:
         _port_and_ip(keys, "https", "management.ssl", 15671)
@@ -200,7 +200,9 @@ def _address(
     """What is not named stays as another key has set it, so a port never undoes an address."""
     if entry := port or host:
         known = keys.settings.get(setting)
-        old_host, _, old_port = (known.value if known else f"{_ALL}:{default_port}").rpartition(":")
+        old_host, _, old_port = (known.value if known else f"{_ALL_INTERFACES}:{default_port}").rpartition(
+            ":"
+        )
         keys.put(setting, f"{host.value if host else old_host}:{port.value if port else old_port}", entry)
 
 
@@ -214,7 +216,7 @@ def _listener(keys: Keys, setting: str, entries: list[ConfEntry]) -> None:
             raise ConfigError(
                 f"{first.origin}: Warren has no Unix sockets: add a listener such as 127.0.0.1:PORT"
             )
-        keys.put(setting, first.value if ":" in first.value else f"{_ALL}:{first.value}", first)
+        keys.put(setting, first.value if ":" in first.value else f"{_ALL_INTERFACES}:{first.value}", first)
         keys.unused += others
 
 
@@ -226,7 +228,7 @@ def _plugin_listeners(keys: Keys, protocol: str) -> None:
     """The keys count only with their plugin."""
     if plugin := _plugin_of(keys, protocol):
         if not keys.take_none(f"{protocol}.listeners.tcp"):
-            keys.put(protocol, f"{_ALL}:{PLUGIN_PORTS[protocol]}", plugin)
+            keys.put(protocol, f"{_ALL_INTERFACES}:{PLUGIN_PORTS[protocol]}", plugin)
         _listener(keys, protocol, keys.take(rf"{protocol}\.listeners\.tcp\..+"))
         _listener(keys, f"{protocol}s", keys.take(rf"{protocol}\.listeners\.ssl\..+"))
         _plugin_proxy(keys, protocol, plugin)
@@ -236,7 +238,7 @@ def _web_listeners(keys: Keys, web: str) -> None:
     web_port, web_tls_port = WEB_PLUGIN_PORTS[web]
     if plugin := keys.plugins.get(f"rabbitmq_{web}"):
         if not keys.take_value(f"{web}.tcp.listener", "none"):
-            keys.put(web, f"{_ALL}:{web_port}", plugin)
+            keys.put(web, f"{_ALL_INTERFACES}:{web_port}", plugin)
             if web == "web_stomp":
                 _address(keys, web, keys.remaining.pop("web_stomp.port", None), None, web_port)
             _port_and_ip(keys, web, f"{web}.tcp", web_port)
@@ -306,7 +308,7 @@ def _mqtt_limits(keys: Keys) -> None:
         keys.put("mqtt_in_flight_messages_max", window, prefetch)
     if lenient := keys.take_value("mqtt.disconnect_on_unauthorized", "false"):
         keys.put("mqtt_drop_forbidden", "true", lenient)
-    for key, (setting, maximum) in _RETAINED.items():
+    for key, (setting, maximum) in _RETAINED_LIMIT_KEYS.items():
         if limit := keys.take_limit(key):
             keys.put(setting, maximum if limit.value == "infinity" else min(int(limit.value), maximum), limit)
 
@@ -331,7 +333,7 @@ def _tls(keys: Keys) -> None:
         and "amqps" not in settings
         and not keys.take_none("listeners.ssl")
     ):
-        keys.put("amqps", f"{_ALL}:5671", entry)  # the variable alone opened this port
+        keys.put("amqps", f"{_ALL_INTERFACES}:5671", entry)  # the variable alone opened this port
     if not settings.keys() & {"https", *TLS_PORTS}:
         return
     for name, setting in (("certfile", "tls_certificate_file"), ("keyfile", "tls_key_file")):

@@ -21,7 +21,15 @@ from node.storage.data_directory import write_file
 from node.storage.environment import Environment
 from node.storage.errors import StoreError
 from node.storage.scrub.segments import SEGMENT_NAMES, check_segment
-from node.storage.scrub.state import STATE_FILE, Checked, Cursor, Damage, Harm, ScrubState, read_scrub_state
+from node.storage.scrub.state import (
+    STATE_FILE,
+    Cursor,
+    Damage,
+    Harm,
+    ScrubState,
+    StepResult,
+    read_scrub_state,
+)
 from node.storage.scrub.tables import STEP_ROWS_MAX, check_table, table_names
 
 logger = logging.getLogger(__name__)
@@ -34,7 +42,7 @@ PAUSE_S = 60
 SLEEP_S_MAX = 3600
 """The wall clock may be set meanwhile."""
 RETRY_MS, RETRY_MS_MAX = 250, 60_000
-PATIENCE_MS = 4_000
+REPAIR_BACKOFF_MS_MAX = 4_000
 """A pass waits for its repairs until their retries are so far apart."""
 DAMAGES_MAX = 1_000
 """More are only counted, and the next pass begins as soon as these are repaired."""
@@ -164,7 +172,7 @@ class Scrubber:
 
     def _awaits_repairs(self) -> bool:
         damages = self._state.damages
-        if not damages or self._retry.delay_ms > PATIENCE_MS:
+        if not damages or self._retry.delay_ms > REPAIR_BACKOFF_MS_MAX:
             return False
         is_crowded = len(damages) > DAMAGES_MAX - STEP_ROWS_MAX
         return is_crowded or not self._state.parts or any(each.harm is Harm.SEGMENT for each in damages)
@@ -173,14 +181,14 @@ class Scrubber:
         checked = await self._check(parts[0])
         if checked.damages:
             checked = await self._check(parts[0])
-        self._note(checked.damages)
+        self._record_damages(checked.damages)
         self._state.checked_bytes += checked.size_bytes
         if checked.rest is not None:
             parts[0] = checked.rest
         elif parts.pop(0).part == SEGMENT_NAMES[-1]:
             parts += map(Cursor, table_names(self.environment))
 
-    def _note(self, damages: Sequence[Damage]) -> None:
+    def _record_damages(self, damages: Sequence[Damage]) -> None:
         state = self._state
         known = {each[:3] for each in state.damages}
         new = [each for each in dict.fromkeys(damages) if each[:3] not in known]
@@ -200,7 +208,7 @@ class Scrubber:
             if all(each[:3] != damage[:3] for each in present):
                 state.damages.remove(damage)
                 self._retry.reset()
-            self._note(present)
+            self._record_damages(present)
         self._remedy = await self._attempt(state.damages)
         if not state.damages:
             logger.info("the damage that the scrub has found is repaired")
@@ -220,10 +228,10 @@ class Scrubber:
             checked = await self._check(checked.rest)
         return checked.damages
 
-    async def _check(self, cursor: Cursor, rows_max: int = STEP_ROWS_MAX) -> Checked:
+    async def _check(self, cursor: Cursor, rows_max: int = STEP_ROWS_MAX) -> StepResult:
         """Read, and pause for what that has cost. Even a slow disk has half of its time for others."""
 
-        def measure() -> tuple[Checked, float]:
+        def measure() -> tuple[StepResult, float]:
             began_s, cpu_s = time.monotonic(), time.thread_time()
             if cursor.part in SEGMENT_NAMES:
                 checked = check_segment(self.environment, cursor)

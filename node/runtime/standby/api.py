@@ -14,7 +14,7 @@ from node.management.api.server import REALM
 from node.management.interfaces import Caller
 from node.runtime.standby.holder import Holder
 from node.runtime.standby.primary_client import Json
-from node.runtime.standby.status import StandbyStatus, scrub_of, unanswered
+from node.runtime.standby.status import StandbyStatus, holder_silent_text, scrub_of
 from node.session.access.token_scopes import TryLater
 from node.session.interfaces import NOT_LOOPBACK
 
@@ -73,7 +73,7 @@ class StandbyApi:
             raise errors.bad_request(f"only {holder.state.node} has the copy: name that node, or none")
         logger.info("user %r asks for a scrub of the copy", caller.name)
         if await holder.ask({"about": "scrub"}) is None:
-            raise errors.ApiError(503, "unanswered", unanswered(holder))
+            raise errors.ApiError(503, "unanswered", holder_silent_text(holder))
         return await _show_scrub(holder)
 
     async def _promote(self, http: web.Request, holder: Holder) -> web.Response:
@@ -86,7 +86,7 @@ class StandbyApi:
             raise errors.bad_request("force must be true or false")
         answer = await holder.ask({"about": "promotion", "user": caller.name, "force": force})
         if answer is None:
-            raise errors.ApiError(503, "unanswered", unanswered(holder))
+            raise errors.ApiError(503, "unanswered", holder_silent_text(holder))
         if "error" in answer:
             return web.json_response(
                 answer | {"age_ms": self._status.age_ms(answer["instant_ms"])}, status=409
@@ -113,7 +113,7 @@ class StandbyApi:
 
 async def _show_scrub(holder: Holder) -> web.Response:
     if await holder.ask({"about": "state"}) is None:
-        raise errors.ApiError(503, "unanswered", unanswered(holder))
+        raise errors.ApiError(503, "unanswered", holder_silent_text(holder))
     if (scrub := scrub_of(holder)) is None:
         raise errors.ApiError(409, "no_copy", "this standby has no whole copy to scrub: wait for one")
     return web.json_response([scrub.row(holder.state.node)])

@@ -62,7 +62,7 @@ class Standby:
         async with (
             self._serving_metrics(),
             discoverer.listening(),
-            self._holding(discoverer, seeds) as holder,
+            self._open_holder(discoverer, seeds) as holder,
         ):
             found = asyncio.create_task(self._discover(discoverer, holder))
             promoted = asyncio.create_task(self._follow(holder))
@@ -105,7 +105,7 @@ class Standby:
         return Promoted(await holder.run())
 
     @contextlib.asynccontextmanager
-    async def _holding(self, discoverer: Discoverer, seeds: Seeds) -> AsyncIterator[Holder]:
+    async def _open_holder(self, discoverer: Discoverer, seeds: Seeds) -> AsyncIterator[Holder]:
         config, chain = self._config, self._resources.chain
         holder: Holder
         if is_restore_target(config):

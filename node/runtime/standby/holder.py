@@ -124,7 +124,7 @@ class RemoteHolder:
         self._seeds = seeds
         self._on_cluster = on_cluster
         self._addresses = [config.peers[0].address] if config.peers else list(config.seeds)
-        self._found: Seed | None = None
+        self._found_seed: Seed | None = None
         self._was_promoting = False
         self.state = CopyState(primary.name, config.peers[0].name if config.peers else "", primary.url)
 
@@ -137,9 +137,9 @@ class RemoteHolder:
             await asyncio.sleep(PROMOTING_POLL_S if self._was_promoting else POLL_S)
 
     async def ask(self, question: Json) -> Json | None:
-        if self._found is None:
+        if self._found_seed is None:
             await self._find()
-        if (seed := self._found) is None or question["about"] not in ANSWER_S_MAX:
+        if (seed := self._found_seed) is None or question["about"] not in ANSWER_S_MAX:
             return None
         reply = await self._seeds.ask(seed, json.dumps(question).encode(), ANSWER_S_MAX[question["about"]])
         answer = self._answer_in(reply)
@@ -154,12 +154,12 @@ class RemoteHolder:
         replies = await self._seeds.inquire(self._addresses, b'{"about": "state"}')
         for seed, reply in replies.items():
             if (answer := self._answer_in(reply)) is not None:
-                self._found = seed
+                self._found_seed = seed
                 self._adopt(answer)
                 return
         reason = next((reply for reply in replies.values() if isinstance(reply, str)), "is no standby now")
         who = f"node {self.state.node}, which has the copy," if self.state.node else "the node with the copy"
-        self._found, self.state = None, replace(self.state, state="unknown", error=f"{who} {reason}")
+        self._found_seed, self.state = None, replace(self.state, state="unknown", error=f"{who} {reason}")
 
     def _answer_in(self, reply: JoinReply | str) -> Json | None:
         if isinstance(reply, str):

@@ -28,7 +28,7 @@ class StandbyLogins:
     ) -> None:
         self._config = config
         self._of_copy = of_copy
-        self._configured: asyncio.Future[MetadataMachine] | None = None
+        self._configured_metadata: asyncio.Future[MetadataMachine] | None = None
         self._metadata = MetadataMachine(0)  # replaced before each check
         self._authenticator = Authenticator(lambda: self._metadata, make_tokens(config), chain)
 
@@ -51,9 +51,11 @@ class StandbyLogins:
         self._authenticator.close()
 
     async def _of_settings(self) -> MetadataMachine:
-        if self._configured is None:
-            self._configured = asyncio.ensure_future(asyncio.to_thread(_configured_accounts, self._config))
-        return await asyncio.shield(self._configured)
+        if self._configured_metadata is None:
+            self._configured_metadata = asyncio.ensure_future(
+                asyncio.to_thread(_configured_accounts, self._config)
+            )
+        return await asyncio.shield(self._configured_metadata)
 
 
 def _configured_accounts(config: Config) -> MetadataMachine:

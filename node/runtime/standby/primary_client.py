@@ -79,23 +79,23 @@ class PrimaryClient:
         answers = [task.result() for task in asked]
         if sites := [each for each in answers if isinstance(each, dict)]:
             return sites[0]
-        raise _joined([each for each in answers if isinstance(each, PrimaryError)])
+        raise _combine_errors([each for each in answers if isinstance(each, PrimaryError)])
 
     async def put(self, path: str, body: Json) -> Json:
         """It must be idempotent: each URL is tried. `path` is below /api/standby."""
         errors = []
-        for url in self._in_turn():
+        for url in self._rotated_urls():
             try:
                 async with self._request(url, "PUT", path, body) as response:
                     return await _read_json(response)
             except PrimaryError as error:
                 errors.append(error)
-        raise _joined(errors)
+        raise _combine_errors(errors)
 
     async def stream(self, path: str, body: Json) -> AsyncGenerator[bytes, None]:
         """The answer to a POST, from the first URL that gives one."""
         errors = []
-        for url in self._in_turn():
+        for url in self._rotated_urls():
             has_begun = False
             try:
                 async with self._request(url, "POST", path, body) as response:
@@ -113,13 +113,13 @@ class PrimaryClient:
                 if has_begun:
                     raise
                 errors.append(error)
-        raise _joined(errors)
+        raise _combine_errors(errors)
 
     def pass_over(self) -> None:
         """Begin with the next URL from now on."""
         self.url = self.urls[(self.urls.index(self.url) + 1) % len(self.urls)]
 
-    def _in_turn(self) -> list[str]:
+    def _rotated_urls(self) -> list[str]:
         start = self.urls.index(self.url)
         return self.urls[start:] + self.urls[:start]
 
@@ -257,7 +257,7 @@ def _failure(error: Exception) -> str:
     return "has ended the connection before its answer was whole"
 
 
-def _joined(errors: list[PrimaryError]) -> PrimaryError:
+def _combine_errors(errors: list[PrimaryError]) -> PrimaryError:
     """It counts as a refusal only if each URL has refused."""
     status = next((each.status for each in errors if not each.is_refusal), errors[0].status)
     return PrimaryError("; ".join(map(str, errors)), status)

@@ -73,7 +73,7 @@ class Promotion:
         self._following = following
         self._primary = primary
         self._silent_peers = silent_peers
-        self._restored = config.data / restored_store.RESTORED
+        self._restored_path = config.data / restored_store.RESTORED
         self._lock = asyncio.Lock()
         self._claim = record.claim or str(uuid.uuid4())  # the primary grants a retirement to one claim only
         self._answer: Json | None = None
@@ -89,7 +89,7 @@ class Promotion:
     @property
     def has_store(self) -> bool:
         """Whether only the founding is left."""
-        return bool(self.record.founding) and self._restored.exists()
+        return bool(self.record.founding) and self._restored_path.exists()
 
     async def resume(self) -> None:
         """Finish what an earlier process has begun."""
@@ -128,7 +128,7 @@ class Promotion:
             self._deadlines.remove(deadline)
 
     @contextlib.asynccontextmanager
-    async def _until_forced(self, error: str) -> AsyncIterator[None]:
+    async def _cancel_when_forced(self, error: str) -> AsyncIterator[None]:
         """Around each wait for the primary, but around no write of the record: its thread cannot be cancelled."""
         try:
             async with asyncio.timeout_at(min(self._deadlines, default=None)) as self._timeout:
@@ -175,7 +175,7 @@ class Promotion:
                 "reaches it. It keeps its data, which have the messages that are missing here"
             )
         try:
-            return await self._found(retirement_id) | {"notes": notes}
+            return await self._found_cluster(retirement_id) | {"notes": notes}
         except (OSError, StoreError, RestoreRefused) as error:
             advice = "repeat the command" if self.record.founding else WHAT_NEXT
             raise PromotionRefused(
@@ -184,7 +184,7 @@ class Promotion:
 
     async def _retire_primary(self, *, may_force: bool) -> int:
         """Returns the id of the retirement, once the copy has all that the primary has ever confirmed."""
-        async with self._until_forced("primary_unreachable"):
+        async with self._cancel_when_forced("primary_unreachable"):
             cluster_id = await self._check_primary(may_force=may_force)
             await self._catch_up()
         try:
@@ -193,7 +193,7 @@ class Promotion:
             raise PromotionRefused(
                 "failed", f"node {self._config.name}: {error}; nothing was changed"
             ) from error
-        async with self._until_forced("retired_not_promoted"):
+        async with self._cancel_when_forced("retired_not_promoted"):
             retirement_id = await self._request_retirement(cluster_id)
             failure = await self._take_round()
         if failure:
@@ -271,7 +271,7 @@ class Promotion:
             await asyncio.sleep(RETRY_S)
         return failure
 
-    async def _found(self, retirement_id: int) -> Json:
+    async def _found_cluster(self, retirement_id: int) -> Json:
         following = self._following
         await following.stop(is_abrupt=True)
         instant, metadata = following.instant, await following.metadata()
@@ -283,8 +283,8 @@ class Promotion:
             else await following.with_copy(partial(_stream_ends, metadata))
         )
         if not self.record.founding:
-            if self._restored.exists():  # a backup, which the copy replaces
-                await asyncio.to_thread(restored_store.discard, self._restored)
+            if self._restored_path.exists():  # a backup, which the copy replaces
+                await asyncio.to_thread(restored_store.discard, self._restored_path)
             await self._write(
                 SiteRecord(self.record.left, founding=str(uuid.uuid4()), retirement_id=retirement_id)
             )

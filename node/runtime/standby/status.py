@@ -118,7 +118,7 @@ class StandbyStatus(BootstrapStatus):
             return Caller(local.user, local.grant.tags)
         answer = await holder.ask({"about": "login", "user": user, "password": password, "address": address})
         if answer is None:
-            return TryLater(unanswered(holder))
+            return TryLater(holder_silent_text(holder))
         if "refusal" in answer:
             return TryLater(answer["refusal"]) if answer["is_undecided"] else str(answer["refusal"])
         return Caller(answer["name"], tuple(answer["tags"]))
@@ -130,7 +130,7 @@ def scrub_of(holder: Holder) -> ScrubStatus | None:
     return read_row(ScrubStatus, fields) if fields else None
 
 
-def unanswered(holder: Holder) -> str:
+def holder_silent_text(holder: Holder) -> str:
     node = f"node {holder.state.node}" if holder.state.node else "the first node of peers"
     return (
         f"this node is of a standby, and {node}, which has the copy and its accounts, does not answer as one"

@@ -48,18 +48,18 @@ def watch(session: ClientSession) -> None:
 
 def recheck(session: ClientSession) -> None:
     """End at once what a client may not read. Its permissions are stored, or those of a token."""
-    _end(_forbidden(session, session.read_permissions()))
+    _end_forbidden(_forbidden(session, session.read_permissions()))
 
 
 class Revocation:
     """Attributes: seen: the `Accounts.change_count` up to which the subscriptions are checked."""
 
-    __slots__ = ("_context", "_sessions", "_stopped", "has_news", "seen", "timer_due_ms")
+    __slots__ = ("_context", "_sessions", "_stopped_subscriptions", "has_news", "seen", "timer_due_ms")
 
     def __init__(self, context: SessionContext, sessions: Mapping[int, ClientSession]) -> None:
         self._context = context
         self._sessions = sessions
-        self._stopped: deque[Forbidden] = deque()
+        self._stopped_subscriptions: deque[Forbidden] = deque()
         self.has_news = False  # call `tell_clients` in this turn
         self.seen, self.timer_due_ms = 0, NEVER_MS
         context.readers.on_unconfirmed = partial(Worker(context.requests).run, self._confirm)
@@ -76,15 +76,20 @@ class Revocation:
         for _, permission, error in _forbidden(session, session.read_permissions()):
             if permission.consumer is not None:
                 permission.consumer.suspend()
-            self._stopped.append((session, permission, error))
+            self._stopped_subscriptions.append((session, permission, error))
             self.has_news = True
 
     def tell_clients(self) -> None:
         """It follows the effects of a turn: a deleted user or vhost closes its clients with its own reason."""
         self.has_news = False
-        if len(self._stopped) > ENDS_AT_ONCE_MAX:
+        if len(self._stopped_subscriptions) > ENDS_AT_ONCE_MAX:
             self._context.timers.at(0, self)
-        _end([self._stopped.popleft() for _ in range(min(len(self._stopped), ENDS_AT_ONCE_MAX))])
+        _end_forbidden(
+            [
+                self._stopped_subscriptions.popleft()
+                for _ in range(min(len(self._stopped_subscriptions), ENDS_AT_ONCE_MAX))
+            ]
+        )
 
     def on_timer(self, _now_ms: int) -> None:
         self.has_news = True
@@ -95,10 +100,10 @@ class Revocation:
             for conn in list(islice(unconfirmed, CONFIRMATIONS_PER_S_MAX * TICK_MS // 1000)):
                 del unconfirmed[conn]
                 if (session := self._sessions.get(conn)) is not None:
-                    self._context.requests.run(_ask_again, session, session=session)
+                    self._context.requests.run(_recheck_permissions, session, session=session)
 
 
-def _ask_again(task: Task, session: ClientSession) -> Script:
+def _recheck_permissions(task: Task, session: ClientSession) -> Script:
     """Only a refusal ends a subscription: a server that does not answer ends none."""
     grant = session.grant
     assert isinstance(grant, RemoteGrant)
@@ -107,14 +112,14 @@ def _ask_again(task: Task, session: ClientSession) -> Script:
     def check() -> list[Forbidden]:
         return _forbidden(session, [of_vhost, *session.read_permissions()])
 
-    _end((yield from decided(task, session, partial(grant.reconsider, check))))
+    _end_forbidden((yield from decided(task, session, partial(grant.reconsider, check))))
 
 
 def _forbidden(session: ClientSession, permissions: Iterable[ReadPermission]) -> list[Forbidden]:
     return [(session, each, error) for each in permissions if (error := each.check()) is not None]
 
 
-def _end(forbidden: Iterable[Forbidden]) -> None:
+def _end_forbidden(forbidden: Iterable[Forbidden]) -> None:
     for session, permission, error in forbidden:
         if not (session.ended or session.is_ending or session.core.closing):
             session.context.outputs.append(RequestRefused(session.conn, f"deliveries end: {error.text}"))

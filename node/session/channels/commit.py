@@ -36,10 +36,10 @@ from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
 from node.session.publishing.bundle import Bundle
 
-Settled = dict[Settler, list[Settle]]
+SettlesByHolder = dict[Settler, list[Settle]]
 
 
-class TakenBack(PreconditionFailed):
+class DeliveryTakenBack(PreconditionFailed):
     """A commit has lost a delivery. `is_partial`: only after its first round, as when a receiver is ended by force."""
 
     def __init__(self, *, is_partial: bool) -> None:
@@ -66,7 +66,7 @@ class _Queues:
 
     __slots__ = ("_settled", "bundles")
 
-    def __init__(self, bundles: list[Bundle], settled: Settled) -> None:
+    def __init__(self, bundles: list[Bundle], settled: SettlesByHolder) -> None:
         self.bundles, self._settled = bundles, settled
 
     def __iter__(self) -> Iterator[int]:
@@ -82,8 +82,8 @@ class _Queues:
 def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     """It ends when every group has its part on a majority of disks.
 
-    Raises `TakenBack`, or another 406 if full queues have refused messages. The caller must then end the channel, or
-    return the deliveries that are left in `transaction.settled`: their timeouts may be suspended.
+    Raises `DeliveryTakenBack`, or another 406 if full queues have refused messages. The caller must then end the
+    channel, or return the deliveries that are left in `transaction.settled`: their timeouts may be suspended.
     """
     transaction.check()
     replies = _Replies(channel, transaction)
@@ -114,7 +114,7 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
     if not channel.session.node.lease.is_valid:  # like a confirm; see `Receipt`
         yield from channel.session.context.metadata_sync.await_current(channel)
     if replies.is_taken_back:
-        raise TakenBack(is_partial=replies.is_prepared)
+        raise DeliveryTakenBack(is_partial=replies.is_prepared)
     if replies.has_failed:
         raise PreconditionFailed("partial tx completion")
 
@@ -131,7 +131,7 @@ def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _Queues) -
         del moves.transactions[replies]
 
 
-def _by_group(settled: Settled, bundles: list[Bundle]) -> dict[int, _Settlements]:
+def _by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> dict[int, _Settlements]:
     """A delivery that the transaction returns is not required: if it was taken back, that is done already."""
     groups: dict[int, _Settlements] = {}
     unique: set[int] = set()
@@ -183,7 +183,11 @@ def _commit_in_rounds(
             submit(replies, messages, part, part)
             yield
             if not replies.has_failed:
-                _release(_take(transaction, {holder for each in part.values() for holder in each.holders}))
+                _release(
+                    _take_settlements(
+                        transaction, {holder for each in part.values() for holder in each.holders}
+                    )
+                )
 
 
 def _can_pivot(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
@@ -193,10 +197,10 @@ def _can_pivot(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
     )
 
 
-def _take(transaction: Transaction, holders: Container[int]) -> Settled:
+def _take_settlements(transaction: Transaction, holders: Container[int]) -> SettlesByHolder:
     """Remove the settlements of some holders from a transaction, and return them."""
-    taken: Settled = {}
-    kept: Settled = {}
+    taken: SettlesByHolder = {}
+    kept: SettlesByHolder = {}
     for channel, events in transaction.settled.items():
         for event in events:
             inside: Deliveries = []
@@ -210,7 +214,7 @@ def _take(transaction: Transaction, holders: Container[int]) -> Settled:
     return taken
 
 
-def _release(settled: Settled) -> None:
+def _release(settled: SettlesByHolder) -> None:
     for settler, events in settled.items():
         for event in events:
             release(settler, event.deliveries, event.outcome)

@@ -30,7 +30,7 @@ from node.session.access.access_control import consume_error, require_access
 from node.session.access.remote_checks import decided
 from node.session.access.remote_grant import RemoteGrant
 from node.session.channels.channel import ClientChannel
-from node.session.channels.consumer_arguments import ConsumerArguments, Reading
+from node.session.channels.consumer_arguments import ConsumerArguments, StreamReadOptions
 from node.session.channels.events import consumer_created
 from node.session.channels.holder import ConsumerOptions, Holder, ReplyConsumer
 from node.session.clients.client import ClientSession
@@ -112,7 +112,7 @@ def _start_consumer(
         priority, timeout_ms = arguments.integer("x-priority"), arguments.integer("x-consumer-timeout")
         if options.link and record.settings.is_stream:  # by this text, the link learns that it is one
             raise PreconditionFailed(f"invalid arg 'x-warren-link' for {arguments.queue}: it is a stream")
-        reading = _reading(record, options, arguments)
+        reading = _stream_read_options(record, options, arguments)
         if reading is not None and reading.name and reading.partition is None:  # a group stores no offset
             yield from session.context.stream_names.admit(channel, record, reading.name)
             group = (yield from await_move(channel, record)).group
@@ -160,7 +160,7 @@ def _check_exclusive(channel: ClientChannel, name: str) -> Script:
         raise error
 
 
-def _check_start(channel: ClientChannel, consumer: ClientConsumer, reading: Reading | None) -> None:
+def _check_start(channel: ClientChannel, consumer: ClientConsumer, reading: StreamReadOptions | None) -> None:
     """Only a given or stored offset can lie beyond the end. A member of a group begins at the end at the latest."""
     if isinstance(consumer, StreamReader) and reading is not None and reading.partition is None:
         offset = reading.start.value if reading.start.whence is Whence.OFFSET else 0
@@ -168,7 +168,9 @@ def _check_start(channel: ClientChannel, consumer: ClientConsumer, reading: Read
             consumer.start_check = StartCheck(channel.requests, consumer, offset, reading.name)
 
 
-def _reading(record: QueueRecord, options: ConsumerOptions, arguments: ConsumerArguments) -> Reading | None:
+def _stream_read_options(
+    record: QueueRecord, options: ConsumerOptions, arguments: ConsumerArguments
+) -> StreamReadOptions | None:
     if record.settings.is_stream:
         return options.reading or arguments.reading(options.filter)
     if options.reading is not None:
@@ -208,7 +210,7 @@ def _check_again(session: ClientSession, name: str, bound: BindingRecord | None 
 
 
 def _consumer_class(
-    channel: ClientChannel, name: str, options: ConsumerOptions, reading: Reading | None
+    channel: ClientChannel, name: str, options: ConsumerOptions, reading: StreamReadOptions | None
 ) -> Callable[..., ClientConsumer]:
     if reading is None:
         if options.link:
@@ -239,7 +241,7 @@ def _open_reply_queue(channel: ClientChannel, tag: str, *, no_ack: bool) -> tupl
     return group, uid
 
 
-def _attach_command(reading: Reading | None, request_id: int, **fields: Any) -> commands.Parts:
+def _attach_command(reading: StreamReadOptions | None, request_id: int, **fields: Any) -> commands.Parts:
     command = commands.attach(request_id, **fields)
     if reading is None:
         return command
@@ -291,7 +293,7 @@ def _attach_link(
     guard.replace(charges.LINK_CONSUMER, key)
     if refusal := (yield from guard.admit(channel, charges.LINK_CONSUMER)):
         raise ResourceError(refusal)
-    guard.leave_behind(channel.session, charges.LINK_CONSUMER, key)
+    guard.keep_reserved(channel.session, charges.LINK_CONSUMER, key)
     if (record := node.metadata.topology.queue_by_uid(consumer.uid)) is not None:
         group = consumer.group = (yield from await_move(channel, record)).group
     channel.join(group)
@@ -352,14 +354,14 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
         session.node.query_queue(record.group, record.uid, channel.request(record.group))
         yield
         if session.node.is_empty(record.group, record.uid):
-            _found_nothing(channel, getter)
+            _count_empty_get(channel, getter)
             return None
         record = yield from find_queue(channel, name)  # it may have moved meanwhile
         getter = _getter_of(channel, record)
     while True:
         session.context.moves.users[getter] = (record.uid,)
         try:
-            return (yield from _take(channel, record, getter, no_ack=no_ack))
+            return (yield from _get_message(channel, record, getter, no_ack=no_ack))
         except _GaveWay:
             pass
         finally:
@@ -369,7 +371,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
         getter = _getter_of(channel, record)
 
 
-def _take(
+def _get_message(
     channel: ClientChannel, record: QueueRecord, getter: Getter, *, no_ack: bool
 ) -> Generator[None, Any, Got | None]:
     session = channel.session
@@ -385,7 +387,7 @@ def _take(
             if isinstance(value, Rejection):
                 raise rejection_error(session, value, record.name)
             if not isinstance(value, GetResult):
-                _found_nothing(channel, getter)
+                _count_empty_get(channel, getter)
                 return None
             result = getter.keep(value)
         if channel.is_silenced:
@@ -404,7 +406,7 @@ def _take(
             return None
         else:
             if session.context.output_budget.may_send(session) or _is_spared(channel, data, offset):
-                _sent(channel, getter, result, no_ack=no_ack)
+                _count_get(channel, getter, result, no_ack=no_ack)
                 if session.vhost in session.context.firehose.vhosts:
                     channel.copy_delivered(record.name, data, offset, result.slice)
                 return getter.id, result, data, offset
@@ -412,7 +414,7 @@ def _take(
             yield from _await_output_budget(channel, getter, result)
 
 
-def _found_nothing(channel: ClientChannel, getter: Getter) -> None:
+def _count_empty_get(channel: ClientChannel, getter: Getter) -> None:
     getter.is_dry = True
     for counted in channel.holders[getter.id].traffic:
         counted.get_empty += 1
@@ -473,7 +475,7 @@ def _check_get(channel: ClientChannel, record: QueueRecord) -> None:
         channel.checked_get = checked
 
 
-def _sent(channel: ClientChannel, getter: Getter, result: GetResult, *, no_ack: bool) -> None:
+def _count_get(channel: ClientChannel, getter: Getter, result: GetResult, *, no_ack: bool) -> None:
     if getter.id in (notes := channel.session.context.consumers.notes).by_holder:
         notes.sent(channel.session, getter.id, "", result.slice)
     getter.sent(result, no_ack=no_ack)

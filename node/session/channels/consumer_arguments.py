@@ -9,13 +9,13 @@ from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, 
 from node.errors import PreconditionFailed
 from node.message import codec
 from node.message.field_types import FieldValue, Table, Timestamp, type_name
-from node.session.delivery.filtered_reader import RecordFilter, both
+from node.session.delivery.filtered_reader import RecordFilter, combine_filters
 
 FILTER_HEADER: Final = b"x-stream-filter-value"
 _PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
 
 
-class Reading(NamedTuple):
+class StreamReadOptions(NamedTuple):
     """What a consumer asks of a stream. The stream stores its offset under `name`, unless that is empty.
 
     With a `partition`, `name` is that of its group instead; see `Member`. `in_chunks`: it is a `ChunkReader`.
@@ -43,7 +43,7 @@ class ConsumerArguments(NamedTuple):
             raise self._invalid(key, f"{{value_negative,{value}}}")
         return value
 
-    def reading(self, further: RecordFilter | None = None) -> Reading:
+    def reading(self, further: RecordFilter | None = None) -> StreamReadOptions:
         if "x-priority" in self.table:
             raise PreconditionFailed(
                 f"invalid arg 'x-priority' for {self.queue} of queue type rabbit_stream_queue"
@@ -53,7 +53,7 @@ class ConsumerArguments(NamedTuple):
             raise self._invalid(
                 "x-stream-offset", '"expected first, last, next, an offset, a timestamp or an age"'
             )
-        return Reading(start, self._name(), both(self._filter(), further))
+        return StreamReadOptions(start, self._name(), combine_filters(self._filter(), further))
 
     def _name(self) -> bytes:
         if "x-stream-consumer" not in self.table:

@@ -4,10 +4,10 @@ from typing import NamedTuple
 
 from node.broker.metadata.records import BindingRecord
 from node.message.field_types import Table
-from node.session.channels.consumer_arguments import Reading
+from node.session.channels.consumer_arguments import StreamReadOptions
 from node.session.delivery.filtered_reader import RecordFilter
 from node.session.delivery.getter import Getter
-from node.session.delivery.progress import Progress
+from node.session.delivery.progress import AckProgress
 from node.session.monitoring.counters import Traffic
 
 
@@ -27,7 +27,7 @@ class ConsumerOptions(NamedTuple):
     filter: RecordFilter | None = None
     bound: BindingRecord | None = None
     is_pinned: bool = False
-    reading: Reading | None = None
+    reading: StreamReadOptions | None = None
 
 
 class Holder(NamedTuple):
@@ -41,7 +41,7 @@ class Holder(NamedTuple):
     queue: str
     traffic: tuple[Traffic, Traffic, Traffic]
     options: ConsumerOptions
-    progress: Progress
+    progress: AckProgress
     getter: Getter | None = None
     is_single_active: bool = False
 

@@ -31,11 +31,11 @@ from node.session.monitoring.stats import consumer_row
 from node.session.pending_requests import Script, Task
 
 Channel = TypeVar("Channel", bound=ClientChannel)
-Own = TypeVar("Own")
+EventT = TypeVar("EventT")
 
 
-class SessionWithChannels(ClientSession, Generic[Channel, Own]):
-    """`channels` are by their ids. `Own` is the closed union of the events that only its protocol has."""
+class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
+    """`channels` are by their ids. `EventT` is the closed union of the events that only its protocol has."""
 
     __slots__ = ("_is_clean", "channels")
 
@@ -46,7 +46,7 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
         self._is_clean: bool | None = None  # as `_leave` was told; None: the client stays
 
     @abstractmethod
-    def _control(self, event: Own) -> None: ...
+    def _control(self, event: EventT) -> None: ...
 
     def _word_refusal(self, error: AmqpError) -> AmqpError:
         """The error with which a refused login closes the connection."""
@@ -89,7 +89,7 @@ class SessionWithChannels(ClientSession, Generic[Channel, Own]):
             self.touch()
 
     def _handle_other(
-        self, event: Own | ChannelClosing | ChannelClosed | ConnectionClosing | ConnectionClosed
+        self, event: EventT | ChannelClosing | ChannelClosed | ConnectionClosing | ConnectionClosed
     ) -> None:
         """The core reads ahead, so a channel may have ended before its last events."""
         match event:

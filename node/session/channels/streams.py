@@ -25,11 +25,11 @@ from node.message.field_types import Table
 from node.session.access.access_control import require_access
 from node.session.channels.channel import ClientChannel
 from node.session.channels.consume import consume
-from node.session.channels.consumer_arguments import Reading, filter_by
+from node.session.channels.consumer_arguments import StreamReadOptions, filter_by
 from node.session.channels.holder import ConsumerOptions
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
-from node.session.delivery.chunk_reader import ChunkReader, trimming
+from node.session.delivery.chunk_reader import ChunkReader, edge_only_filter
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.named import NamedPublisher
@@ -124,7 +124,7 @@ def read_chunks(
 
     Args:
         values: of a filter; see `filter_by`. Empty: there is none.
-        takes_misses: a chunk may have messages that do not match; see `trimming`.
+        takes_misses: a chunk may have messages that do not match; see `edge_only_filter`.
         group: the name of its group of single active consumers. Empty: it reads by itself.
         partition: the index of the stream in the super stream that the group reads; -1: there is none.
         arguments: are only shown.
@@ -137,8 +137,8 @@ def read_chunks(
     yield from find_stream(channel, name)
     record_filter = filter_by(values, match_unfiltered=match_unfiltered) if values else None
     if record_filter and takes_misses:
-        record_filter = trimming(record_filter)
-    reading = Reading(start, group, record_filter, partition if group else None, in_chunks=True)
+        record_filter = edge_only_filter(record_filter)
+    reading = StreamReadOptions(start, group, record_filter, partition if group else None, in_chunks=True)
     yield from consume(channel, name, tag, ConsumerOptions(arguments or {}, no_ack=True, reading=reading))
     reader = channel.consumers[tag]
     assert isinstance(reader, ChunkReader)

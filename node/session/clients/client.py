@@ -10,7 +10,7 @@ from typing import Any, Final, Literal, NamedTuple
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.connection.lifecycle import ENDING, LOGGING_IN, ProtocolConnection
+from node.connection.lifecycle import ENDING_STATES, LOGGING_IN, ProtocolConnection
 from node.errors import AccessRefused, AmqpError, InternalError
 from node.limits import NEVER_MS, RELEASE_TIMEOUT_MS
 from node.message.field_types import Table, shown
@@ -215,7 +215,7 @@ class ClientSession(ClientConnection):
         }
 
     def _shown_state(self) -> str:
-        if self.core.state in ENDING:
+        if self.core.state in ENDING_STATES:
             return "closing"
         if self.context.pressure.is_blocked(self):
             return "blocked"

@@ -51,7 +51,7 @@ class Timer:
 class Timers:
     """`has_unread` tells whether input of a connection waits for the node. Then the client is not late."""
 
-    __slots__ = ("_buckets", "_closes", "_dropped", "_node", "_times", "faults", "has_unread")
+    __slots__ = ("_buckets", "_closes", "_dropped_count", "_node", "_times", "faults", "has_unread")
 
     def __init__(self, node: NodeInterface, paced: closes.Closes) -> None:
         self._closes = paced
@@ -60,7 +60,7 @@ class Timers:
         self.has_unread: Callable[[int], bool] = lambda _: False
         self._buckets: dict[int, dict[TimerTarget, Owner | None]] = {}  # by the time of each bucket
         self._times: list[int] = []  # a heap of the same times
-        self._dropped = 0  # timers since the empty buckets were dropped
+        self._dropped_count = 0  # timers since the empty buckets were dropped
 
     def at(self, due_ms: int, target: TimerTarget, owner: Owner | None = None) -> None:
         """Fire the target's timer at `due_ms`, unless it is set to fire earlier. A bug in it ends `owner`."""
@@ -83,14 +83,14 @@ class Timers:
         if target.timer_due_ms != NEVER_MS:
             del self._buckets[target.timer_due_ms][target]
             target.timer_due_ms = NEVER_MS
-            self._dropped += 1
-            if self._dropped > len(self._buckets) // 2 + EMPTY_BUCKETS_MAX:
+            self._dropped_count += 1
+            if self._dropped_count > len(self._buckets) // 2 + EMPTY_BUCKETS_MAX:
                 self._drop_empty_buckets()
 
     def _drop_empty_buckets(self) -> None:
         """A keep alive may last 18 hours, and each client that has left would hold its bucket for as long."""
         self._buckets = {due_ms: bucket for due_ms, bucket in self._buckets.items() if bucket}
-        self._times[:], self._dropped = sorted(self._buckets), 0
+        self._times[:], self._dropped_count = sorted(self._buckets), 0
 
     @property
     def due_ms(self) -> int:

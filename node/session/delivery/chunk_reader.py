@@ -7,8 +7,8 @@ messages without credit wait here, as slices. The window never shrinks; flow_con
 from collections import deque
 from typing import Any, Final, Protocol, cast
 
-from node.broker.effects import Dated, Slice, TurnChanged
-from node.broker.queues.streams.commands import Seek, answer_turn
+from node.broker.effects import ActiveConsumerChanged, DeliveryTimes, Slice
+from node.broker.queues.streams.commands import Seek, answer_activation
 from node.broker.queues.streams.readers import WINDOW_MAX
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import UNLIMITED
@@ -29,11 +29,11 @@ class ChunkWriter(Protocol):
     def chunk_credit(self) -> int:
         """It falls as slices are written. Flush the reader when it has risen."""
 
-    def ask_turn(self, reader: "ChunkReader", *, is_active: bool) -> None:
-        """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_turn`."""
+    def request_activation(self, reader: "ChunkReader", *, is_active: bool) -> None:
+        """Tell the client to begin or to stop, and pass its answer to `ChunkReader.answer_activation`."""
 
 
-def trimming(record_filter: RecordFilter) -> RecordFilter:
+def edge_only_filter(record_filter: RecordFilter) -> RecordFilter:
     """A filter that skips only the misses before the first match and behind the last. Any other would cut a chunk."""
 
     def test(data: bytes, offset: int, count: int) -> bytes:
@@ -55,7 +55,7 @@ class ChunkReader(FilteredReader):
         last_offset: the newest one that the stream had when it last assigned messages.
     """
 
-    __slots__ = ("_asked", "_is_filtered", "_start", "_times", "is_active", "last_offset")
+    __slots__ = ("_is_filtered", "_pending_activation", "_start", "_times", "is_active", "last_offset")
 
     reads_chunks = True
 
@@ -71,8 +71,8 @@ class ChunkReader(FilteredReader):
         super().__init__(session, cast("RecordFilter", record_filter), *args, **options)
         self._is_filtered = record_filter is not None
         self._start = start
-        self._times: deque[tuple[int, int]] = deque()  # as in `Dated`
-        self._asked: TurnChanged | None = None
+        self._times: deque[tuple[int, int]] = deque()  # as in `DeliveryTimes`
+        self._pending_activation: ActiveConsumerChanged | None = None
         self.is_active = not is_member
         self.last_offset = 0
 
@@ -82,7 +82,8 @@ class ChunkReader(FilteredReader):
 
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
         end_id = slices[-1].first_id + slices[-1].count
-        self.last_offset = max(self.last_offset, end_id - 2)  # the stream may have grown behind the `Dated`
+        # The stream may have grown behind the `DeliveryTimes`.
+        self.last_offset = max(self.last_offset, end_id - 2)
         window = min(max(self._credit, CHUNKS_MIN) * (end_id - slices[0].first_id) // len(slices), WINDOW_MAX)
         if window > self.window and self.writer is not None:
             self.resize(min(2 * window, WINDOW_MAX))
@@ -100,7 +101,7 @@ class ChunkReader(FilteredReader):
                 break
         return has_sent
 
-    def dated(self, effect: Dated) -> None:
+    def dated(self, effect: DeliveryTimes) -> None:
         times = self._times
         while times and times[-1][0] >= effect.times[0][0]:  # ids come again after a rewind
             times.pop()
@@ -118,15 +119,15 @@ class ChunkReader(FilteredReader):
         while len(times) > 1 and times[1][0] <= next_id:
             times.popleft()
 
-    def turn_changed(self, effect: TurnChanged) -> None:
+    def on_activation_changed(self, effect: ActiveConsumerChanged) -> None:
         """The group has taken back all that it had assigned, and the next ids may be lower."""
-        self._asked, self.is_active, self.read_ahead = effect, False, ReadAheadBuffer()
+        self._pending_activation, self.is_active, self.read_ahead = effect, False, ReadAheadBuffer()
         if self.writer is not None:
-            cast("ChunkWriter", self.writer).ask_turn(self, is_active=effect.is_active)
+            cast("ChunkWriter", self.writer).request_activation(self, is_active=effect.is_active)
 
-    def answer_turn(self, start: Seek | None = None) -> None:
+    def answer_activation(self, start: Seek | None = None) -> None:
         """Submit the client's answer, behind the offsets that it has stored. One that nobody waits for is ignored."""
-        asked, self._asked = self._asked, None
+        asked, self._pending_activation = self._pending_activation, None
         if asked is not None and self.writer is not None:
             self.is_active = asked.is_active
-            self._submit(answer_turn(self.id, start or self._start))
+            self._submit(answer_activation(self.id, start or self._start))

@@ -11,7 +11,7 @@ is exact: it begins closed, and shrinks before each settlement.
 from collections.abc import Generator
 from typing import Any, Final, Protocol
 
-from node.broker.effects import Pending, QueueState
+from node.broker.effects import PendingSupply, QueueState
 from node.broker.queues import commands
 from node.broker.queues.commands.internal import query_pending
 from node.broker.queues.streams.readers import TURN_SLICES
@@ -26,7 +26,7 @@ from node.session.pending_requests import Script, Task
 POLL_MS: Final = SLOW_MS // 2
 """A consumer's window is closed when it has had no credit from one poll to the next."""
 DRAIN_POLLS_MAX: Final = AGE_MS_MAX // POLL_MS
-"""A drain waits so often at `Pending.HELD`. A dead node may have read messages ahead, or the queue may be paused."""
+"""A drain waits so often at `PendingSupply.HELD`. A dead node may have read ahead, or the queue may be paused."""
 ASSIGNED_MAX: Final = NARROW_WINDOW
 """Of a larger credit, the group learns only so much at a time."""
 
@@ -223,13 +223,13 @@ class ClientCredit:
         is_current = (group, flows) == (consumer.group, self._flows) and not consumer.is_rewinding
         # In an ordered queue, the acks of presettled messages release further keys.
         may_go_on = consumer.assigned_count > before and (
-            pending is not Pending.NOTHING or consumer.is_ordered
+            pending is not PendingSupply.NOTHING or consumer.is_ordered
         )
         if may_go_on or consumer.read_ahead.count or not (self._link.is_draining and is_current):
             self._advance(consumer)
-        elif pending is Pending.COMING:
+        elif pending is PendingSupply.COMING:
             self._poll()
-        elif pending is Pending.HELD and self._drain_polls < DRAIN_POLLS_MAX:
+        elif pending is PendingSupply.HELD and self._drain_polls < DRAIN_POLLS_MAX:
             self._drain_polls += 1
             self._poll()
         elif self.is_exact:
@@ -252,10 +252,10 @@ class ClientCredit:
             self._session.node.submit(consumer.group, commands.resize(consumer.id, consumer.open_window))
             self._advance(consumer)
 
-    def _query_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
-        return Pending((yield from task.ask(consumer.group, query_pending, consumer.id)))
+    def _query_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, PendingSupply]:
+        return PendingSupply((yield from task.ask(consumer.group, query_pending, consumer.id)))
 
-    def _guess_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, Pending]:
+    def _guess_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, PendingSupply]:
         """For a group of release 0.5. More may come unless a round brings nothing.
 
         In a busy queue none does. There a later round is enough that has filled neither the window nor an entry.
@@ -275,8 +275,8 @@ class ClientCredit:
             state = next((each for each in replies if isinstance(each, QueueState)), QueueState(0, 0))
             has_ready = state.ready > 0 and not (record.settings.single_active and state.consumers > 1)
         if consumer.assigned_count - before >= few:
-            return Pending.COMING
-        return Pending.HELD if has_ready else Pending.NOTHING
+            return PendingSupply.COMING
+        return PendingSupply.HELD if has_ready else PendingSupply.NOTHING
 
     def _end_drain(self, consumer: ClientConsumer) -> None:
         consumer.close_window()

@@ -24,7 +24,7 @@ from node.broker.version import Behaviour
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
-from node.session.delivery.progress import Progress, Stopwatch
+from node.session.delivery.progress import AckProgress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords, join
 from node.session.faults import Faults
@@ -87,7 +87,7 @@ class SharedCredit(Protocol):
     def sent(self, consumer: int, count: int, /) -> None: ...
 
 
-class ReadingAhead(Protocol):
+class BufferedGetter(Protocol):
     """A `Getter` with messages in its read-ahead buffer."""
 
     def tick(self, now_ms: int) -> None: ...
@@ -222,7 +222,7 @@ class Consumers:
         self.due: dict[ClientConsumer, None] = {}
         self.resting: dict[ClientConsumer, None] = {}
         self.fed: dict[ClientConsumer, None] = {}
-        self.getters: dict[int, ReadingAhead] = {}
+        self.getters: dict[int, BufferedGetter] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 
     @property
@@ -336,7 +336,7 @@ class ClientConsumer:
         self.unacked = 0
         self.is_ordered = self.may_be_scheduled = False
         self.read_ahead = ReadAheadBuffer()
-        self.progress = Progress(consumers.stopwatch)
+        self.progress = AckProgress(consumers.stopwatch)
         self.depth = 0  # of the read-ahead, as last submitted to the group
         self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
         self._batched_acks = 0  # number of acks that may still be batched
@@ -465,7 +465,7 @@ class ClientConsumer:
             if self not in self._consumers.resting:
                 self._consumers.due[self] = None
             return False
-        if not self._consumers.output_budget.may_send(session) and not (portion := self._portion(session)):
+        if not self._consumers.output_budget.may_send(session) and not (portion := self._allowance(session)):
             session.stalled[self.id] = self
             return False
         credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
@@ -543,7 +543,7 @@ class ClientConsumer:
             buffer.put_back(each)
         return None
 
-    def _portion(self, session: ClientConnection) -> int:
+    def _allowance(self, session: ClientConnection) -> int:
         """How many messages it may write while the output budget is used up."""
         buffer, consumers = self.read_ahead, self._consumers
         if not buffer.count or session.unread_bytes or buffer.next_id == self._large_id:

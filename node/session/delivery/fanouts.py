@@ -20,10 +20,10 @@ WRITE_CONSUMERS: Final = 10
 WRITE_MESSAGES: Final = 40
 WRITE_BYTES: Final = 40 << 10
 """So many further consumers, messages or bytes of a connection count as a further write."""
-RESTING_MIN = 256
+PAUSE_CONSUMERS_MIN = 256
 """Consumers rest when so many have been served in one wave: within a tick, or while others waited for their turn."""
 WRITES_PER_MS: Final = 10
-REST_MS_MAX: Final = 250
+PAUSE_MS_MAX: Final = 250
 """The rest counts from the end of the wave, and ends with a tick."""
 WAVE_MS_MAX: Final = 2_000
 """A wave ends then, even if ever new consumers become due."""
@@ -34,24 +34,32 @@ SLICES_MAX = 256
 class Fanouts:
     """One for each node. It serves `Consumers.due` in order."""
 
-    __slots__ = ("_consumers", "_extended", "_latest", "_served", "_since_ms", "_until_ms")
+    __slots__ = (
+        "_consumers",
+        "_extended_slices",
+        "_latest_slices",
+        "_served_consumer_ids",
+        "_since_ms",
+        "_until_ms",
+    )
 
     def __init__(self, consumers: Consumers) -> None:
         self._consumers = consumers
-        self._latest: SharedSlices | None = None  # the next effect may have the same slices
-        self._extended: dict[SharedSlices, SharedSlices] = {}  # earlier ones, with the latest behind them
-        self._served: set[int] = set()  # the ids of consumers
+        self._latest_slices: SharedSlices | None = None  # the next effect may have the same slices
+        # Earlier ones, with the latest behind them.
+        self._extended_slices: dict[SharedSlices, SharedSlices] = {}
+        self._served_consumer_ids: set[int] = set()  # the ids of consumers
         self._since_ms = 0  # when the first of them was served
         self._until_ms = 0  # when their wave last left some due
 
     def assign(self, group: int, effect: DeliverMany) -> None:
         """Put the messages into the buffers of their consumers."""
-        consumers, new = self._consumers, self._latest
+        consumers, new = self._consumers, self._latest_slices
         if new is None or new.group != group or new.slices != effect.slices:
-            new = self._latest = SharedSlices(group, effect.slices)
-            self._extended = {}
-        by_id, fed, due, extended = consumers.by_id, consumers.fed, consumers.due, self._extended
-        resting = self._served if self._is_rest() else ()
+            new = self._latest_slices = SharedSlices(group, effect.slices)
+            self._extended_slices = {}
+        by_id, fed, due, extended = consumers.by_id, consumers.fed, consumers.due, self._extended_slices
+        resting = self._served_consumer_ids if self._is_pausing() else ()
         overdue = []
         for number, first_id in zip(effect.consumers, effect.first_ids, strict=True):
             consumer = by_id.get(number)
@@ -79,18 +87,18 @@ class Fanouts:
 
     def tick(self) -> None:
         """End a rest that is over."""
-        if self._served and not (self._is_amid_wave() or self._is_rest()):
+        if self._served_consumer_ids and not (self._is_amid_wave() or self._is_pausing()):
             consumers = self._consumers
             consumers.due.update(consumers.resting)
             consumers.resting.clear()
-            self._served.clear()
+            self._served_consumer_ids.clear()
 
     def _is_amid_wave(self) -> bool:
         return bool(self._consumers.due) and self._consumers.node.clock.now_ms - self._since_ms < WAVE_MS_MAX
 
-    def _is_rest(self) -> bool:
-        count, passed_ms = len(self._served), self._consumers.node.clock.now_ms - self._until_ms
-        return count >= RESTING_MIN and passed_ms < min(count // WRITES_PER_MS, REST_MS_MAX)
+    def _is_pausing(self) -> bool:
+        count, passed_ms = len(self._served_consumer_ids), self._consumers.node.clock.now_ms - self._until_ms
+        return count >= PAUSE_CONSUMERS_MIN and passed_ms < min(count // WRITES_PER_MS, PAUSE_MS_MAX)
 
     def step(self) -> None:
         """Serve those that have waited longest."""
@@ -104,7 +112,7 @@ class Fanouts:
         consumers, writes, conns = self._consumers, 0.0, set[int]()
         locator, due, now_ms = consumers.locator, consumers.due, consumers.stopwatch.now_ms()
         read: dict[SharedSlices, SharedRecords | None] = {}
-        if not self._served:
+        if not self._served_consumer_ids:
             self._since_ms = self._until_ms = consumers.node.clock.now_ms
         for consumer in served:
             due.pop(consumer, None)
@@ -122,7 +130,7 @@ class Fanouts:
                     writes += len(shared.slices) // WRITE_MESSAGES
                 records = None if shared is None else read[shared]
                 if records is not None and consumer.send_shared(records, now_ms):
-                    self._served.add(consumer.id)
+                    self._served_consumer_ids.add(consumer.id)
                     writes += records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
                 else:
                     writes += consumer.read_ahead.slice_count
@@ -134,7 +142,7 @@ class Fanouts:
                 break
         if not due:
             due.clear()  # an emptied dict keeps its table
-            self._latest, self._extended = None, {}
+            self._latest_slices, self._extended_slices = None, {}
 
     def _contain(self, consumer: ClientConsumer, error: Exception) -> None:
         self._consumers.faults.contain(consumer.writer.session if consumer.writer else None, error)

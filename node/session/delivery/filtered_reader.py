@@ -25,7 +25,7 @@ STEP_BYTES: Final = 2048
 """Each stretch of misses takes so much of the connection's budget for a turn. So do all bytes that are tested."""
 
 
-def both(one: RecordFilter | None, other: RecordFilter | None) -> RecordFilter | None:
+def combine_filters(one: RecordFilter | None, other: RecordFilter | None) -> RecordFilter | None:
     if one is None or other is None:
         return one or other
     return lambda *records: bytes(map(min, one(*records), other(*records)))

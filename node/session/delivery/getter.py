@@ -8,7 +8,7 @@ from node.broker.effects import GetResult
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.consumer import Consumers
-from node.session.delivery.progress import Progress
+from node.session.delivery.progress import AckProgress
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
 
 
@@ -42,14 +42,14 @@ class Getter:
         self._sent_id = 0  # the delivery id of the last message that was sent to the client
         self.unacked = self.peak = 0
         self.is_dry, self.has_moved, self.is_urgent = True, False, False
-        self.progress = Progress(consumers.stopwatch)
+        self.progress = AckProgress(consumers.stopwatch)
         self.id = consumers.node.next_consumer_id()
         self.group = group
         self.uid = uid
 
     def take(self) -> GetResult | None:
         """Return the next message from the read-ahead buffer; None: it is empty."""
-        return self._next() if self._buffer.count else None
+        return self._next_result() if self._buffer.count else None
 
     def request(self, request_id: int) -> None:
         """Request the next message from the group, and some to read ahead if the client is fast."""
@@ -68,7 +68,7 @@ class Getter:
         self._remaining, self.is_dry = got.remaining, False
         if got.ahead:
             self._consumers.getters[self.id] = self
-        return self._next()
+        return self._next_result()
 
     def put_back(self, got: GetResult) -> None:
         """Return the message for the client to its queue, with all that follow it."""
@@ -114,6 +114,6 @@ class Getter:
         # The group removes a getter that holds nothing. Then the delivery ids restart.
         return commands.rewind(self.id, self._sent_id + 1 if self.unacked else 1)
 
-    def _next(self) -> GetResult:
+    def _next_result(self) -> GetResult:
         self._taken_count += 1
         return GetResult(self._buffer.take(1), self._remaining + self._buffer.count)

@@ -62,7 +62,7 @@ class Outlines:
         self.by_entry: dict[_Key, _Outline] = {}
         self.reads: dict[_Key, int] = {}
         self._data: dict[_Key, bytes] = {}
-        self._used: dict[_Key, None] = {}
+        self._recently_used: dict[_Key, None] = {}
         self.outline_bytes = self.data_bytes = 0
 
     def tick(self, now_ms: int, budget_bytes: int) -> None:
@@ -70,9 +70,9 @@ class Outlines:
         self._budget_bytes = budget_bytes
         self._evict_data()
         if now_ms - self._swept_ms >= SWEEP_MS:
-            for key in [key for key in self.by_entry if key not in self._used]:
+            for key in [key for key in self.by_entry if key not in self._recently_used]:
                 self._drop(key)
-            self._swept_ms, self._used, self.reads = now_ms, {}, {}
+            self._swept_ms, self._recently_used, self.reads = now_ms, {}, {}
 
     def find(self, group: int, index: int, place: int, count: int) -> tuple[bytes, int] | None:
         """The records of `count` messages from a place on, and when the first was due.
@@ -88,7 +88,7 @@ class Outlines:
         passed = place - places[at]
         if not 0 <= passed < messages:
             return None
-        self._used[key] = None
+        self._recently_used[key] = None
         if key in self._data:
             data = self._data[key]
         else:
@@ -120,7 +120,7 @@ class Outlines:
             and len(blocks := dict(_blocks(entry))) > 1
         ):
             outline = self.by_entry[key] = (array("Q", list(blocks)), b"".join(blocks.values()))
-            self._data[key], self._used[key] = data, None
+            self._data[key], self._recently_used[key] = data, None
             self.outline_bytes += _size_bytes(outline)
             self.data_bytes += len(data)
             self._evict_data()

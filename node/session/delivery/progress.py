@@ -30,7 +30,7 @@ _END_ID: Final = itemgetter(END_ID)
 
 
 class Stopwatch:
-    """What all `Progress` objects of a node share.
+    """What all `AckProgress` objects of a node share.
 
     Attributes:
         now_ms: the shell replaces it by the clock of the process. The time of the last turn may be a tick behind when
@@ -51,7 +51,7 @@ class Stopwatch:
         return Latencies() if record is None else self._counters.latencies_of(record)
 
 
-class Progress:
+class AckProgress:
     """Of one holder of messages, whose delivery ids rise as long as it holds any.
 
     Attributes:
@@ -62,12 +62,12 @@ class Progress:
     """
 
     __slots__ = (
-        "_done",
         "_job_ms",
         "_job_until_ms",
         "_latencies",
-        "_newer",
-        "_older",
+        "_newer_sample",
+        "_older_sample",
+        "_settled_count",
         "_stopwatch",
         "active_ms",
         "batches",
@@ -81,8 +81,8 @@ class Progress:
         self.batches: list[list[int]] = []
         self.active_ms = _NEVER_ACTIVE_MS
         self.returning_ms = self.held_ms = self._job_ms = self._job_until_ms = 0
-        self._done = 0  # messages that were settled for good
-        self._older = self._newer = (0, 0)  # samples of the time and of `_done`
+        self._settled_count = 0  # messages that were settled for good
+        self._older_sample = self._newer_sample = (0, 0)  # samples of the time and of `_settled_count`
 
     def sent(  # noqa: PLR0917 - a keyword would slow each call down
         self, uid: int, piece: Slice, unsettled: int, due_ms: int, now_ms: int, waits: int = 0
@@ -104,7 +104,7 @@ class Progress:
         if not batches:
             if now_ms - self.active_ms >= IDLE_MS:
                 self.returning_ms = self.held_ms = 0
-                self._older = self._newer = (now_ms, self._done)
+                self._older_sample = self._newer_sample = (now_ms, self._settled_count)
             self.active_ms = now_ms
             if unsettled:
                 self.batches = [[first_id, first_id + count, unsettled, now_ms]]
@@ -114,11 +114,11 @@ class Progress:
         elif unsettled:
             batches.append([first_id, first_id + count, unsettled, now_ms])
             if len(batches) >= BATCHES_MAX:
-                self._thin_out(now_ms)
+                self._merge_old_batches(now_ms)
         if unsettled < count:
-            self._done += count - unsettled
-            if now_ms - self._newer[0] >= SAMPLE_MS:
-                self._older, self._newer = self._newer, (now_ms, self._done)
+            self._settled_count += count - unsettled
+            if now_ms - self._newer_sample[0] >= SAMPLE_MS:
+                self._older_sample, self._newer_sample = self._newer_sample, (now_ms, self._settled_count)
 
     def settled(self, first_id: int, last_id: int, *, is_returned: bool = False) -> None:
         """Ids above all that `sent` has named are ignored: their messages did not wait for the client."""
@@ -159,10 +159,10 @@ class Progress:
             self.returning_ms = self.returning_ms or self.active_ms
         else:
             self.returning_ms = 0
-            self._done += count
+            self._settled_count += count
         self.active_ms = now_ms
-        if now_ms - self._newer[0] >= SAMPLE_MS:
-            self._older, self._newer = self._newer, (now_ms, self._done)
+        if now_ms - self._newer_sample[0] >= SAMPLE_MS:
+            self._older_sample, self._newer_sample = self._newer_sample, (now_ms, self._settled_count)
 
     @property
     def held_since_ms(self) -> int | None:
@@ -178,10 +178,10 @@ class Progress:
         """Messages that it settles for good in a second. Those that need no ack count when they are sent."""
         if now_ms - self.active_ms >= max(IDLE_MS, 2 * self._job_ms):
             return 0.0
-        since_ms, before = self._older
-        return (self._done - before) * 1000 / max(now_ms - since_ms, RATE_MS_MIN)
+        since_ms, before = self._older_sample
+        return (self._settled_count - before) * 1000 / max(now_ms - since_ms, RATE_MS_MIN)
 
-    def _thin_out(self, now_ms: int) -> None:
+    def _merge_old_batches(self, now_ms: int) -> None:
         """The ages that stay differ by a fixed factor at least, so those of a year are fewer than `BATCHES_MAX`."""
         kept = self.batches[:1]
         for batch in self.batches[1:]:

@@ -44,10 +44,10 @@ class AckRate:
         start: of the next measurement: how many messages the client had settled, and when.
     """
 
-    __slots__ = ("_passed_ms", "_settled", "start")
+    __slots__ = ("_decayed_settled_count", "_passed_ms", "start")
 
     def __init__(self, now_ms: int) -> None:
-        self._settled = self._passed_ms = 0  # exponentially decaying sums
+        self._decayed_settled_count = self._passed_ms = 0  # exponentially decaying sums
         self.start = (0, now_ms)
 
     def target_depth(self, count: int, now_ms: int, round_ms: int) -> int:
@@ -61,13 +61,13 @@ class AckRate:
         settled = count - before
         # One long pause must not hide for long that the client is fast again.
         passed_ms = min(now_ms - since_ms, AGE_MS_MAX * max(settled, 1))
-        self._settled += settled - self._settled // AVERAGED_COUNT
+        self._decayed_settled_count += settled - self._decayed_settled_count // AVERAGED_COUNT
         self._passed_ms += passed_ms - self._passed_ms // AVERAGED_COUNT
-        if self._passed_ms > self._settled * SLOW_MS:
+        if self._passed_ms > self._decayed_settled_count * SLOW_MS:
             return 0
         ahead_ms = min(max(ROUNDS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)
-        needed = self._settled * ahead_ms // max(self._passed_ms, 1) + EXTRA_COUNT
-        return min(needed, self._settled * GROWTH_RATIO, READ_AHEAD_MAX)
+        needed = self._decayed_settled_count * ahead_ms // max(self._passed_ms, 1) + EXTRA_COUNT
+        return min(needed, self._decayed_settled_count * GROWTH_RATIO, READ_AHEAD_MAX)
 
 
 class ReadAheadBuffer:

@@ -26,10 +26,10 @@ class SharedPrefetch:
 
     __slots__ = (
         "_consumers",
-        "_held",
         "_next_ids",
+        "_round_robin_index",
         "_timers",
-        "_turn",
+        "_unacked_by_consumer",
         "_without_credit",
         "credit",
         "prefetch",
@@ -39,29 +39,29 @@ class SharedPrefetch:
     def __init__(self, consumers: Mapping[str, ClientConsumer], timers: Timers) -> None:
         self._consumers = consumers
         self._timers = timers
-        self._held = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
-        self._turn = 0  # which consumer is served next
+        self._unacked_by_consumer = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
+        self._round_robin_index = 0  # which consumer is served next
         self._next_ids: dict[int, int] = {}  # consumer -> its next delivery id at the last check
         self._without_credit: list[ClientConsumer] = []  # they get no messages while there is no credit
-        self.prefetch, self.credit = 0, UNLIMITED - sum(self._held.values())
+        self.prefetch, self.credit = 0, UNLIMITED - sum(self._unacked_by_consumer.values())
         self.timer_due_ms = NEVER_MS
 
     def sent(self, consumer: int, count: int) -> None:
-        self._held[consumer] = self._held.get(consumer, 0) + count
+        self._unacked_by_consumer[consumer] = self._unacked_by_consumer.get(consumer, 0) + count
         self.credit -= count
         if self.credit <= 0 and self.timer_due_ms == NEVER_MS:
             self._set_timer()
 
     def settled(self, consumer: int, count: int) -> None:
         """Return the credit of messages that the client has settled or lost."""
-        held = self._held.get(consumer)
+        held = self._unacked_by_consumer.get(consumer)
         if held is None:
             return
         self.credit += count
         if held == count:
-            del self._held[consumer]
+            del self._unacked_by_consumer[consumer]
         else:
-            self._held[consumer] = held - count
+            self._unacked_by_consumer[consumer] = held - count
 
     def set(self, prefetch: int) -> None:
         """Change the limit. It counts for the client at once, and for the groups with their next entry."""
@@ -82,7 +82,7 @@ class SharedPrefetch:
             for consumer in without_credit:
                 self._resize(consumer)
         consumers = list(self._consumers.values())
-        start = self._turn % len(consumers) if consumers else 0
+        start = self._round_robin_index % len(consumers) if consumers else 0
         order = [*range(start, len(consumers)), *range(start)]
         waiting = [number for number in order if consumers[number].read_ahead.count]
         while waiting and self.credit > 0:
@@ -91,7 +91,7 @@ class SharedPrefetch:
             for number in waiting:
                 consumer = consumers[number]
                 if consumer.flush(share):
-                    self._turn = number + 1
+                    self._round_robin_index = number + 1
                     if consumer.read_ahead.count:
                         served.append(number)
             waiting = served

@@ -13,7 +13,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from cluster.backoff import Backoff
-from node.broker.effects import Challenged, Vouched
+from node.broker.effects import LivenessChallenge, LivenessConfirmed
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.session.delivery.consumer import Consumers
@@ -27,7 +27,7 @@ class Newcomer:
     """A consumer that is about to attach."""
 
     since_ms: int
-    is_vouched_for: bool = False
+    is_predecessor_alive: bool = False
     vouched: Signal = field(default_factory=Signal)
 
 
@@ -40,11 +40,11 @@ class Successions:
         self._wait_ms_max = wait_ms_max
         self._newcomers: dict[int, Newcomer] = {}  # by consumer id
 
-    def receive(self, group: int, effect: Challenged | Vouched) -> None:
-        if isinstance(effect, Challenged):
+    def receive(self, group: int, effect: LivenessChallenge | LivenessConfirmed) -> None:
+        if isinstance(effect, LivenessChallenge):
             self.challenged(group, effect)
         else:
-            self._vouched(effect)
+            self._on_liveness_confirmed(effect)
 
     # The newcomer's node
 
@@ -59,23 +59,23 @@ class Successions:
     def must_wait(self, newcomer: Newcomer, group: int) -> bool:
         """Whether its next attach is to be refused while it has a predecessor."""
         is_overdue = self._node.now_ms() - newcomer.since_ms >= self._wait_ms_max
-        return not (newcomer.is_vouched_for or is_overdue) and self._node.has_version(
+        return not (newcomer.is_predecessor_alive or is_overdue) and self._node.has_version(
             group, Behaviour.RELEASE_0_5
         )
 
     def pause(self, script: Task, newcomer: Newcomer) -> Script:
         """Wait until the next attach is due. Each pause is about as long as all before it."""
-        if not newcomer.is_vouched_for:
+        if not newcomer.is_predecessor_alive:
             yield from script.wait(newcomer.vouched, PAUSES.bound(self._node.now_ms() - newcomer.since_ms))
 
-    def _vouched(self, effect: Vouched) -> None:
+    def _on_liveness_confirmed(self, effect: LivenessConfirmed) -> None:
         if (newcomer := self._newcomers.get(effect.newcomer)) is not None:
-            newcomer.is_vouched_for = True
+            newcomer.is_predecessor_alive = True
             newcomer.vouched.fire()
 
     # The predecessor's node
 
-    def challenged(self, group: int, effect: Challenged) -> None:
+    def challenged(self, group: int, effect: LivenessChallenge) -> None:
         """Vouch, unless the client has gone and its session has yet to submit its end."""
         consumer = self._consumers.by_id.get(effect.consumer)
         if consumer is None or consumer.writer is not None:

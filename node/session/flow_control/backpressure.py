@@ -61,8 +61,8 @@ class BackPressure:
         "_blocks",
         "_connected",
         "_connection_bytes_max",
-        "_full",
-        "_notified",
+        "_is_full",
+        "_notified_clients",
         "_outputs",
         "awaiting_budget",
         "full_vhosts",
@@ -88,9 +88,10 @@ class BackPressure:
         self._outputs = outputs
         self.awaiting_budget: Container[ClientConnection] = ()  # `InputBudget.waiting`
         self.on_backlog: Callable[[ClientConnection | None], None] = lambda _: None
-        self._full = self.is_room_awaited = False
-        self._beyond_share: set[int] = set()  # connections that wait until it is no longer `_full`
-        self._notified: dict[int, ClientConnection] = {}  # clients that were notified that they are blocked
+        self._is_full = self.is_room_awaited = False
+        self._beyond_share: set[int] = set()  # connections that wait until it is no longer `_is_full`
+        # Clients that were notified that they are blocked.
+        self._notified_clients: dict[int, ClientConnection] = {}
         self.shortage: str | None = None
         self.is_low_on_memory = False  # on any node: each stores all queues and bindings
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
@@ -134,8 +135,8 @@ class BackPressure:
     def _check_share(self, session: ClientConnection) -> None:
         submitted = self.submitted
         submitted.set(session, session, session.pending_bytes)
-        self._full = self._full or self.pending_bytes > submitted.bytes_max
-        if self._full and not submitted.is_small(session, session.pending_bytes):
+        self._is_full = self._is_full or self.pending_bytes > submitted.bytes_max
+        if self._is_full and not submitted.is_small(session, session.pending_bytes):
             self._beyond_share.add(session.conn)
             self.stop(session)
 
@@ -143,7 +144,7 @@ class BackPressure:
         """Whether the node's budget can take so much more. Up to half of it, it takes any size."""
         bytes_max = self.submitted.bytes_max
         return 2 * self.pending_bytes <= bytes_max or (
-            not self._full and self.pending_bytes + size_bytes <= bytes_max
+            not self._is_full and self.pending_bytes + size_bytes <= bytes_max
         )
 
     def reserve(self, session: ClientConnection, size_bytes: int) -> None:
@@ -161,8 +162,8 @@ class BackPressure:
         self.pending_bytes -= size_bytes
         if session in self.submitted.holders:
             self.submitted.set(session, session, session.pending_bytes)
-        if self._full and 2 * self.pending_bytes <= self.submitted.bytes_max:
-            self._end_full()
+        if self._is_full and 2 * self.pending_bytes <= self.submitted.bytes_max:
+            self._resume_all()
         elif self.paused:
             self.resume(session)
         if self.is_room_awaited:
@@ -170,13 +171,13 @@ class BackPressure:
 
     def resize(self, node_bytes_max: int) -> None:
         self.submitted.bytes_max = node_bytes_max
-        if self._full and 2 * self.pending_bytes <= node_bytes_max:
-            self._end_full()
+        if self._is_full and 2 * self.pending_bytes <= node_bytes_max:
+            self._resume_all()
         if self.is_room_awaited:
             self.on_backlog(None)
 
-    def _end_full(self) -> None:
-        self._full = False
+    def _resume_all(self) -> None:
+        self._is_full = False
         self._beyond_share.clear()
         for paused in list(self.paused.values()):
             self.resume(paused)
@@ -206,9 +207,9 @@ class BackPressure:
         for key, reason in reasons.items():
             block = self._blocks[key] = before.get(key) or _Block(reason, max(self._connected, default=0))
             block.reason = reason
-        for session in list(self._notified.values()):
+        for session in list(self._notified_clients.values()):
             if not self.has_alarm(session):
-                del self._notified[session.conn]
+                del self._notified_clients[session.conn]
                 session.notify_blocked(None)
         for session in list(self.paused.values()):
             self.resume(session)
@@ -224,13 +225,13 @@ class BackPressure:
 
     def notify(self, session: ClientConnection, reason: str) -> None:
         """Notify a client once that it is blocked, if it supports that."""
-        if session.conn not in self._notified and session.notify_blocked(reason):
-            self._notified[session.conn] = session
+        if session.conn not in self._notified_clients and session.notify_blocked(reason):
+            self._notified_clients[session.conn] = session
 
     def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""
         was_paused = self.paused.pop(session.conn, None) is not None
-        self._notified.pop(session.conn, None)
+        self._notified_clients.pop(session.conn, None)
         if was_paused and session.conn in self._connected:
             session.core.reading_paused = False
             self._outputs.append(ResumeReading(session.conn))
@@ -250,7 +251,7 @@ class BackPressure:
         return self.has_alarm(session) if session.core.has_backlog or is_paced else not session.pause_count
 
     def is_notified(self, session: ClientConnection) -> bool:
-        return session.conn in self._notified
+        return session.conn in self._notified_clients
 
     def stop(self, session: ClientConnection) -> None:
         if session.conn not in self.paused and not session.ended:
@@ -278,7 +279,7 @@ class BackPressure:
             return
         if session in self.awaiting_budget:
             return
-        if self._notified.pop(session.conn, None) is not None:
+        if self._notified_clients.pop(session.conn, None) is not None:
             session.notify_blocked(None)
         if self.paused.get(session.conn) is session:
             del self.paused[session.conn]

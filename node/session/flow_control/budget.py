@@ -80,13 +80,15 @@ class Budget(Generic[Holder]):
 
     def is_small(self, session: ClientConnection, size_bytes: int, more_bytes: int = 0) -> bool:
         """Whether a client that holds `size_bytes` stays within its own share or its user's, if it takes more."""
-        return size_bytes + more_bytes <= self.connection_share_bytes or self.is_modest(session, more_bytes)
+        return size_bytes + more_bytes <= self.connection_share_bytes or self.is_within_share(
+            session, more_bytes
+        )
 
     @property
     def connection_share_bytes(self) -> int:
         return self.bytes_max // SHARED_PARTS // (len(self._connected) or 1)
 
-    def is_modest(self, session: ClientConnection | Tenant, more_bytes: int = 0) -> bool:
+    def is_within_share(self, session: ClientConnection | Tenant, more_bytes: int = 0) -> bool:
         """Whether its user stays within its share. The vhosts that hold any have equal ones, as have their users."""
         users = self._by_user.get(session.vhost, {})
         parts = (len(self._by_vhost) + (not users)) * (len(users) + (session.user not in users))

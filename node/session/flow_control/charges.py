@@ -12,7 +12,7 @@ COPIES: Final = 4
 """Of a name or a payload that is replicated: in the request, the log, the state and the checkpoint."""
 
 
-class Need(IntEnum):
+class AlarmPolicy(IntEnum):
     """What becomes of a charge during a memory alarm."""
 
     ESSENTIAL = auto()  # consumers need it to empty their queues, so it has a reserve
@@ -30,7 +30,7 @@ class Charge(NamedTuple):
     """
 
     what: str
-    need: Need
+    need: AlarmPolicy
     size_bytes: int
     is_shared: bool = True
 
@@ -46,45 +46,47 @@ class Charge(NamedTuple):
         return Charge(self.what, self.need, count * self.size_bytes + COPIES * characters, self.is_shared)
 
 
-CONNECTION: Final = Charge("connection", Need.ESSENTIAL, 12 << 10, is_shared=False)
-LOGIN: Final = Charge("login", Need.ESSENTIAL, 0, is_shared=False)
+CONNECTION: Final = Charge("connection", AlarmPolicy.ESSENTIAL, 12 << 10, is_shared=False)
+LOGIN: Final = Charge("login", AlarmPolicy.ESSENTIAL, 0, is_shared=False)
 """What the handshake brings: client properties, or a client id with a will."""
-CHANNEL: Final = Charge("channel", Need.ESSENTIAL, 4 << 10, is_shared=False)
-PUBLISHER: Final = Charge("publisher", Need.OPTIONAL, 6 << 10, is_shared=False)
+CHANNEL: Final = Charge("channel", AlarmPolicy.ESSENTIAL, 4 << 10, is_shared=False)
+PUBLISHER: Final = Charge("publisher", AlarmPolicy.OPTIONAL, 6 << 10, is_shared=False)
 """Of the stream protocol."""
-CONSUMER: Final = Charge("consumer", Need.ESSENTIAL, 4 << 10)
-LINK_CONSUMER: Final = Charge("consumer of a link", Need.OPTIONAL, 2 << 10)
+CONSUMER: Final = Charge("consumer", AlarmPolicy.ESSENTIAL, 4 << 10)
+LINK_CONSUMER: Final = Charge("consumer of a link", AlarmPolicy.OPTIONAL, 2 << 10)
 """What stays of it when it leaves with unsettled messages, which the queue reserves for its link."""
-GETTER: Final = Charge("getter", Need.ESSENTIAL, 6 << 10)
+GETTER: Final = Charge("getter", AlarmPolicy.ESSENTIAL, 6 << 10)
 """The first basic.get of a channel from a queue."""
-SESSION: Final = Charge("session", Need.ESSENTIAL, 1 << 10)
-FILTER: Final = Charge("filter", Need.OPTIONAL, 1 << 10)
-ALIAS: Final = Charge("topic alias", Need.GROWTH, 1 << 10, is_shared=False)
-WAITING_MESSAGE: Final = Charge("large message", Need.OPTIONAL, 384 << 10, is_shared=False)
+SESSION: Final = Charge("session", AlarmPolicy.ESSENTIAL, 1 << 10)
+FILTER: Final = Charge("filter", AlarmPolicy.OPTIONAL, 1 << 10)
+ALIAS: Final = Charge("topic alias", AlarmPolicy.GROWTH, 1 << 10, is_shared=False)
+WAITING_MESSAGE: Final = Charge("large message", AlarmPolicy.OPTIONAL, 384 << 10, is_shared=False)
 """One read of a socket, and a frame: the beginning of a message that waits for the input budget."""
-UNCOMMITTED: Final = Charge("uncommitted run", Need.GROWTH, 512, is_shared=False)
+UNCOMMITTED: Final = Charge("uncommitted run", AlarmPolicy.GROWTH, 512, is_shared=False)
 """Beside its bytes, which back-pressure counts."""
-QUEUE: Final = Charge("queue", Need.GROWTH, 8 << 10)
-EXCHANGE: Final = Charge("exchange", Need.GROWTH, 3 << 10)
-BINDING: Final = Charge("binding", Need.GROWTH, 4 << 10)
+QUEUE: Final = Charge("queue", AlarmPolicy.GROWTH, 8 << 10)
+EXCHANGE: Final = Charge("exchange", AlarmPolicy.GROWTH, 3 << 10)
+BINDING: Final = Charge("binding", AlarmPolicy.GROWTH, 4 << 10)
 WORD_BYTES: Final = 512
 """For each further word of a binding key, which a topic exchange keeps in a tree."""
-PERSISTENT_SESSION: Final = Charge("kept session", Need.GROWTH, QUEUE.size_bytes)
-PERSISTENT_FILTER: Final = Charge("filter of a kept session", Need.GROWTH, 3 << 10)
-LARGE_SESSION: Final = Charge("session with a large will or client id", Need.OPTIONAL, SESSION.size_bytes)
+PERSISTENT_SESSION: Final = Charge("kept session", AlarmPolicy.GROWTH, QUEUE.size_bytes)
+PERSISTENT_FILTER: Final = Charge("filter of a kept session", AlarmPolicy.GROWTH, 3 << 10)
+LARGE_SESSION: Final = Charge(
+    "session with a large will or client id", AlarmPolicy.OPTIONAL, SESSION.size_bytes
+)
 """It does not take from the reserve that consumers need."""
-RETAINED: Final = Charge("retained message", Need.GROWTH, 3 << 10)
-READER_NAME: Final = Charge("name of a stored offset", Need.GROWTH, 512)
-PUBLISHER_NAME: Final = Charge("name of a publisher", Need.GROWTH, READER_NAME.size_bytes)
-WAITING_OFFSET: Final = Charge("waiting offset", Need.OPTIONAL, 4 << 10)
+RETAINED: Final = Charge("retained message", AlarmPolicy.GROWTH, 3 << 10)
+READER_NAME: Final = Charge("name of a stored offset", AlarmPolicy.GROWTH, 512)
+PUBLISHER_NAME: Final = Charge("name of a publisher", AlarmPolicy.GROWTH, READER_NAME.size_bytes)
+WAITING_OFFSET: Final = Charge("waiting offset", AlarmPolicy.OPTIONAL, 4 << 10)
 """One with a new name, during an alarm."""
-SETTING: Final = Charge("setting", Need.ESSENTIAL, 16 << 10)
+SETTING: Final = Charge("setting", AlarmPolicy.ESSENTIAL, 16 << 10)
 """Any small change of an operator: a vhost, a user, a policy or the like. It is paced, but never refused."""
-LARGE_SETTING: Final = Charge("large setting", Need.GROWTH, 0)
-ASSIGNED_RUN: Final = Charge("assigned run", Need.ELASTIC, 1 << 10)
+LARGE_SETTING: Final = Charge("large setting", AlarmPolicy.GROWTH, 0)
+ASSIGNED_RUN: Final = Charge("assigned run", AlarmPolicy.ELASTIC, 1 << 10)
 """Messages that were stored together, from their assignment to a consumer until it has settled them."""
-LINK: Final = Charge("running link", Need.ELASTIC, 64 << 10, is_shared=False)
-LINK_MESSAGES: Final = Charge("message of a link", Need.ELASTIC, COPIES, is_shared=False)
+LINK: Final = Charge("running link", AlarmPolicy.ELASTIC, 64 << 10, is_shared=False)
+LINK_MESSAGES: Final = Charge("message of a link", AlarmPolicy.ELASTIC, COPIES, is_shared=False)
 """One byte of the messages that links hold beyond their budget."""
 SMALL_BYTES_MAX: Final = 4 << 10
 """A session or a setting with more than this is large."""

@@ -116,22 +116,24 @@ class Lag:
     """
 
     __slots__ = (
-        "_capped", "_confirms", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms",
-        "_probes", "_published", "_remainder", "_settled", "_target_delay_ms", "_waiting", "seen_ms",
+        "_capped_settled_sum", "_confirms", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms",
+        "_probes", "_published_sum", "_remainder", "_settled_sum", "_target_delay_ms", "_waiting_messages", "seen_ms",
         "target_depth", "unreported", "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
         self.wait_ms = self.target_depth = self.unreported = 0
         self.seen_ms = now_ms
-        self._waiting = waiting  # as in the last flow, plus what the publishers of this node have sent since
+        # As in the last flow, plus what the publishers of this node have sent since.
+        self._waiting_messages = waiting
         self._is_lagging = False
         self._has_helped = False  # since the last tick, publishers have waited while the consumers had work
         self._target_delay_ms = TARGET_DELAY_MS_MIN
         self._remainder = 0  # settled messages that were too few to lower the target depth
         # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
-        self._passed_ms = self._settled = self._published = 0
-        self._capped = 0  # the sum of settled messages times 1,000; TICK_CAP limits what each tick adds
+        self._passed_ms = self._settled_sum = self._published_sum = 0
+        # The sum of settled messages times 1,000; TICK_CAP limits what each tick adds.
+        self._capped_settled_sum = 0
         self._probes = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)  # a probe begins with each delay
         self._deferrals: list[Deferral] = []  # a heap
         self._deferral_count = 0
@@ -139,7 +141,7 @@ class Lag:
 
     def observe(self, flow: QueueFlow) -> None:
         """Lower the target depth, because consumers have settled messages. Resume publishers while there is credit."""
-        self._waiting = flow.waiting
+        self._waiting_messages = flow.waiting
         if not self.target_depth:
             return
         if self._deferrals and flow.is_drained:
@@ -161,19 +163,21 @@ class Lag:
 
     def tick(self, flow: QueueFlow, passed_ms: int, now_ms: int) -> None:
         """Measure the rate of the consumers, and decide whether the queue has a target depth until the next tick."""
-        settled, waiting = flow.settled, flow.waiting if flow.settled else self._waiting
+        settled, waiting = flow.settled, flow.waiting if flow.settled else self._waiting_messages
         self._passed_ms = _decayed(self._passed_ms) + passed_ms
-        self._settled = _decayed(self._settled) + settled
-        self._capped = _decayed(self._capped) + min(settled * 1000, TICK_CAP * FAST_PER_S * passed_ms)
-        self.wait_ms = waiting * self._passed_ms // self._settled if self._settled else 0
+        self._settled_sum = _decayed(self._settled_sum) + settled
+        self._capped_settled_sum = _decayed(self._capped_settled_sum) + min(
+            settled * 1000, TICK_CAP * FAST_PER_S * passed_ms
+        )
+        self.wait_ms = waiting * self._passed_ms // self._settled_sum if self._settled_sum else 0
         if self._has_helped or (settled and self.wait_ms * 2 > TARGET_DELAY_MS_MIN):
             self.seen_ms, self._has_helped = now_ms, False
             self._is_lagging = self._is_lagging or self.wait_ms > LAG_MS_MIN
-        if self._is_lagging and self._published and self._is_worth_waiting(now_ms):
-            self.target_depth = self.target_depth or self._waiting
+        if self._is_lagging and self._published_sum and self._is_worth_waiting(now_ms):
+            self.target_depth = self.target_depth or self._waiting_messages
         else:
             self.target_depth = 0
-        self._published = _decayed(self._published)
+        self._published_sum = _decayed(self._published_sum)
         self._target_delay_ms = max(self._target_delay_ms - 1, TARGET_DELAY_MS_MIN)
 
     def due_ms(self, publisher: PacedPublisher, count: int, free_per_s: int) -> int:
@@ -182,10 +186,10 @@ class Lag:
         Args:
             free_per_s: the publisher may send so many messages a second, however slow the consumers are.
         """
-        self._waiting += count
-        self._published += count
+        self._waiting_messages += count
+        self._published_sum += count
         self.unreported += count
-        if not 0 < self.target_depth < self._waiting:
+        if not 0 < self.target_depth < self._waiting_messages:
             return 0
         now_ms = publisher.session.node.now_ms()
         bucket = publisher.free_rate = publisher.free_rate or TokenBucket(free_per_s, BURST_MS)
@@ -219,12 +223,12 @@ class Lag:
 
     def _settled_in(self, time_ms: int) -> int:
         """How many messages the consumers settle in this time; at least one."""
-        return max(self._settled * time_ms // self._passed_ms, 1)
+        return max(self._settled_sum * time_ms // self._passed_ms, 1)
 
     def _is_worth_waiting(self, now_ms: int) -> bool:
         """Whether the consumers are fast, or are being probed."""
-        if self._capped < FAST_PER_S * self._passed_ms:
-            return self._settled * 1000 >= STARVED_PER_S * self._passed_ms and self._is_probing(now_ms)
+        if self._capped_settled_sum < FAST_PER_S * self._passed_ms:
+            return self._settled_sum * 1000 >= STARVED_PER_S * self._passed_ms and self._is_probing(now_ms)
         self._probes.reset()
         return True
 

@@ -27,14 +27,23 @@ class Expansions:
         stepping: the client whose step the shell is about to make.
     """
 
-    __slots__ = ("_begun", "_is_finishing", "_outputs", "_pressure", "_queue", "_throttles", "stepping")
+    __slots__ = (
+        "_clients_in_progress",
+        "_is_finishing",
+        "_outputs",
+        "_pressure",
+        "_queue",
+        "_throttles",
+        "stepping",
+    )
 
     def __init__(self, pressure: BackPressure, throttles: Throttles, outputs: list[Output]) -> None:
         self._pressure = pressure
         self._throttles = throttles
         self._outputs = outputs
         self._queue = FairQueue()
-        self._begun: dict[ClientConnection, None] = {}  # in the middle of something that they have room for
+        # In the middle of something that they have room for.
+        self._clients_in_progress: dict[ClientConnection, None] = {}
         self.stepping: ClientConnection | None = None
         self._is_finishing = False  # it may only go on with what it has begun
         pressure.on_backlog = self._enqueue
@@ -66,9 +75,9 @@ class Expansions:
         if session.throttle is not None:
             self._throttles.check(session, session.throttle)
         if kept_bytes:
-            self._begun[session] = None
+            self._clients_in_progress[session] = None
         else:
-            self._begun.pop(session, None)
+            self._clients_in_progress.pop(session, None)
         self._pressure.release(session, freed_bytes)
         self._serve()
 
@@ -83,7 +92,7 @@ class Expansions:
     def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended."""
         self._queue.remove(session)
-        self._begun.pop(session, None)
+        self._clients_in_progress.pop(session, None)
         if self.stepping is session:
             self.stepping = None
         if session.expanded_bytes:
@@ -98,16 +107,16 @@ class Expansions:
         self._serve()
 
     def _serve(self) -> None:
-        if self.stepping is None and (session := self._next()) is not None:
+        if self.stepping is None and (session := self._next_client()) is not None:
             self.stepping, self._is_finishing = session, session.expanded_bytes > 0
             self._pressure.stop(session)  # even if its backlog is gone: only that makes the pause below end
             self._outputs += (ResumeReading(session.conn), PauseReading(session.conn))
         self._pressure.is_room_awaited = self.stepping is None and bool(self._queue.owners)
 
-    def _next(self) -> ClientConnection | None:
+    def _next_client(self) -> ClientConnection | None:
         """What is begun goes first, whatever blocks its client: others may wait for its room."""
-        if self._begun:
-            del self._begun[session := next(iter(self._begun))]
+        if self._clients_in_progress:
+            del self._clients_in_progress[session := next(iter(self._clients_in_progress))]
             return session
         pressure = self._pressure
         while self._queue.owners:

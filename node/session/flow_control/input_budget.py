@@ -127,17 +127,17 @@ class InputBudget:
             if not is_first:
                 for session in stalled:
                     session.fail(self._stall_error(session))
-                while self._next_modest() and (largest := self._overdrawing()):
+                while self._next_within_share() and (largest := self._largest_overdrawn_client()):
                     largest.fail(self._stall_error(largest))
-        if self.budget.size_bytes <= self.budget.bytes_max and (modest := self._next_modest()):
+        if self.budget.size_bytes <= self.budget.bytes_max and (modest := self._next_within_share()):
             self._admit(modest)
 
-    def _next_modest(self) -> ClientConnection | None:
+    def _next_within_share(self) -> ClientConnection | None:
         """The first that waits for nothing but the budget, and whose user is within its share."""
-        is_modest, is_over = self.budget.is_modest, self._pressure.is_over
-        return next((each for each in self.waiting if is_modest(each) and not is_over(each)), None)
+        is_within_share, is_over = self.budget.is_within_share, self._pressure.is_over
+        return next((each for each in self.waiting if is_within_share(each) and not is_over(each)), None)
 
-    def _overdrawing(self) -> ClientConnection | None:
+    def _largest_overdrawn_client(self) -> ClientConnection | None:
         """The largest holder of an overdrawn budget, unless its socket is read."""
         largest = self.budget.largest() if self.budget.size_bytes > self.budget.bytes_max else None
         return largest if isinstance(largest, ClientConnection) and self._is_held_up(largest) else None

@@ -25,7 +25,7 @@ from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import Budget
-from node.session.flow_control.charges import Charge, Need
+from node.session.flow_control.charges import AlarmPolicy, Charge
 from node.session.interfaces import HTTP_API
 from node.session.pending_requests import NoReply, PendingRequests, Script, Signal, Task
 
@@ -126,8 +126,8 @@ class _Account:
             return False
         reserved.bytes_max = reserve_bytes // self.nodes
         bytes_max = reserved.bytes_max - size_bytes
-        if charge.need is Need.ESSENTIAL:
-            if session.user and not reserved.is_modest(session, size_bytes):
+        if charge.need is AlarmPolicy.ESSENTIAL:
+            if session.user and not reserved.is_within_share(session, size_bytes):
                 bytes_max -= reserved.bytes_max // LAST_PARTS
             if reserved.size_bytes > bytes_max:
                 self._evict_idle(session, bytes_max, now_ms)
@@ -198,14 +198,16 @@ class MemoryGuard:
         self.own_room = UNMEASURED
         self.relieved = Signal()
         self._paused: set[ClientConnection] = set()
-        needs = (Need.ESSENTIAL, Need.GROWTH, Need.ELASTIC)
+        needs = (AlarmPolicy.ESSENTIAL, AlarmPolicy.GROWTH, AlarmPolicy.ELASTIC)
         self._by_kind = {(each, need): _Account(is_shared=each) for each in (False, True) for need in needs}
         self._accounts = list(self._by_kind.values())
-        self._by_kind |= {(each, Need.OPTIONAL): self._by_kind[each, Need.GROWTH] for each in (False, True)}
+        self._by_kind |= {
+            (each, AlarmPolicy.OPTIONAL): self._by_kind[each, AlarmPolicy.GROWTH] for each in (False, True)
+        }
 
     # For the node
 
-    def set_rooms(self, own: Room, of_peers: list[Room]) -> None:
+    def set_headroom(self, own: Room, of_peers: list[Room]) -> None:
         self.own_room, rooms = own, [own, *of_peers]
         least = Room(*map(min, zip(*rooms, strict=True)))
         for account in self._accounts:
@@ -229,7 +231,7 @@ class MemoryGuard:
     def take(self, session: ClientConnection | None, charge: Charge) -> str:
         """Charge a request that cannot wait. Without a session, the request is an operator's."""
         account = self._account(charge)
-        if charge.need is Need.ESSENTIAL and (session is None or session.kind is HTTP_API):
+        if charge.need is AlarmPolicy.ESSENTIAL and (session is None or session.kind is HTTP_API):
             if session is None:
                 account.spend(charge.size_bytes)
             return ""  # the HTTP API must work
@@ -238,7 +240,7 @@ class MemoryGuard:
                 return f"low on memory: no room for a new {charge.what} now; try again, or {REMEDY}"
             account.spend(charge.size_bytes)
             return ""
-        has_reserve = charge.need is not Need.GROWTH
+        has_reserve = charge.need is not AlarmPolicy.GROWTH
         if has_reserve and session and not session.ended and account.reserve(session, charge):
             return ""
         return f"low on memory: no new {charge.what} until the memory alarm ends; {REMEDY}"
@@ -279,7 +281,7 @@ class MemoryGuard:
             self._paused.remove(session)
             end_pause()
 
-    def await_relief(self, task: Task, charge: Charge) -> Script:
+    def await_alarm_end(self, task: Task, charge: Charge) -> Script:
         """Wait until no alarm concerns a charge. Raises NoReply if the script's connection ends first."""
         while self.is_low(charge):
             if task.session is not None and task.session.ended:
@@ -294,7 +296,7 @@ class MemoryGuard:
         """The connection has given up what it was charged for."""
         self._account(charge).release(session, charge.size_bytes)
 
-    def leave_behind(self, session: ClientConnection, charge: Charge, key: Hashable) -> None:
+    def keep_reserved(self, session: ClientConnection, charge: Charge, key: Hashable) -> None:
         """A charge may outlast its connection. So it stays reserved until `replace`, or the alarm's end."""
         account = self._account(charge)
         account.reserved.add(key, session, account.release(session, charge.size_bytes))

@@ -21,7 +21,7 @@ from node.session.interfaces import LINK, Abort, Output
 
 UNREAD_BYTES_MAX: Final = 1 << 20
 """A client with more unread bytes than this gets no more deliveries for now."""
-PORTION_BYTES: Final = 16 << 10
+OVER_BUDGET_ALLOWANCE_BYTES: Final = 16 << 10
 FRAMING_BYTES: Final = 128
 """About what a protocol adds to a message."""
 POLL_MS: Final = 1_000
@@ -45,7 +45,7 @@ class OutputBudget:
     """
 
     __slots__ = (
-        "_outputs", "_stalled", "_timers", "_waiting", "budget", "built_bytes", "do_links_wait", "timer_due_ms",
+        "_outputs", "_stalled", "_timers", "_waiting_clients", "budget", "built_bytes", "do_links_wait", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -61,7 +61,7 @@ class OutputBudget:
         self._outputs = outputs
         self._timers = timers
         self.timer_due_ms = NEVER_MS
-        self._waiting: dict[int, ClientConnection] = {}
+        self._waiting_clients: dict[int, ClientConnection] = {}
         self.built_bytes = 0
         self.do_links_wait: Callable[[], bool] = lambda: False
 
@@ -87,11 +87,11 @@ class OutputBudget:
     def sent(self) -> None:
         """Call this when the output of a turn goes out."""
         self.built_bytes = 0
-        if self._waiting and self.budget.size_bytes <= self.budget.bytes_max:
+        if self._waiting_clients and self.budget.size_bytes <= self.budget.bytes_max:
             self._retry_waiting()
 
     def remove(self, session: ClientConnection) -> None:
-        self._waiting.pop(session.conn, None)
+        self._waiting_clients.pop(session.conn, None)
         self.set(session, 0, 0)
 
     def may_send(self, session: ClientConnection) -> bool:
@@ -107,7 +107,7 @@ class OutputBudget:
             return True
         if is_ahead:
             self._timers.after(POLL_MS, self)
-        self._waiting[session.conn] = session
+        self._waiting_clients[session.conn] = session
         return False
 
     def _are_links_ahead(self, link: ClientConnection) -> bool:
@@ -129,7 +129,7 @@ class OutputBudget:
         """
         if session.unread_bytes or session.is_ending:
             return 0
-        count, left_bytes = 0, PORTION_BYTES
+        count, left_bytes = 0, OVER_BUDGET_ALLOWANCE_BYTES
         for size_bytes in sizes:
             left_bytes -= size_bytes + FRAMING_BYTES
             if left_bytes < 0:
@@ -162,6 +162,6 @@ class OutputBudget:
                 self._outputs.append(Abort(session.conn, text))
 
     def _retry_waiting(self) -> None:
-        if self._waiting:
-            self._stalled.update(self._waiting)
-            self._waiting.clear()
+        if self._waiting_clients:
+            self._stalled.update(self._waiting_clients)
+            self._waiting_clients.clear()

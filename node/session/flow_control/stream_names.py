@@ -32,14 +32,14 @@ _OffsetKey = tuple[int, int, bytes]
 class StreamNames:
     """One for each node."""
 
-    __slots__ = ("_guard", "_moves", "_node", "_requests", "_waiting")
+    __slots__ = ("_guard", "_moves", "_node", "_requests", "_waiting_offsets")
 
     def __init__(self, requests: PendingRequests, guard: MemoryGuard, moves: MovingQueues) -> None:
         self._moves = moves
         self._requests = requests
         self._node = requests.node
         self._guard = guard
-        self._waiting: dict[_OffsetKey, int] = {}  # the latest offset of each
+        self._waiting_offsets: dict[_OffsetKey, int] = {}  # the latest offset of each
 
     def admit(self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool = False) -> Script:
         """For a request that has an answer. Raises 506 if the name is new, and there is no memory for it."""
@@ -60,8 +60,8 @@ class StreamNames:
         """
         session, guard = task.session, self._guard
         assert session is not None, "only clients store offsets in this way"
-        if (key := (session.conn, record.uid, name)) in self._waiting:
-            self._waiting[key] = offset
+        if (key := (session.conn, record.uid, name)) in self._waiting_offsets:
+            self._waiting_offsets[key] = offset
             return None
         record = self._node.metadata.topology.queue_by_uid(record.uid) or record  # it may have moved
         if self._node.knows_name(record.group, record.uid, name, is_publisher=False):
@@ -76,23 +76,23 @@ class StreamNames:
             session.fail(ResourceError(TOO_MANY_WAITING))
             log(f"{GIVEN_UP}: {_describe(record, name, offset)}")
             return None
-        self._waiting[key] = offset
+        self._waiting_offsets[key] = offset
         try:
             if not (yield from self._has_name(task, record, name, is_publisher=False)):
                 log(f"{WAITS}: {_describe(record, name, offset)}")
-                yield from guard.await_relief(task, charge)
+                yield from guard.await_alarm_end(task, charge)
                 guard.pace(session, charge)
-            return self._waiting[key]
+            return self._waiting_offsets[key]
         except NoReply:
-            log(f"{GIVEN_UP}: {_describe(record, name, self._waiting[key])}")
+            log(f"{GIVEN_UP}: {_describe(record, name, self._waiting_offsets[key])}")
             return None
         finally:
-            del self._waiting[key]
+            del self._waiting_offsets[key]
             guard.release(session, charges.WAITING_OFFSET)
 
     def await_offset(self, task: Task, record: QueueRecord, name: bytes) -> Script:
         """Let a query follow an offset that its client has sent before, unless that waits for the end of an alarm."""
-        if task.session is not None and (task.session.conn, record.uid, name) in self._waiting:
+        if task.session is not None and (task.session.conn, record.uid, name) in self._waiting_offsets:
             yield from self._has_name(
                 task, record, name, is_publisher=False
             )  # its reply comes after the other's

@@ -40,20 +40,24 @@ CHANGES_MAX: Final = 500
 class Windows:
     """Sets `ClientConsumer.cap`. A cap counts messages, each of which may be a run."""
 
-    __slots__ = ("_busy", "_capped", "_consumers", "_guard")
+    __slots__ = ("_busy_consumer_count", "_capped_consumers", "_consumers", "_guard")
 
     def __init__(self, consumers: Consumers, guard: MemoryGuard) -> None:
         self._consumers = consumers
         self._guard = guard
-        self._busy = 0  # those with a cap that hold or get messages
-        self._capped: dict[ClientConsumer, int] = {}  # with the messages that they had sent at the last tick
+        self._busy_consumer_count = 0  # those with a cap that hold or get messages
+        # With the messages that they had sent at the last tick.
+        self._capped_consumers: dict[ClientConsumer, int] = {}
 
     def begin(self, consumer: ClientConsumer) -> None:
         """Give a consumer its first cap, if it needs one. Call this before it is attached, and `add` afterwards."""
         spare = self._guard.available(ASSIGNED_RUN, is_urgent=_is_usual(consumer))
         if (spare and not consumer.reads_stream) or not self._can_cap(consumer):
             return
-        wanted, cap = _wanted(consumer), max(spare // FIRST_PARTS, CAP_MIN) if spare else self._share(1)
+        wanted, cap = (
+            _wanted_window(consumer),
+            max(spare // FIRST_PARTS, CAP_MIN) if spare else self._share(1),
+        )
         if self._guard.is_holding_back and consumer.reads_stream:
             cap = 1
         self._guard.spend(ASSIGNED_RUN.times(min(wanted, cap)))
@@ -62,8 +66,8 @@ class Windows:
 
     def add(self, consumer: ClientConsumer) -> None:
         if consumer.cap != UNLIMITED:
-            self._capped[consumer] = 0
-            self._busy += 1
+            self._capped_consumers[consumer] = 0
+            self._busy_consumer_count += 1
 
     def admit_get(self, getter: Getter) -> None:
         """Charge a basic.get with acks. It cannot wait for room: the client would not ack meanwhile.
@@ -81,18 +85,18 @@ class Windows:
     @property
     def is_busy(self) -> bool:
         """Whether a cap may have to change with the next tick."""
-        return bool(self._capped or self._consumers.fed)
+        return bool(self._capped_consumers or self._consumers.fed)
 
     def tick(self) -> None:
         """Submit the caps that must change. Call this a few times a second."""
         consumers = self._consumers
         if consumers.fed:
             self._charge_fed()
-        if len(self._capped) < len(consumers.by_id) and self._guard.is_exhausted(
+        if len(self._capped_consumers) < len(consumers.by_id) and self._guard.is_exhausted(
             ASSIGNED_RUN, is_urgent=False
         ):
             self._cap_all()
-        self._busy = self._raise() if self._capped else 0
+        self._busy_consumer_count = self._raise() if self._capped_consumers else 0
 
     def _charge_fed(self) -> None:
         fed, runs, is_crowded = list(self._consumers.fed), 0, False
@@ -117,11 +121,11 @@ class Windows:
             self._cap(consumer, self._share(len(self._consumers.by_id)))
 
     def _cap(self, consumer: ClientConsumer, cap: int) -> None:
-        self._capped.setdefault(consumer, consumer.assigned_count - consumer.read_ahead.count)
+        self._capped_consumers.setdefault(consumer, consumer.assigned_count - consumer.read_ahead.count)
         consumer.set_cap(cap)
 
     def _lower(self, fed: list[ClientConsumer]) -> None:
-        spare, share = self._spare(), self._share(len(fed))
+        spare, share = self._spare_runs(), self._share(len(fed))
         for consumer in fed:
             cap = UNLIMITED if spare[_is_usual(consumer)] else share
             if consumer.read_ahead.slice_count > SLICES_MAX:
@@ -135,12 +139,12 @@ class Windows:
         hungry: list[ClientConsumer] = []
         idle: list[ClientConsumer] = []
         busy = 0
-        for consumer, before in list(self._capped.items()):
+        for consumer, before in list(self._capped_consumers.items()):
             if consumer.id not in self._consumers.by_id:
-                del self._capped[consumer]
+                del self._capped_consumers[consumer]
                 continue
             buffer, cap = consumer.read_ahead, consumer.cap
-            self._capped[consumer] = sent = consumer.assigned_count - buffer.count
+            self._capped_consumers[consumer] = sent = consumer.assigned_count - buffer.count
             busy += sent > before or consumer.unacked + buffer.count > 0
             if 2 * buffer.slice_count > SLICES_MAX or (self._guard.is_holding_back and consumer.reads_stream):
                 continue
@@ -148,13 +152,15 @@ class Windows:
                 hungry.append(consumer)
             elif 2 * buffer.count <= cap:
                 (hungry if 2 * consumer.unacked >= cap else idle).append(consumer)
-        spare, share, served = self._spare(), self._share(busy), hungry[:CHANGES_MAX]
+        spare, share, served = self._spare_runs(), self._share(busy), hungry[:CHANGES_MAX]
         for consumer in served:
-            self._capped[consumer] = self._capped.pop(consumer)  # the others go first in the next tick
+            self._capped_consumers[consumer] = self._capped_consumers.pop(
+                consumer
+            )  # the others go first in the next tick
             self._feed(consumer, spare[_is_usual(consumer)] // (2 * len(served)), share)
         if not hungry and self._guard.is_measured(ASSIGNED_RUN):
             for consumer in list(islice((each for each in idle if spare[_is_usual(each)]), CHANGES_MAX)):
-                self._lift(consumer)
+                self._remove_cap(consumer)
         return busy
 
     def _feed(self, consumer: ClientConsumer, part: int, share: int) -> None:
@@ -164,28 +170,28 @@ class Windows:
                 self._guard.available(ASSIGNED_RUN, is_urgent=_is_usual(consumer)) >= 2 * CAP_MIN
             )
         held = consumer.unacked + consumer.read_ahead.count
-        cap, enough = max(consumer.cap, held) + part, _wanted(consumer) + READ_AHEAD_MAX
+        cap, enough = max(consumer.cap, held) + part, _wanted_window(consumer) + READ_AHEAD_MAX
         if not part:
             if share >= 2 * consumer.cap:
                 consumer.set_cap(share)
         elif part >= WINDOW_MAX or cap >= enough:
             self._guard.spend(ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.cap, 0))))
-            self._lift(consumer)
+            self._remove_cap(consumer)
         else:
             self._guard.spend(ASSIGNED_RUN.times(part))
             consumer.set_cap(cap)
 
-    def _lift(self, consumer: ClientConsumer) -> None:
-        del self._capped[consumer]
+    def _remove_cap(self, consumer: ClientConsumer) -> None:
+        del self._capped_consumers[consumer]
         consumer.set_cap(UNLIMITED)
 
-    def _spare(self) -> tuple[int, int]:
+    def _spare_runs(self) -> tuple[int, int]:
         """Runs, by `_is_usual`."""
         return self._guard.available(ASSIGNED_RUN), self._guard.available(ASSIGNED_RUN, is_urgent=True)
 
     def _share(self, others: int) -> int:
         """The cap while there is no room: all busy consumers together may hold what a reserve has."""
-        share = self._guard.reserved(ASSIGNED_RUN) // max(self._busy, others, 1)
+        share = self._guard.reserved(ASSIGNED_RUN) // max(self._busy_consumer_count, others, 1)
         return min(max(share, CAP_MIN), NARROW_WINDOW)
 
     def _can_cap(self, consumer: ClientConsumer) -> bool:
@@ -196,5 +202,5 @@ def _is_usual(consumer: ClientConsumer) -> bool:
     return not consumer.reads_stream and (consumer.no_ack or 0 < consumer.window <= USUAL_PREFETCH_MAX)
 
 
-def _wanted(consumer: ClientConsumer) -> int:
+def _wanted_window(consumer: ClientConsumer) -> int:
     return min(consumer.window or UNLIMITED, WINDOW_MAX if consumer.reads_stream else UNLIMITED)

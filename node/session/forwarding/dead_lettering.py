@@ -18,7 +18,12 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, merge_ranges
 from node.broker.queues.commands.hollow import Found
-from node.broker.queues.death_headers import is_cycle, moved, routing_keys_of, with_death_headers
+from node.broker.queues.death_headers import (
+    is_cycle,
+    properties_after_move,
+    routing_keys_of,
+    with_death_headers,
+)
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of
@@ -49,7 +54,7 @@ RETRY_MS = 1000
 
 
 CACHED_MAX = 1024
-"""A forwarder caches so many `Prepared`. Most dead letters of a queue are alike."""
+"""A forwarder caches so many `DeadLetterTemplate`. Most dead letters of a queue are alike."""
 CACHED_BYTES_MAX = 4096
 """Messages with longer properties are not cached, because the properties are kept twice."""
 
@@ -74,7 +79,7 @@ class Arrival(NamedTuple):
         return ORIGINAL_PRIORITY if self.has_priority or ORIGINAL_HEADER in (properties.headers or ()) else 0
 
 
-class Prepared(NamedTuple):
+class DeadLetterTemplate(NamedTuple):
     """The route and the new properties of dead letters that differ only in their bodies.
 
     Args:
@@ -161,7 +166,7 @@ class DeadLetterForwarder:
         self._current = 0  # the metadata here is as new as the dead letters up to this number
         self._unroutable = 0  # the last of a run that has found no queue
         self._version = -1
-        self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], Prepared] = {}
+        self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], DeadLetterTemplate] = {}
 
     def run(self, task: Task, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
         """It goes on until it is closed. The replies to the batches that are in flight then no longer matter."""
@@ -190,7 +195,7 @@ class DeadLetterForwarder:
         record = self._record()
         if record is None or record.group != self._group:
             return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
-        if self._context.node.metadata.is_home_in_doubt(self._uid):
+        if self._context.node.metadata.is_shard_uncertain(self._uid):
             return  # a twin would use the numbers of other messages
         low = 0
         for first, dead_letter in outbox:
@@ -249,7 +254,7 @@ class DeadLetterForwarder:
                 more = False
                 break
             try:
-                prepared, packed, offset = self._prepared(record, dead_letter, data, offset, arrival)
+                prepared, packed, offset = self._prepare_message(record, dead_letter, data, offset, arrival)
                 plan, options = prepared.plan, (prepared.priority, prepared.ttl_ms, prepared.bcc)
                 if not plan.groups and not self._may_drop(record, dead_letter, number, first + count - 1):
                     more = False
@@ -294,10 +299,10 @@ class DeadLetterForwarder:
             self._unroutable = last
         return number <= self._current
 
-    def _prepared(
+    def _prepare_message(
         self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
-    ) -> tuple[Prepared, bytes, int]:
-        """Return the `Prepared` of the message at `offset`, its new record, and the offset after the message.
+    ) -> tuple[DeadLetterTemplate, bytes, int]:
+        """Return the `DeadLetterTemplate` of the message at `offset`, its new record, and the offset after the message.
 
         Raises NoPlanYet.
         """
@@ -318,7 +323,7 @@ class DeadLetterForwarder:
 
     def _prepare(
         self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
-    ) -> Prepared:
+    ) -> DeadLetterTemplate:
         """Route a dead letter, and add its x-death headers."""
         node = self._context.node
         settings = record.settings
@@ -355,7 +360,7 @@ class DeadLetterForwarder:
         packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
         is_cacheable = plan is not NOWHERE and not view.is_drawn
-        return Prepared(
+        return DeadLetterTemplate(
             plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable, if_nowhere
         )
 
@@ -365,9 +370,9 @@ class DeadLetterForwarder:
 
     def _prepare_moved(
         self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
-    ) -> Prepared:
+    ) -> DeadLetterTemplate:
         """Rewrite a moved message for its target queue."""
-        properties, (exchange, key) = moved(
+        properties, (exchange, key) = properties_after_move(
             message.properties,
             queue=record.name,
             is_dead_letter=arrival.is_dead_letter,
@@ -380,7 +385,7 @@ class DeadLetterForwarder:
         head, encoded, _, _ = parts_of(pack_record(exchange, key, properties, b""), 0)
         plan = NOWHERE if target is None else self._plan_to(target)
         ttl_ms = int(properties.expiration) if properties.expiration else -1
-        return Prepared(
+        return DeadLetterTemplate(
             plan,
             arrival.priority_of(properties),
             ttl_ms,

@@ -115,14 +115,14 @@ class OutboxSender:
 
     def _run(self, task: Task, batch: _Batch, script: Callable[[Task], BatchScript]) -> Script:
         try:
-            self._end(batch, (yield from script(task)))
+            self._end_batch(batch, (yield from script(task)))
         except NoReply:
-            self._end(batch, Outcome.INTERRUPTED)
+            self._end_batch(batch, Outcome.INTERRUPTED)
         except Exception:
             self._has_failed = True
             raise
 
-    def _end(self, batch: _Batch, outcome: Outcome) -> None:
+    def _end_batch(self, batch: _Batch, outcome: Outcome) -> None:
         if batch.outcome is not None:  # it was given up
             return
         batch.outcome = outcome

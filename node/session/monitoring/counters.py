@@ -17,7 +17,7 @@ from node.session.monitoring.latencies import Latencies
 from node.session.pending_requests import Script, Task
 
 Counts = tuple[int, ...]
-Counted = Mapping[str, tuple[int, float]]
+TotalsAndRates = Mapping[str, tuple[int, float]]
 """(total since the start, rate per second), by counter name."""
 
 SAMPLE_MS: Final = 5_000
@@ -26,11 +26,11 @@ RATE_MS_MIN: Final = 1_000
 """A new counter counts as this old at least: else one message at its creation would look like thousands a second."""
 SAMPLES_PER_TICK: Final = 250
 """With more than 20,000 counters, or on a busy node, the samples are therefore further apart."""
-REST_MS_MIN: Final = 1_000
+SAMPLE_PAUSE_MS_MIN: Final = 1_000
 """From one round of samples to the next."""
-BOOKED_QUEUES_MAX = 1000
+EAGERLY_COUNTED_QUEUES_MAX = 1000
 """A message to more queues is counted for each of them only with the next samples, which are spread over ticks."""
-UNBOOKED_ROUTES_MAX: Final = 4
+UNCOUNTED_ROUTES_MAX: Final = 4
 
 SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 
@@ -40,7 +40,7 @@ _Key = TypeVar("_Key", bound=Hashable)
 class Counters:
     """Monotonic counters with their rates."""
 
-    __slots__ = ("_newer", "_older")
+    __slots__ = ("_newer_sample", "_older_sample")
 
     kinds: ClassVar[tuple[str, ...]]
     read: ClassVar["attrgetter[Counts]"]
@@ -49,14 +49,14 @@ class Counters:
     def __init__(self, now_ms: int) -> None:
         for kind in self.kinds:
             setattr(self, kind, 0)
-        self._older = self._newer = (now_ms, self.read(self))
+        self._older_sample = self._newer_sample = (now_ms, self.read(self))
 
     def sample(self, now_ms: int) -> None:
-        self._older, self._newer = self._newer, (now_ms, self.read(self))
+        self._older_sample, self._newer_sample = self._newer_sample, (now_ms, self.read(self))
 
     def sample_if_due(self, now_ms: int) -> None:
         """Take a sample if the last one is old: for counters that are sampled only when they are queried."""
-        if now_ms - self._newer[0] >= SAMPLE_MS:
+        if now_ms - self._newer_sample[0] >= SAMPLE_MS:
             self.sample(now_ms)
 
     def absorb(self, other: "Counters") -> None:
@@ -64,13 +64,13 @@ class Counters:
         counts = other.read(other)
         for kind, count in zip(self.kinds, counts, strict=True):
             setattr(self, kind, getattr(self, kind) + count)
-        self._older, self._newer = [
-            (ms, tuple(map(add, then, counts))) for ms, then in (self._older, self._newer)
+        self._older_sample, self._newer_sample = [
+            (ms, tuple(map(add, then, counts))) for ms, then in (self._older_sample, self._newer_sample)
         ]
 
-    def counted(self, now_ms: int) -> Counted:
+    def counted(self, now_ms: int) -> TotalsAndRates:
         """Total and rate of each counter that is not 0."""
-        since_ms, before = self._older
+        since_ms, before = self._older_sample
         passed_ms = max(now_ms - since_ms, RATE_MS_MIN)
         return {
             kind: (now, (now - then) * 1000 / passed_ms)
@@ -116,12 +116,15 @@ class QueueTraffic(Traffic):
         self.publish = self.publish_out = self.publish_confirm = self.confirm = self.return_unroutable = 0
         self.drop_unroutable = self.deliver = self.deliver_no_ack = self.get = self.get_no_ack = 0
         self.get_empty = self.redeliver = self.ack = 0
-        self._older = self._newer = _first_sample(now_ms)
+        self._older_sample = self._newer_sample = _first_sample(now_ms)
 
     def sample_among(self, samples: dict[Counts, tuple[int, Counts]], now_ms: int) -> None:
         """`samples` has those that others have taken at this time."""
         counts = self.read(self)
-        self._older, self._newer = self._newer, samples.setdefault(counts, (now_ms, counts))
+        self._older_sample, self._newer_sample = (
+            self._newer_sample,
+            samples.setdefault(counts, (now_ms, counts)),
+        )
 
 
 @lru_cache(1)
@@ -153,9 +156,25 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_checked_version", "_collect_routes", "_drop_leftovers", "_labelled", "_now_ms", "_unbooked", "churn",
-        "due_ms", "exchanges", "forced_closes", "protocols", "publishers", "queue_latencies", "queues", "sizes",
-        "stream_errors", "stream_publishers", "vhost_latencies", "vhosts",
+        "_checked_version",
+        "_collect_routes",
+        "_drop_leftovers",
+        "_now_ms",
+        "_traffic_by_label",
+        "_uncounted_publishes",
+        "churn",
+        "due_ms",
+        "exchanges",
+        "forced_closes",
+        "protocols",
+        "publishers",
+        "queue_latencies",
+        "queues",
+        "sizes",
+        "stream_errors",
+        "stream_publishers",
+        "vhost_latencies",
+        "vhosts",
     )  # fmt: skip
 
     def __init__(
@@ -173,23 +192,24 @@ class NodeCounters:
         self.publishers: Counter[str] = Counter()
         self.stream_publishers = 0
         self.stream_errors: Counter[int] = Counter()
-        self._labelled: dict[tuple[str, str], Traffic] = {}  # by label and vhost, since the last `collect`
-        self._unbooked: Counter[frozenset[int]] = Counter()  # published messages, by their queues
+        # By label and vhost, since the last `collect`.
+        self._traffic_by_label: dict[tuple[str, str], Traffic] = {}
+        self._uncounted_publishes: Counter[frozenset[int]] = Counter()  # published messages, by their queues
         self._checked_version = -1  # of the routes, when all `queues` were last looked up
         self._collect_routes, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()
 
     def vhost(self, name: str) -> Traffic:
-        return self._of(self.vhosts, name)
+        return self._traffic_of(self.vhosts, name)
 
     def of_clients(self, label: str, vhost: str) -> Traffic:
         """Where the clients of a vhost count. A label costs them nothing: `collect` books their counts twice."""
-        return self._of(self._labelled, (label, vhost)) if label else self.vhost(vhost)
+        return self._traffic_of(self._traffic_by_label, (label, vhost)) if label else self.vhost(vhost)
 
     def collect(self) -> None:
         """Bring all counters up to date."""
         self._collect_routes()
-        for (label, vhost), new in self._labelled.items():
+        for (label, vhost), new in self._traffic_by_label.items():
             of_protocol, of_vhost = self.protocols.setdefault(label, Counter()), self.vhost(vhost)
             for kind, count in zip(new.kinds, new.read(new), strict=True):
                 if count:
@@ -207,32 +227,32 @@ class NodeCounters:
     def latencies_of(self, queue: QueueRecord) -> Latencies:
         if queue.uid not in self.queue_latencies:
             self.queue(queue.uid)  # they are dropped together
-            self.queue_latencies[queue.uid] = Latencies(self._whole_of(queue))
+            self.queue_latencies[queue.uid] = Latencies(self._vhost_latencies_of(queue))
         return self.queue_latencies[queue.uid]
 
-    def _whole_of(self, queue: QueueRecord) -> Latencies | None:
+    def _vhost_latencies_of(self, queue: QueueRecord) -> Latencies | None:
         is_apart = queue.settings.is_stream or queue.settings.limits_deliveries
         return None if is_apart else self.vhost_latencies[queue.vhost]
 
     def published(self, label: str, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
         """Count messages that were published to an exchange and routed to these queues."""
-        for traffic in (self._of(self.exchanges, (vhost, exchange)), self.of_clients(label, vhost)):
+        for traffic in (self._traffic_of(self.exchanges, (vhost, exchange)), self.of_clients(label, vhost)):
             traffic.publish += count
             traffic.publish_out += count * len(uids)
-        if len(uids) > BOOKED_QUEUES_MAX:
+        if len(uids) > EAGERLY_COUNTED_QUEUES_MAX:
             uids = self._put_off(uids, count)
         for uid in uids:
             self.queue(uid).publish += count
 
     def _put_off(self, uids: frozenset[int], count: int) -> frozenset[int]:
         """Returns the queues that must be counted now. A route that has only grown needs no place of its own."""
-        for known in self._unbooked:
-            if known is uids or (len(uids) - len(known) <= BOOKED_QUEUES_MAX and known <= uids):
-                self._unbooked[known] += count
+        for known in self._uncounted_publishes:
+            if known is uids or (len(uids) - len(known) <= EAGERLY_COUNTED_QUEUES_MAX and known <= uids):
+                self._uncounted_publishes[known] += count
                 return frozenset() if len(uids) == len(known) else uids - known
-        if len(self._unbooked) >= UNBOOKED_ROUTES_MAX:
+        if len(self._uncounted_publishes) >= UNCOUNTED_ROUTES_MAX:
             return uids
-        self._unbooked[uids] = count
+        self._uncounted_publishes[uids] = count
         return frozenset()
 
     def sample(self, task: Task) -> Script:
@@ -244,7 +264,7 @@ class NodeCounters:
             del self.exchanges[key]
         self._drop_leftovers()
         self.churn.sample(self._now_ms())
-        unbooked, self._unbooked = self._unbooked, Counter()
+        unbooked, self._uncounted_publishes = self._uncounted_publishes, Counter()
         version = task.requests.node.metadata.routes_version + task.requests.node.metadata.revision
         may_have_changed, self._checked_version = unbooked or version != self._checked_version, version
         uids = set(self.queues).union(*unbooked) if unbooked else self.queues
@@ -253,7 +273,7 @@ class NodeCounters:
             if first:
                 yield from task.next_tick()
             now_ms, topology = self._now_ms(), task.requests.node.metadata.topology
-            self.due_ms = max(self.due_ms, now_ms + REST_MS_MIN)
+            self.due_ms = max(self.due_ms, now_ms + SAMPLE_PAUSE_MS_MIN)
             samples: dict[Counts, tuple[int, Counts]] = {}
             for each in unsampled[first : first + SAMPLES_PER_TICK]:
                 if isinstance(each, Traffic):
@@ -263,7 +283,7 @@ class NodeCounters:
                     self.queue_latencies.pop(each, None)
                 else:
                     if may_have_changed and record and each in self.queue_latencies:
-                        self.queue_latencies[each].whole = self._whole_of(record)
+                        self.queue_latencies[each].whole = self._vhost_latencies_of(record)
                     traffic = self.queue(each)
                     for route in unbooked:
                         if each in route:
@@ -280,10 +300,10 @@ class NodeCounters:
                 self.vhost("").absorb(traffic)
             if (latencies := self.vhost_latencies.pop(name, None)) is not None:
                 self.vhost_latencies[""].packed += latencies.packed
-        for key in [key for key in self._labelled if key[1] in names]:
-            del self._labelled[key]
+        for key in [key for key in self._traffic_by_label if key[1] in names]:
+            del self._traffic_by_label[key]
 
-    def _of(self, by_key: "dict[_Key, Traffic]", key: _Key) -> Traffic:
+    def _traffic_of(self, by_key: "dict[_Key, Traffic]", key: _Key) -> Traffic:
         traffic = by_key.get(key)
         if traffic is None:
             traffic = by_key[key] = Traffic(self._now_ms())

@@ -49,7 +49,7 @@ class EventPublisher:
         self._worker = Worker(requests)
         self._requests = requests
         self._metadata_sync = metadata_sync
-        self._held: deque[tuple[str, BasicProperties]] = deque()  # with their routing keys
+        self._held_events: deque[tuple[str, BasicProperties]] = deque()  # with their routing keys
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
         self._steps_left = STEPS_MAX
@@ -61,11 +61,11 @@ class EventPublisher:
         properties = event_properties(event, self._node.now_ms() if time_ms is None else time_ms)
         with suppress(NoPlanYet):
             plan = self.sender.plan(EVENT_VHOST, key, properties)
-            if not (self._held and plan.groups):
+            if not (self._held_events and plan.groups):
                 self._submit(plan, key, properties)
                 return
-        if len(self._held) < HELD_MAX:
-            self._held.append((key, properties))
+        if len(self._held_events) < HELD_MAX:
+            self._held_events.append((key, properties))
             self._worker.run(self._catch_up)
         else:
             self.sender.drop(1)
@@ -106,10 +106,10 @@ class EventPublisher:
             self.publish(event, time_ms)
 
     def _catch_up(self, task: Task) -> Script:
-        while self._held or self._backlog or self._steps_left < STEPS_MAX:
-            while self._held:
-                plan = yield from self.sender.await_plan(task, EVENT_VHOST, *self._held[0])
-                self._submit(plan, *self._held.popleft())
+        while self._held_events or self._backlog or self._steps_left < STEPS_MAX:
+            while self._held_events:
+                plan = yield from self.sender.await_plan(task, EVENT_VHOST, *self._held_events[0])
+                self._submit(plan, *self._held_events.popleft())
             yield from self.sender.await_turn(task)
             self._steps_left = STEPS_MAX
             self._drain()
@@ -129,7 +129,7 @@ class EventPublisher:
             self._backlog_rows -= change.row_count
 
     def _is_busy(self) -> bool:
-        return bool(self._held) or self._steps_left <= 0 or self.sender.is_busy
+        return bool(self._held_events) or self._steps_left <= 0 or self.sender.is_busy
 
 
 def _actor(waiter: Waiter | None) -> str:

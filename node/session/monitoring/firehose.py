@@ -11,7 +11,7 @@ from contextlib import suppress
 from dataclasses import fields
 from typing import Final, NamedTuple
 
-from node.broker.events import OMITTED, TRACE_EXCHANGE
+from node.broker.events import OMITTED_HEADERS_KEY, TRACE_EXCHANGE
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, RUN_BYTES_MAX_DEFAULT
 from node.message import codec
@@ -46,7 +46,7 @@ class Client(NamedTuple):
     user: str
 
 
-class _Waiting(NamedTuple):
+class _PendingCopy(NamedTuple):
     """`detail` is the plan of a publish, or whether a delivery is a redelivery."""
 
     client: Client
@@ -66,19 +66,19 @@ class Firehose:
 
     def __init__(self, sender: BoundedSender, requests: PendingRequests) -> None:
         self._node = node = requests.node
-        self._backlog: deque[_Waiting] = deque()
+        self._backlog: deque[_PendingCopy] = deque()
         self._backlog_bytes = 0
         self.sender = sender
         self._worker = Worker(requests)
         self.vhosts = node.metadata.vhosts.traced
 
     def published(self, client: Client, exchange: str, plan: RoutePlan, packed: bytes) -> None:
-        self._put_aside(client, f"publish.{exchange}", plan, packed)
+        self._enqueue_copy(client, f"publish.{exchange}", plan, packed)
 
     def delivered(self, client: Client, queue: str, packed: bytes, *, is_redelivered: bool) -> None:
-        self._put_aside(client, f"deliver.{queue}", is_redelivered, packed)
+        self._enqueue_copy(client, f"deliver.{queue}", is_redelivered, packed)
 
-    def _put_aside(self, client: Client, key: str, detail: RoutePlan | bool, packed: bytes) -> None:
+    def _enqueue_copy(self, client: Client, key: str, detail: RoutePlan | bool, packed: bytes) -> None:
         key = cut_to_shortstr(key)
         if not self._node.metadata.topology.is_trace_key_bound(client.vhost, key):
             return
@@ -86,7 +86,7 @@ class Firehose:
             if all(map(head_of(record).__contains__, _OWN_HEADERS)):
                 continue
             if self._backlog_bytes < BACKLOG_BYTES_MAX and not self.sender.is_at_quota(client.vhost):
-                self._backlog.append(_Waiting(client, key, detail, record))
+                self._backlog.append(_PendingCopy(client, key, detail, record))
                 self._backlog_bytes += len(record) + WAITING_BYTES
             else:
                 self.sender.drop(1)
@@ -96,9 +96,9 @@ class Firehose:
     def _copy_all(self, task: Task) -> Script:
         while self._backlog:
             yield from self.sender.await_turn(task)
-            yield from self._copy_portion(task)
+            yield from self._copy_batch(task)
 
-    def _copy_portion(self, task: Task) -> Script:
+    def _copy_batch(self, task: Task) -> Script:
         """Neighbours that go the same way are one command. A message that meets a bug is not tried again."""
         sender, backlog = self.sender, self._backlog
         plan, copies, size_bytes, work = NOWHERE, list[bytes](), 0, 0
@@ -112,7 +112,7 @@ class Firehose:
             else:
                 headers["redelivered"] = int(detail)
             original, _ = read_record(packed, 0)
-            properties, header = _described(original, headers)
+            properties, header = _copy_properties(original, headers)
             try:
                 following = sender.plan(client.vhost, key, properties)
             except NoPlanYet:
@@ -130,8 +130,8 @@ class Firehose:
         sender.submit(plan, copies)
 
 
-def _described(original: Record, headers: Table) -> tuple[BasicProperties, bytes]:
-    """The properties of a copy, and its content header. `OMITTED` names what is too large or nested too deeply."""
+def _copy_properties(original: Record, headers: Table) -> tuple[BasicProperties, bytes]:
+    """The properties of a copy, and its content header. `OMITTED_HEADERS_KEY` names what is too large or too deep."""
     amqp = original.properties
     own: Table = {
         each.name: value for each in fields(amqp) if (value := getattr(amqp, each.name)) is not None
@@ -157,8 +157,8 @@ def _described(original: Record, headers: Table) -> tuple[BasicProperties, bytes
             return properties, header
     own.pop("headers", None)
     del keys[1:]
-    described[OMITTED] = ["properties.headers"]
+    described[OMITTED_HEADERS_KEY] = ["properties.headers"]
     if len(encode_header(0, properties)) > HEADER_BYTES_MAX:
         del described["routed_queues"]
-        described[OMITTED] = ["properties.headers", "routed_queues"]
+        described[OMITTED_HEADERS_KEY] = ["properties.headers", "routed_queues"]
     return properties, encode_header(len(original.body), properties)

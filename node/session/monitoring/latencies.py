@@ -61,15 +61,15 @@ class Latencies:
 
     Attributes:
         packed: the numbers since the process began.
-        job_ms: see `Progress.job_ms`; of the consumer that has changed its own last.
+        job_ms: see `AckProgress.job_ms`; of the consumer that has changed its own last.
     """
 
-    __slots__ = ("_newer", "_older", "_period_end_ms", "job_ms", "packed", "whole")
+    __slots__ = ("_newer_baseline", "_older_baseline", "_period_end_ms", "job_ms", "packed", "whole")
 
     def __init__(self, whole: "Latencies | None" = None) -> None:
         self.whole = whole
         self.packed = self.job_ms = 0
-        self._older = self._newer = 0  # `packed` when the two periods began
+        self._older_baseline = self._newer_baseline = 0  # `packed` when the two periods began
         self._period_end_ms = 0
 
     @property
@@ -87,7 +87,7 @@ class Latencies:
     def recent(self, now_ms: int) -> Sequence[int] | None:
         """None: nothing was counted."""
         self._begin_period(now_ms)
-        return _unpack(self.packed - self._older) if self.packed != self._older else None
+        return _unpack(self.packed - self._older_baseline) if self.packed != self._older_baseline else None
 
     def mean_wait_ms(self, now_ms: int) -> float:
         """The recent mean time in the queue."""
@@ -98,8 +98,8 @@ class Latencies:
         """If one is due. Nothing was added since the last one ended, so this needs no timer."""
         if now_ms < self._period_end_ms:
             return
-        before, self._newer = self._newer, self.packed if self._period_end_ms else 0
-        self._older = before if now_ms < self._period_end_ms + PERIOD_MS else self._newer
+        before, self._newer_baseline = self._newer_baseline, self.packed if self._period_end_ms else 0
+        self._older_baseline = before if now_ms < self._period_end_ms + PERIOD_MS else self._newer_baseline
         self._period_end_ms = (now_ms // PERIOD_MS + 1) * PERIOD_MS
         if self.whole is not None:
             self.whole._begin_period(now_ms)

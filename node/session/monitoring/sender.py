@@ -47,7 +47,7 @@ class BoundedSender:
         self._requests = requests
         self._pressure = pressure
         self._outputs = outputs
-        self._stored = Signal()
+        self._stored_signal = Signal()
         self._in_flight_bytes = self._report_ms = self._reported = self.dropped = self.shortage_bytes = 0
         self.timer_due_ms = NEVER_MS
 
@@ -62,7 +62,7 @@ class BoundedSender:
         """Wait until the next portion may be sent."""
         yield from task.next_tick()
         while self.is_busy:
-            yield from task.wait(self._stored)
+            yield from task.wait(self._stored_signal)
 
     def plan(
         self, vhost: str, key: str, properties: BasicProperties, *, is_current: bool = False
@@ -110,15 +110,15 @@ class BoundedSender:
         try:
             reply = yield from task.ask(group, commands.enqueue, targets, len(records), records)
         except Exception:
-            self._answered(ALL_REFUSED, len(records), size_bytes)
+            self._on_reply(ALL_REFUSED, len(records), size_bytes)
             raise
-        self._answered(reply, len(records), size_bytes)
+        self._on_reply(reply, len(records), size_bytes)
 
-    def _answered(self, reply: object, count: int, size_bytes: int) -> None:
+    def _on_reply(self, reply: object, count: int, size_bytes: int) -> None:
         self._in_flight_bytes -= size_bytes
         if isinstance(reply, Overflowed):
             self.drop(sum([min(last + 1, count) - first for first, last in reply.ranges]))
-        self._stored.fire()
+        self._stored_signal.fire()
 
     def drop(self, count: int) -> None:
         """Count messages that are lost, and report them soon."""

@@ -1,6 +1,6 @@
 """The stats of a consumer, whatever its protocol: JSON values, with RabbitMQ's field names where it has any.
 
-Rows are generated on demand, so the hot path only keeps `node.session.monitoring.counters` and a `Progress`.
+Rows are generated on demand, so the hot path only keeps `node.session.monitoring.counters` and a `AckProgress`.
 """
 
 from typing import Final
@@ -16,7 +16,7 @@ STATES: Final = ("stuck", "slow", "healthy", "idle")
 """The worst first."""
 STUCK, SLOW, HEALTHY, IDLE = STATES
 STUCK_MS = 60_000
-PATIENCE: Final = 3
+STUCK_FACTOR: Final = 3
 """A consumer is stuck without progress for x-stuck-after or `STUCK_MS`, and so many times its longest recent job."""
 SLOW_HOLD_MS: Final = 1_000
 """It is slow if it holds its messages for so long."""
@@ -41,7 +41,7 @@ def state_of(consumer: ClientConsumer, session: ClientSession, now_ms: int) -> t
         quiet_ms = 0
     else:
         return IDLE, 0
-    if quiet_ms >= PATIENCE * progress.job_ms and 0 < _stuck_after_ms(consumer, session) <= quiet_ms:
+    if quiet_ms >= STUCK_FACTOR * progress.job_ms and 0 < _stuck_after_ms(consumer, session) <= quiet_ms:
         return STUCK, quiet_ms
     held_ms = max(now_ms - batches[0][SENT_MS] if batches else 0, progress.held_ms, quiet_ms)
     return SLOW if held_ms >= SLOW_HOLD_MS or not session.writable else HEALTHY, quiet_ms

@@ -26,7 +26,7 @@ COPIED_BYTES_MAX: Final = 256 << 10
 BODY_BYTES_MAX: Final = 4096
 """Of each copy."""
 
-Truncated = tuple[Record, int]
+TruncatedMessage = tuple[Record, int]
 """A message with the beginning of its body, and the size of the whole body."""
 
 
@@ -50,7 +50,7 @@ class Target(NamedTuple):
     matches: Callable[[str, str], bool]
 
 
-class Reading(NamedTuple):
+class TapReadResult(NamedTuple):
     """What has come since the last read. `is_new`: there was none, or the tap has ended since."""
 
     copies: list[Copy]
@@ -67,7 +67,7 @@ class _Tap(Timer):
         self.copies: list[Copy] = []
         self.size_bytes = self.skipped = 0
 
-    def add(self, at_ms: int, count: int, read: Callable[[], Iterable[Truncated]]) -> None:
+    def add(self, at_ms: int, count: int, read: Callable[[], Iterable[TruncatedMessage]]) -> None:
         self.skipped += count
         if len(self.copies) == COPIES_MAX or self.size_bytes >= COPIED_BYTES_MAX:
             return
@@ -93,7 +93,7 @@ class Taps:
         self._timers = timers
         self.open: dict[tuple[str, str], _Tap] = {}
 
-    def read(self, user: str, tap_id: str, target: Target) -> Reading:
+    def read(self, user: str, tap_id: str, target: Target) -> TapReadResult:
         """Empty a tap, and renew its lease. If it does not exist or has another target, it begins now.
 
         Raises:
@@ -108,8 +108,8 @@ class Taps:
         tap = self.open[key] = _Tap(target, partial(self.open.pop, key))
         self._timers.after(LEASE_MS, tap)
         if old is None or old.target[:3] != target[:3]:
-            return Reading([], 0, is_new=True)
-        return Reading(old.copies, old.skipped, is_new=False)
+            return TapReadResult([], 0, is_new=True)
+        return TapReadResult(old.copies, old.skipped, is_new=False)
 
     def _check_limits(self, user: str) -> None:
         advice = f"close one, and try again in {LEASE_MS // 1000} s"
@@ -129,7 +129,7 @@ class Taps:
         destination: Sequence[str],
         topic: str,
         count: int,
-        read: Callable[[], Iterable[Truncated]],
+        read: Callable[[], Iterable[TruncatedMessage]],
     ) -> None:
         """`destination` is an exchange and a routing key. `read` is called only for a tap that has room."""
         exchange, routing_key = destination
@@ -139,7 +139,7 @@ class Taps:
                 tap.add(self._node.cluster_ms(), count, read)
 
 
-def _read_records(packed: bytes, count: int) -> Iterator[Truncated]:
+def _read_records(packed: bytes, count: int) -> Iterator[TruncatedMessage]:
     offset = 0
     for _ in range(count):
         record, body_bytes, offset = read_truncated(packed, offset, BODY_BYTES_MAX)

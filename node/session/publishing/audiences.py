@@ -26,13 +26,22 @@ class Audiences:
         prepare: gets queues before they join a plan, and may refuse them by an exception.
     """
 
-    __slots__ = ("_attempts", "_is_used", "_node", "_paused_ms", "_plans", "_prepare", "_rest", "_version")
+    __slots__ = (
+        "_attempts",
+        "_is_used",
+        "_node",
+        "_paused_ms",
+        "_plans",
+        "_prepare",
+        "_remaining_queues",
+        "_version",
+    )
 
     def __init__(self, node: NodeInterface, prepare: Callable[[Sequence[QueueRecord]], None]) -> None:
         self._node = node
         self._prepare = prepare
         self._plans: list[RoutePlan] = []  # the one used last comes first
-        self._rest: list[int] = []  # the queues that it still lacked
+        self._remaining_queues: list[int] = []  # the queues that it still lacked
         self._version = -1
         self._attempts = 0
         self._paused_ms = -1  # when an attempt last fell short
@@ -47,9 +56,11 @@ class Audiences:
             self._version = metadata.queues_version
             self.clear()
         step = STEP_QUEUES << self._attempts // PATIENT_ATTEMPTS
-        if min(len(uids), len(self._rest)) > step:  # only the first and the last step compare all queues
+        if (
+            min(len(uids), len(self._remaining_queues)) > step
+        ):  # only the first and the last step compare all queues
             earlier = plan = self._plans[0]
-            missing = self._rest
+            missing = self._remaining_queues
         else:
             earlier, gone = self._closest(uids)
             plan = earlier.without(gone) if gone else earlier
@@ -59,8 +70,8 @@ class Audiences:
             self._prepare(queues)
             plan = plan.joined(new_plan(queues)) if plan.uids else new_plan(queues)
         self._plans = [plan, *[each for each in self._plans if each is not earlier]][:AUDIENCES_MAX]
-        self._rest = missing[step:]
-        if self._rest:
+        self._remaining_queues = missing[step:]
+        if self._remaining_queues:
             self._attempts, self._paused_ms = self._attempts + 1, self._node.clock.now_ms
             return None
         self._attempts = 0
@@ -82,4 +93,4 @@ class Audiences:
         return not self._plans
 
     def clear(self) -> None:
-        self._plans, self._rest = [], []
+        self._plans, self._remaining_queues = [], []

@@ -28,7 +28,7 @@ COPIED_BYTES_MAX: Final = 4096
 JOINED_PIECE_BYTES_MAX: Final = 4096
 """Smaller pieces of a bundle are joined: the copy costs less than the loops over them on their way into the log."""
 
-Opened = tuple[tuple[Bundle, ...], Receipt]
+OpenBundles = tuple[tuple[Bundle, ...], Receipt]
 """The bundles that the messages of a plan join, and the receipt that confirms them."""
 
 
@@ -50,7 +50,7 @@ class Bundler:
         self._publisher = publisher
         self.next_seq = first_seq
         self.size_bytes = 0
-        self.bundles: dict[RoutePlan, Opened] = {}
+        self.bundles: dict[RoutePlan, OpenBundles] = {}
         self._by_queue: dict[int, Bundle] = {}  # by uid; all open bundles, or none
         self._overlaps = 0
         self._receipts: list[Receipt] = []
@@ -175,7 +175,7 @@ class Bundler:
             self.next_seq += count
         self._publisher.session.release(size_bytes)
 
-    def _open(self, plan: RoutePlan, count: int, packed_bytes: int) -> Opened:
+    def _open(self, plan: RoutePlan, count: int, packed_bytes: int) -> OpenBundles:
         """Find room for messages of a plan that has no bundle, or a full one.
 
         All that go to the same groups share a receipt, except where a reply counts the messages of a bundle.

@@ -53,7 +53,7 @@ DEDUP_ID_BYTES_MAX = 255
 
 _PROPERTIES_OFFSET = 12
 _DELAY_NAME = encode_shortstr("x-delay")
-_SIGNED: dict[type, type[int]] = {kind: kind for kind in (int, Long, Short, Byte)}
+_SIGNED_TYPES: dict[type, type[int]] = {kind: kind for kind in (int, Long, Short, Byte)}
 """An x-delay of these types keeps its type when it is negated. Any other becomes a long."""
 _ESCAPES = {
     ord(byte): "\\" + letter for byte, letter in zip('\b\t\n\v\f\r\x1b"\\', 'btnvfre"\\', strict=True)
@@ -133,12 +133,14 @@ def with_negated_delay(header: bytes, delay_ms: int) -> bytes:
     if _DELAY_NAME not in after:  # the name is there once, so this is the field itself
         reader = Reader(after)
         kind = type(reader.value())
-        if kind in _SIGNED:  # no length changes, and no other property is decoded
-            return b"".join((before, name, encode_value(_SIGNED[kind](-delay_ms)), after[reader.offset :]))
+        if kind in _SIGNED_TYPES:  # no length changes, and no other property is decoded
+            return b"".join(
+                (before, name, encode_value(_SIGNED_TYPES[kind](-delay_ms)), after[reader.offset :])
+            )
     size_bytes, properties = decode_header(header)
     assert properties.headers is not None, "x-delay is among them"
     kind = type(properties.headers["x-delay"])
-    properties.headers["x-delay"] = _SIGNED.get(kind, Long)(-delay_ms)
+    properties.headers["x-delay"] = _SIGNED_TYPES.get(kind, Long)(-delay_ms)
     return encode_header(size_bytes, properties)
 
 

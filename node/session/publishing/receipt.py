@@ -26,7 +26,7 @@ class Receipt:
     """
 
     __slots__ = (
-        "_awaited", "_count", "_trace_flags", "bundles", "groups", "only", "publisher", "ranges", "session",
+        "_awaited_replies", "_count", "_trace_flags", "bundles", "groups", "only", "publisher", "ranges", "session",
         "size_bytes",
     )  # fmt: skip
 
@@ -37,7 +37,7 @@ class Receipt:
         self.ranges: list[tuple[int, int]] = []
         self.size_bytes = 0
         self.bundles: list[Bundle] = []
-        self._awaited = len(self.groups)
+        self._awaited_replies = len(self.groups)
         self._count = 0  # messages that were submitted
         self.only = plan.only
         self._trace_flags: list[tuple[int, TraceFlag]] | None = None  # with the positions of their messages
@@ -86,8 +86,8 @@ class Receipt:
         """One group has them (or has deleted the queue, with what would have been in it), or has refused some."""
         if value and isinstance(value, Overflowed):
             self._on_rejected(value)
-        self._awaited -= 1
-        if self._awaited == 0:
+        self._awaited_replies -= 1
+        if self._awaited_replies == 0:
             context = self.session.context
             context.pressure.release(self.session, self.size_bytes)
             if not self.ranges:
@@ -110,8 +110,8 @@ class Receipt:
 
     def abandoned(self) -> None:
         """No reply will come: release the bytes. The messages are never confirmed."""
-        if self._awaited > 0:
-            self._awaited = 0
+        if self._awaited_replies > 0:
+            self._awaited_replies = 0
             self.session.release(self.size_bytes)
 
     def _finish(self) -> None:
@@ -174,12 +174,12 @@ class RefusableReceipt(Receipt):
     A message is published to all of its queues or nacked, though some may have it.
     """
 
-    __slots__ = ("_refusals", "_refused")
+    __slots__ = ("_refusals", "_refused_ranges")
 
     def __init__(self, publisher: Publisher, plan: RoutePlan) -> None:
         super().__init__(publisher, plan)
         self._refusals: list[Refusal] = []
-        self._refused: list[tuple[int, int]] = []
+        self._refused_ranges: list[tuple[int, int]] = []
 
     def submit(self, bundles: list[Bundle]) -> None:
         """If the bundle was divided, each part needs a reply, and so a receipt, of its own."""
@@ -193,14 +193,14 @@ class RefusableReceipt(Receipt):
             super().submit(bundles)
 
     def _on_rejected(self, refused: Overflowed) -> None:
-        self._refused += refused.ranges
+        self._refused_ranges += refused.ranges
         self._refusals += refused.refusals or [(*each, 0, True) for each in refused.ranges]
 
     def _is_taken(self, position: int, /) -> bool:
-        return not any(first <= position <= last for first, last in self._refused)
+        return not any(first <= position <= last for first, last in self._refused_ranges)
 
     def _finish(self) -> None:
-        taken, refused = _split_confirms(self.ranges, sorted(self._refused))
+        taken, refused = _split_confirms(self.ranges, sorted(self._refused_ranges))
         if refused and isinstance(self.publisher, ExplainingPublisher):
             self._explain(self.publisher)
         elif refused:

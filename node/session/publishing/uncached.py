@@ -212,7 +212,7 @@ def _parts(
     plan = _plan_for(session, messages, ())
     if not messages.was_inspected:
         if plan.groups:
-            _keep(session, shared_key or args, messages, plan)
+            _cache_plan(session, shared_key or args, messages, plan)
         return [Part(plan, count, packed, len(packed))], None
     parts: list[Part] = []
     size = 0  # messages that follow each other and go by `plan`
@@ -258,7 +258,7 @@ def _special_parts(
                 and not messages.was_inspected
                 and (not directives.keys or _are_short(directives.keys))
             ):
-                _keep(session, key, messages, plan)
+                _cache_plan(session, key, messages, plan)
         if directives.bcc:
             plan = plan.with_options(
                 options_for(session.node, plan.groups, MessageOptions(bcc=directives.bcc))
@@ -292,7 +292,7 @@ def _key_class(session: ClientSession, args: bytes, exchange: str) -> tuple[Hash
     return key_class(args, plans.indexes)
 
 
-def _keep(session: ClientSession, key: Hashable, messages: Messages, plan: RoutePlan) -> None:
+def _cache_plan(session: ClientSession, key: Hashable, messages: Messages, plan: RoutePlan) -> None:
     exchange, routing_key, _ = messages.destination
     topics, vhost = session.context.topics, session.vhost
     if _confinement(session, messages) is not None:

@@ -17,9 +17,9 @@ from node.broker.queues.commands import Parts
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Task
 
-CROWD_MIN: Final = 4
+BATCHING_REQUESTS_MIN: Final = 4
 """Fewer requests never wait."""
-COHORT_MAX: Final = 256
+BATCH_REQUESTS_MAX: Final = 256
 """So many requests are worth a round of their own."""
 ROUND_MS_MAX: Final = HELD_TICKS_MAX * TICK_MS
 """A group that takes longer may have no leader. Nobody waits for it until it has answered."""
@@ -29,16 +29,16 @@ RETURN_MS_MIN: Final = 2
 Fields = ParamSpec("Fields")
 
 
-class Cohorts:
+class RequestBatcher:
     """Attributes: is_crowded: call `send_if_due` before each turn, and every few milliseconds."""
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self.is_crowded = False
         self._in_flight: dict[int, int] = {}  # the group of each request of the last cohort
-        self._next: dict[int, int] = {}  # and of the next one
+        self._next_batch: dict[int, int] = {}  # and of the next one
         self._late_groups: set[int] = set()
-        self._returning = 0  # clients that were answered, and have not asked again
+        self._returning_client_count = 0  # clients that were answered, and have not asked again
         self._sent_ms = self._due_ms = 0
 
     def ask(
@@ -70,47 +70,47 @@ class Cohorts:
             self._node.submit(group, command)
             return (yield)
         self._node.submit_held(group, command)
-        self._next[request_id] = group
-        self._returning = max(self._returning - 1, 0)
+        self._next_batch[request_id] = group
+        self._returning_client_count = max(self._returning_client_count - 1, 0)
         if not self.is_crowded:
             self.send_if_due()
-        elif not (self._in_flight or self._returning):
+        elif not (self._in_flight or self._returning_client_count):
             self._node.hurry(group)  # the cohort stays open until the turn that this causes
         try:
             value = yield
         finally:  # nobody waits for a client that has gone
-            self._next.pop(request_id, None)
+            self._next_batch.pop(request_id, None)
             was_awaited = self._in_flight.pop(request_id, None) is not None
         self._late_groups.discard(group)
-        self._returning += will_return
+        self._returning_client_count += will_return
         if not self._in_flight and (was_awaited or will_return):
             self._end_round()
         return value
 
     def send_if_due(self) -> None:
-        now_ms, count = self._node.now_ms(), len(self._next)
+        now_ms, count = self._node.now_ms(), len(self._next_batch)
         if now_ms >= self._due_ms:
             self._late_groups.update(self._in_flight.values())
             self._in_flight.clear()
-            self._returning = 0
-        awaited = len(self._in_flight) + self._returning
-        self.is_crowded = count + awaited >= CROWD_MIN
-        if not count or (self.is_crowded and awaited and count < COHORT_MAX):
+            self._returning_client_count = 0
+        awaited = len(self._in_flight) + self._returning_client_count
+        self.is_crowded = count + awaited >= BATCHING_REQUESTS_MIN
+        if not count or (self.is_crowded and awaited and count < BATCH_REQUESTS_MAX):
             return
         self._hurry()
         if not self._in_flight:
             self._sent_ms, self._due_ms = now_ms, now_ms + ROUND_MS_MAX
         self._in_flight |= {
-            each: group for each, group in self._next.items() if group not in self._late_groups
+            each: group for each, group in self._next_batch.items() if group not in self._late_groups
         }
-        self._next.clear()
+        self._next_batch.clear()
 
     def _end_round(self) -> None:
         now_ms = self._node.now_ms()
         self._due_ms = now_ms + max(min((now_ms - self._sent_ms) // 2, TICK_MS), RETURN_MS_MIN)
-        if not self._returning:
+        if not self._returning_client_count:
             self._hurry()
 
     def _hurry(self) -> None:
-        for group in dict.fromkeys(self._next.values()):
+        for group in dict.fromkeys(self._next_batch.values()):
             self._node.hurry(group)

@@ -18,7 +18,7 @@ from node.broker.argument_tables import encode_table
 from node.broker.effects import QueueState, Rejection
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
-from node.broker.metadata.audit.commands import Detail, delete_ended, detailed, note
+from node.broker.metadata.audit.commands import Detail, delete_ended, detail_prefix, note
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns, read_settings
@@ -248,7 +248,7 @@ def _delete_and_record(task: Task, record: QueueRecord, command: Command) -> Rem
         yield from task.ask(METADATA_GROUP, changes.delete_queue, record.uid)
     elif isinstance(value, int):
         # Another client may find the queue gone from its group, and take it out of the metadata first.
-        detail = detailed(Detail("queue", "deleted", record.vhost, record.name, messages=value))
+        detail = detail_prefix(Detail("queue", "deleted", record.vhost, record.name, messages=value))
         yield from task.ask(METADATA_GROUP, lambda number: detail + changes.delete_queue(number, record.uid))
     return value
 

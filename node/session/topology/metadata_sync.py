@@ -29,10 +29,10 @@ class MetadataSync:
     __slots__ = (
         "_is_current",
         "_needed_ms",
-        "_next_passed",
+        "_next_barrier_passed",
         "_node",
         "_sessions",
-        "_sharing",
+        "_shared_barrier_worker",
         "_syncing",
         "_timers",
         "became_current",
@@ -46,7 +46,10 @@ class MetadataSync:
         self.timer_due_ms = NEVER_MS
         self._needed_ms = 0
         self._syncing, self.became_current = Worker(requests), Signal()
-        self._sharing, self._next_passed = Worker(requests), Signal()  # the barriers of `await_latest`
+        self._shared_barrier_worker, self._next_barrier_passed = (
+            Worker(requests),
+            Signal(),
+        )  # the barriers of `await_latest`
 
     def await_current(self, script: Task) -> Script:
         if not self.need():
@@ -60,17 +63,17 @@ class MetadataSync:
         """
         if self._node.lease_proves():
             return
-        passed = self._next_passed
-        self._sharing.run(self._share_barriers)
+        passed = self._next_barrier_passed
+        self._shared_barrier_worker.run(self._share_barriers)
         yield from script.wait(passed, WAIT_MS_MAX)
 
     def _share_barriers(self, task: Task) -> Script:
         while True:
-            passed, self._next_passed = self._next_passed, Signal()
+            passed, self._next_barrier_passed = self._next_barrier_passed, Signal()
             with suppress(NoReply):
                 yield from task.barrier()
             passed.fire()
-            if not self._next_passed.waits:
+            if not self._next_barrier_passed.waits:
                 return
 
     def need(self) -> bool:

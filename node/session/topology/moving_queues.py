@@ -26,7 +26,7 @@ FLUSH_MS_MAX = 300
 """After the switch, a node waits longer for the source only if its holders need that."""
 
 
-class Progress(IntEnum):
+class CutoverProgress(IntEnum):
     """What the groups have applied of this node's part."""
 
     NOTHING = auto()
@@ -42,7 +42,7 @@ class _LocalMove:
 
     move: Move
     worker: Worker
-    progress: Progress = Progress.NOTHING
+    progress: CutoverProgress = CutoverProgress.NOTHING
     diversion: Diversion | None = None
     switched_ms: int | None = None
 
@@ -141,23 +141,23 @@ class MovingQueues:
         record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
         has_groups = node.has_group(move.source) and node.has_group(move.target)
         if last.id == move.id and last.phase is Phase.DRAINING:
-            if has_groups and not local.worker.is_busy and local.progress < Progress.STOPPED:
+            if has_groups and not local.worker.is_busy and local.progress < CutoverProgress.STOPPED:
                 self._stop_publishing(uid, local)
             return False
         is_ended = last.id != move.id or last.phase is Phase.ENDED
-        if local.progress is Progress.CLAIMED or (record is not None and record.group == move.source):
+        if local.progress is CutoverProgress.CLAIMED or (record is not None and record.group == move.source):
             self._end_diversion(local, move.source)
             return is_ended
         if (
             record is not None
-            and local.progress < Progress.FLUSHED
+            and local.progress < CutoverProgress.FLUSHED
             and self._needs_no_flush(uid, local, is_ended=is_ended)
         ):
-            local.progress, local.worker = Progress.FLUSHED, Worker(self._requests, repeats=False)
+            local.progress, local.worker = CutoverProgress.FLUSHED, Worker(self._requests, repeats=False)
         if local.worker.is_busy or not has_groups:
             return False
-        if local.progress is not Progress.FLUSHED:
-            local.worker.run(self._reach, local, Progress.FLUSHED, move.source, commands.sync_point)
+        if local.progress is not CutoverProgress.FLUSHED:
+            local.worker.run(self._reach, local, CutoverProgress.FLUSHED, move.source, commands.sync_point)
         elif record is not None:
             self._claim(uid, local, record.group)
         else:  # a sealed queue has been deleted, and no shard may know its consumers
@@ -173,7 +173,7 @@ class MovingQueues:
 
         Once the move has ended, the target has no holder of this node, and the claim only cancels its consumers.
         """
-        if local.progress is Progress.STOPPED and self._node.has_sealed(local.move.source, uid):
+        if local.progress is CutoverProgress.STOPPED and self._node.has_sealed(local.move.source, uid):
             return True
         if local.switched_ms is None:
             local.switched_ms = self._node.run_ms()
@@ -185,8 +185,8 @@ class MovingQueues:
 
     def _stop_publishing(self, uid: int, local: _LocalMove) -> None:
         move = local.move
-        if local.progress is Progress.NOTHING:
-            local.worker.run(self._reach, local, Progress.JOINED, move.target, commands.sync_point)
+        if local.progress is CutoverProgress.NOTHING:
+            local.worker.run(self._reach, local, CutoverProgress.JOINED, move.target, commands.sync_point)
             return
         if any(uid in uids for uids in self.users.values()):
             return
@@ -199,13 +199,13 @@ class MovingQueues:
                 self.diversions.begin(holders)
                 local.diversion = holders
         command = partial(moving.stop_publishing, uid=uid, move=move.id)
-        local.worker.run(self._reach, local, Progress.STOPPED, move.source, command)
+        local.worker.run(self._reach, local, CutoverProgress.STOPPED, move.source, command)
 
     def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
         command = (
             local.diversion.claim if local.diversion else self._follow_undiverted(uid, local.move, group)
         )
-        local.worker.run(self._reach, local, Progress.CLAIMED, group, command)
+        local.worker.run(self._reach, local, CutoverProgress.CLAIMED, group, command)
 
     def _follow_undiverted(self, uid: int, move: Move, group: int) -> Callable[[int], commands.Parts]:
         """Make the claim for a queue that was sealed empty."""
@@ -231,14 +231,14 @@ class MovingQueues:
         self,
         task: Task,
         local: _LocalMove,
-        goal: Progress,
+        goal: CutoverProgress,
         group: int,
         command: Callable[[int], commands.Parts],
     ) -> Script:
         """If the command is lost with its epoch, a later step repeats it."""
         self._consumers.submit_settlements(group)
         self._node.submit(group, command(task.request(group)))
-        claimed = local.diversion if goal is Progress.CLAIMED else None
+        claimed = local.diversion if goal is CutoverProgress.CLAIMED else None
         if claimed is not None:
             self.diversions.send(claimed, group)
         reply = yield

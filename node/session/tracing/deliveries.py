@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from node.broker.effects import Slice, Traced
+from node.broker.effects import Slice, TracedDelivery
 from node.broker.queues.commands.tracing import TraceFlag
 from node.session.clients.connection import ClientConnection
 from node.session.interfaces import NodeInterface
@@ -17,7 +17,7 @@ _BEGINNINGS: Final = ("assigned", "read")
 
 @dataclass(slots=True)
 class _Delivery:
-    assigned: Traced
+    assigned: TracedDelivery
     sent: Note | None = None
     acked_ms: int = 0
     has_moved: bool = False  # with its queue, so `assigned` has its former place
@@ -36,13 +36,13 @@ class DeliveryNotes:
         self._count = 0
         self.by_holder: dict[int, dict[int, _Delivery]] = {}
 
-    def on_effect(self, effect: Traced) -> None:
+    def on_effect(self, effect: TracedDelivery) -> None:
         held = self.by_holder.setdefault(effect.consumer, {})
         before = held.pop(effect.delivery_id, None)
         if before is not None:
             self._count -= 1
             if effect.event not in ("", *_BEGINNINGS) and before.assigned.trace_flag == effect.trace_flag:
-                self._end(before, effect.event)
+                self._end_delivery(before, effect.event)
         if effect.event in _BEGINNINGS:
             held[effect.delivery_id] = _Delivery(effect)
             self._count += 1
@@ -52,7 +52,7 @@ class DeliveryNotes:
             self._count -= len(self.by_holder.pop(next(iter(self.by_holder))))
 
     def sent(self, session: ClientConnection, holder: int, tag: str, piece: Slice) -> None:
-        for delivery in self._among(holder, *piece.ids):
+        for delivery in self._deliveries_in_range(holder, *piece.ids):
             _, delivery_id, uid, *place, step, attempt, ready_ms, event, packed = delivery.assigned
             record = piece.first_record + delivery_id - piece.first_id
             source = self._tracer.source_of(uid)
@@ -73,27 +73,27 @@ class DeliveryNotes:
 
     def acked(self, holder: int, first_id: int, last_id: int) -> None:
         """Acks are batched, so the group learns of one up to a tick later."""
-        for delivery in self._among(holder, first_id, last_id):
+        for delivery in self._deliveries_in_range(holder, first_id, last_id):
             delivery.acked_ms = self._node.cluster_ms()
         self.end_reads(holder, first_id, last_id, "acked")
 
     def end_reads(self, holder: int, first_id: int, last_id: int, event: str) -> None:
         """A stream keeps its messages, so only this node knows how their deliveries end."""
         held = self.by_holder[holder]
-        for delivery in self._among(holder, first_id, last_id):
+        for delivery in self._deliveries_in_range(holder, first_id, last_id):
             if delivery.assigned.event == "read":
                 del held[delivery.assigned.delivery_id]
                 self._count -= 1
-                self._end(delivery, event)
+                self._end_delivery(delivery, event)
         if not held:
             del self.by_holder[holder]
 
-    def _among(self, holder: int, first_id: int, last_id: int) -> list[_Delivery]:
+    def _deliveries_in_range(self, holder: int, first_id: int, last_id: int) -> list[_Delivery]:
         held = self.by_holder[holder]
         ids = range(first_id, last_id + 1) if last_id - first_id < len(held) else held
         return [held[each] for each in ids if each in held and first_id <= each <= last_id]
 
-    def _end(self, delivery: _Delivery, event: str) -> None:
+    def _end_delivery(self, delivery: _Delivery, event: str) -> None:
         """The replicas of a queue note the outcome for the timeline, so this note is only exported."""
         if (sent := delivery.sent) is not None:
             at_ms = max(delivery.acked_ms or self._node.cluster_ms(), sent.at_ms)

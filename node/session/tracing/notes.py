@@ -5,11 +5,11 @@ from hashlib import blake2b
 from types import MappingProxyType
 from typing import Final, Literal, NamedTuple
 
-from node.broker.queues.observer import NOTED
+from node.broker.queues.observer import ALWAYS_TRACED_EXITS
 from node.message.ids import MessageIds
 from node.session.clients.connection import ClientConnection
 
-LOSSES: Final = frozenset((*NOTED.values(), "unroutable")) - {"moved"}
+LOSSES: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved"}
 """The events by which a message leaves, or never enters, a queue without an ack."""
 
 Details = Mapping[str, str | int | bool]

@@ -29,7 +29,7 @@ class PublishNotes:
     rules: by vhost. Some may have ended.
     """
 
-    __slots__ = ("_allowances", "_buckets", "_dropped", "_node", "_serial", "_tracer", "rules")
+    __slots__ = ("_allowances", "_buckets", "_dropped_rate_limit", "_node", "_serial", "_tracer", "rules")
 
     def __init__(self, node: NodeInterface, tracer: Tracer) -> None:
         self._node = node
@@ -38,7 +38,7 @@ class PublishNotes:
             TokenBucket(CHOSEN_PER_S_MAX, 1000),
             TokenBucket(CHOSEN_PER_S_MAX, 1000),
         )  # by `is_sampled`
-        self._dropped = TokenBucket(DROPPED_PER_S_MAX, 2000)
+        self._dropped_rate_limit = TokenBucket(DROPPED_PER_S_MAX, 2000)
         self._allowances = Allowances()
         self._serial = 0
         self.rules: dict[str, list[Rule]] = {}
@@ -69,13 +69,13 @@ class PublishNotes:
     ) -> None:
         """Note messages that are unroutable, or refused with an `error`. `read` returns their records."""
         node, source = self._node, self._tracer.source_at(session.vhost, exchange)
-        at_ms, has_tokens = node.cluster_ms(), self._dropped.has_refilled(1, node.now_ms())
+        at_ms, has_tokens = node.cluster_ms(), self._dropped_rate_limit.has_refilled(1, node.now_ms())
         granted = self._allowances.take(source, count, at_ms) if has_tokens else 0
         if granted < count:
             self._tracer.losses.skip(source, count - granted, at_ms)
         if not granted:
             return
-        self._dropped.take(granted, node.now_ms())
+        self._dropped_rate_limit.take(granted, node.now_ms())
         packed, offset = read(), 0
         event, details = "refused" if error else "unroutable", client_details(session)
         details |= {"error": error[:ERROR_SIZE_MAX]} if error else {}

@@ -22,7 +22,7 @@ class Source(NamedTuple):
 
 
 @dataclass(slots=True)
-class Kept:
+class SourceNotes:
     """What a ring has of one source.
 
     Attributes:
@@ -48,7 +48,7 @@ class NoteRing:
 
     def __init__(self, bytes_max: int) -> None:
         self._bytes_max = bytes_max
-        self.by_source: dict[Source, Kept] = {}
+        self.by_source: dict[Source, SourceNotes] = {}
         self.size_bytes = self.since_ms = 0
 
     def add(self, source: Source, note: Note) -> None:
@@ -64,12 +64,12 @@ class NoteRing:
         for source in [each for each in self.by_source if each.vhost == vhost]:
             self.size_bytes -= 2 * NOTE_BYTES + sum(map(_size_of, self.by_source.pop(source).notes))
 
-    def _touch(self, source: Source, at_ms: int) -> Kept:
+    def _touch(self, source: Source, at_ms: int) -> SourceNotes:
         if self.size_bytes > self._bytes_max:
             self._make_room(at_ms)
         kept = self.by_source.pop(source, None)
         if kept is None:
-            kept = Kept()
+            kept = SourceNotes()
             self.size_bytes += 2 * NOTE_BYTES
         self.by_source[source], kept.at_ms = kept, max(kept.at_ms, at_ms)
         return kept

@@ -15,7 +15,7 @@ TIMELINES_BYTES_MAX: Final = 4 << 20
 DELETED_MAX: Final = 16_384
 DELETED_MS: Final = 30_000
 """The names of so many deleted queues are kept so long. Their groups drop the messages after the metadata does."""
-MISSING: Final = "(missing)"
+MISSING_EXCHANGE_SOURCE: Final = "(missing)"
 """The one source of all exchanges that do not exist. Otherwise a client could push out all notes by making up names."""
 
 
@@ -69,7 +69,7 @@ class Tracer:
 
     def source_at(self, vhost: str, exchange: str) -> Source:
         is_missing = self._node.metadata.topology.exchange(vhost, exchange) is None
-        return Source(vhost, "", MISSING if is_missing else exchange)
+        return Source(vhost, "", MISSING_EXCHANGE_SOURCE if is_missing else exchange)
 
     def on_queue_deleted(self, record: QueueRecord) -> None:
         if len(self.deleted) >= DELETED_MAX:

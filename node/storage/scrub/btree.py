@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node.storage.scrub.direct_file import DirectFile
 
-END = b"\xff" * 512
+END_KEY = b"\xff" * 512
 """Above every key."""
 
 # mdb.c: MDB_meta, MDB_db, the end of the header of MDB_page, and MDB_node.
@@ -67,7 +67,7 @@ class Trees:
         flags, depth, root = _TABLE.unpack(table)
         if depth:
             order = -1 if flags & _INTEGER_KEYS else 1
-            yield from self._under(root, min(depth, _DEPTH_MAX), (b"", END), start, order)
+            yield from self._under(root, min(depth, _DEPTH_MAX), (b"", END_KEY), start, order)
 
     def last_key(self, table: bytes) -> bytes:
         """END if damage hides it."""
@@ -77,7 +77,7 @@ class Trees:
             for level in range(min(depth, _DEPTH_MAX), 0, -1):
                 key, _, _, number = self._page(number, level, -1 if flags & _INTEGER_KEYS else 1)[-1]
             return key
-        return END
+        return END_KEY
 
     def value(self, cell: Cell) -> bytes:
         """Raises ValueError."""

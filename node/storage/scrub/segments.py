@@ -11,7 +11,7 @@ from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps
 from node.storage.journal.journal import SEGMENTS
 from node.storage.lmdb import schema
 from node.storage.scrub.direct_file import READ_BYTES_MAX, DirectFile, Unreadable
-from node.storage.scrub.state import Checked, Cursor, Damage, Harm
+from node.storage.scrub.state import Cursor, Damage, Harm, StepResult
 
 SEGMENT_NAMES = tuple(f"journal.{segment}" for segment in range(SEGMENTS))
 STEP_BYTES = 512 << 10
@@ -19,7 +19,7 @@ STEP_BYTES = 512 << 10
 _KEY = Struct(">QQQ")  # `Journal.durable_part`'s sequence, the last record's sequence, offset
 
 
-def check_segment(environment: Environment, cursor: Cursor) -> Checked:
+def check_segment(environment: Environment, cursor: Cursor) -> StepResult:
     """Take one step, while the journal is written. The first damage ends the check. Raises OSError."""
     journal, name, segment = environment.journal, cursor.part, SEGMENT_NAMES.index(cursor.part)
     freed_at, filled = journal.durable_part(segment)
@@ -37,11 +37,11 @@ def check_segment(environment: Environment, cursor: Cursor) -> Checked:
                 reader.check_stamps(start, offset)
         except ValueError as error:
             if journal.durable_part(segment)[0] != freed_at:
-                return Checked([], cursor, 0, file.cost_bytes)
+                return StepResult([], cursor, 0, file.cost_bytes)
             harm = Harm.FILE if isinstance(error, Unreadable) else Harm.SEGMENT
             offset, damages = end, [Damage(name, b"", harm, f"{name}, where {error}")]
     rest = Cursor(name, _KEY.pack(begun_at, sequence, offset)) if offset < end else None
-    return Checked(damages, rest, max(0, offset - start), file.cost_bytes)
+    return StepResult(damages, rest, max(0, offset - start), file.cost_bytes)
 
 
 class _SegmentReader:

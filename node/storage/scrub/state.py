@@ -43,7 +43,7 @@ class Cursor(NamedTuple):
     last: _Key | None = None
 
 
-class Checked(NamedTuple):
+class StepResult(NamedTuple):
     """The outcome of a step. `rest` is None at the end of the part."""
 
     damages: list[Damage]

@@ -17,9 +17,9 @@ from node.storage.checksum import matches, matches_pieces
 from node.storage.environment import Environment
 from node.storage.lmdb import schema
 from node.storage.lmdb.meta_table import FORMAT
-from node.storage.scrub.btree import END, BrokenPage, Cell, Trees
+from node.storage.scrub.btree import END_KEY, BrokenPage, Cell, Trees
 from node.storage.scrub.direct_file import DirectFile
-from node.storage.scrub.state import Checked, Cursor, Damage, Harm
+from node.storage.scrub.state import Cursor, Damage, Harm, StepResult
 
 STEP_BYTES_MAX = 2 << 20
 STEP_ROWS_MAX = 512
@@ -35,7 +35,7 @@ def table_names(environment: Environment) -> list[str]:
     return [*_OWN_TABLES, *[name.decode() for name in list(environment.tables) if name != b"row_pieces"]]
 
 
-def check_table(environment: Environment, cursor: Cursor, rows_max: int = STEP_ROWS_MAX) -> Checked:
+def check_table(environment: Environment, cursor: Cursor, rows_max: int = STEP_ROWS_MAX) -> StepResult:
     """Take one step. Raises OSError, StoreError."""
     with environment.reading() as txn, closing(DirectFile(environment.path / "data.mdb")) as file:
         return _TableCheck(environment, txn, file, cursor.part).run(cursor, rows_max)
@@ -51,13 +51,13 @@ class _TableCheck:
         engine = getattr(environment.lmdb, "lib_version", lmdb.version)()  # an older py-lmdb has only one
         self._trees = Trees(file, page_bytes=environment.lmdb.stat()["psize"], is_0_9=engine[0] == 0)
         # Their entries go piece by piece.
-        self._deleted = bytes(txn.get(b"deleted", b"", db=environment.tables[b"meta"]))[4:].split()
+        self._deleted_groups = bytes(txn.get(b"deleted", b"", db=environment.tables[b"meta"]))[4:].split()
 
-    def run(self, cursor: Cursor, rows_max: int) -> Checked:
+    def run(self, cursor: Cursor, rows_max: int) -> StepResult:
         try:
             table = self._table(self._name)
         except ValueError as error:
-            return Checked([self._broken(b"", str(error))], None, 0, self._file.cost_bytes)
+            return StepResult([self._file_damage(b"", str(error))], None, 0, self._file.cost_bytes)
         last = self._trees.last_key(table) if cursor.last is None else cursor.last
         damages, rest, ends_s = [], None, monotonic() + STEP_S_MAX
         for count, row in enumerate(self._rows(table, cursor.key)):
@@ -70,15 +70,15 @@ class _TableCheck:
                 rest = Cursor(self._name, key, last) if key <= last else None
                 break
             if isinstance(row, BrokenPage):
-                damages.append(self._broken(*row))
+                damages.append(self._file_damage(*row))
                 continue
             self._size_bytes += sum([len(cell.key) + cell.size_bytes for cell in row])
             try:
                 if damage := self._check_entry(row) if self._has_entries else self._check_row(row[0]):
                     damages.append(damage)
             except (ValueError, struct.error) as error:
-                damages.append(self._broken(key, str(error)))
-        return Checked(damages, rest, self._size_bytes, self._file.cost_bytes)
+                damages.append(self._file_damage(key, str(error)))
+        return StepResult(damages, rest, self._size_bytes, self._file.cost_bytes)
 
     def _table(self, name: str) -> bytes:
         if name in _OWN_TABLES:
@@ -105,12 +105,12 @@ class _TableCheck:
         key, is_live = row[0].key, self._name == "live"
         group = schema.group_of(key) if is_live else int(self._name.removeprefix("log."))
         index, _ = schema.split_log_key(key[4:] if is_live else key)
-        if b"%d" % group in self._deleted or self._is_intact(group, index, row):
+        if b"%d" % group in self._deleted_groups or self._is_intact(group, index, row):
             return None
         if row[-1].size_bytes == schema.PIECE_BYTES_MAX:
             following = next(self._trees.cells(self._table(self._name), row[-1].key + b"\0"), None)
             if isinstance(following, BrokenPage):
-                return self._broken(*following)
+                return self._file_damage(*following)
             length = schema.entry_head(group, index, self._trees.value(row[0])).length
             if not is_live and len(row) < schema.pieces_of(length, schema.ENTRY_HEAD_BYTES):
                 return None  # a large entry is appended in several transactions
@@ -151,7 +151,7 @@ class _TableCheck:
 
     def _pieces(self, name: str, first: bytes) -> list[Cell]:
         """Those of a row in another table. Raises ValueError."""
-        pieces, end = [], first[:-2] + END
+        pieces, end = [], first[:-2] + END_KEY
         for cell in takewhile(lambda each: each.key < end, self._trees.cells(self._table(name), first)):
             if isinstance(cell, BrokenPage):
                 raise ValueError(cell.why)  # noqa: TRY004 - the data are wrong, not the type
@@ -159,5 +159,5 @@ class _TableCheck:
             self._size_bytes += cell.size_bytes
         return pieces
 
-    def _broken(self, key: bytes, why: str) -> Damage:
+    def _file_damage(self, key: bytes, why: str) -> Damage:
         return Damage(self._name, key, Harm.FILE, f"table {self._name} in data.mdb, where {why}")

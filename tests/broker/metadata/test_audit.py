@@ -29,11 +29,11 @@ class Audited(MetadataDriver):
         self.now_ms = WINDOW_MS
 
     def do(self, *commands: changes.Parts, user: str = "ann") -> None:
-        self.run(*[audit.by(audit.Actor("n1", user)) + command for command in commands])
+        self.run(*[audit.actor_prefix(audit.Actor("n1", user)) + command for command in commands])
 
     def delete(self, name: str, user: str = "ann", messages: int = 0) -> None:
         command = changes.delete_queue(1, self.machine.topology.queue("/", name).uid)
-        self.do(audit.detailed(audit.Detail(messages=messages)) + command, user=user)
+        self.do(audit.detail_prefix(audit.Detail(messages=messages)) + command, user=user)
 
     def records(self, tier: Tier | None = None, owner: str | None = None) -> list[dict[str, Any]]:
         held = self.machine.audit.outboxes
@@ -287,7 +287,10 @@ def test_many_names_stay_within_bounds_and_within_their_class(monkeypatch: pytes
     monkeypatch.setattr(trail, "TALLIES_MAX", 3)
     monkeypatch.setattr(trail, "DECLARED_MAX", 400)
     monkeypatch.setattr(outboxes, "OUTBOXES_BYTES_MAX", 20_000)
-    driver, administrator = Audited(), audit.by(audit.Actor("n1", "of LDAP", tag=audit.ADMINISTRATOR))
+    driver, administrator = (
+        Audited(),
+        audit.actor_prefix(audit.Actor("n1", "of LDAP", tag=audit.ADMINISTRATOR)),
+    )
     driver.run(changes.add_user(1, "bob", b"", b""))
     for number in range(500):
         driver.do(queue(f"q{number}"), user=f"token{number}")

@@ -17,7 +17,7 @@ from tests.broker.golden_commands import make_change
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, queue
 from tests.counting import counted
 
-BY_GUEST = audit.by(audit.Actor("n1", "guest"))
+BY_GUEST = audit.actor_prefix(audit.Actor("n1", "guest"))
 MANY = 1_000
 STEP_LINES_MAX = 8_000
 Maker = Callable[[int], changes.Parts]

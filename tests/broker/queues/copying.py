@@ -13,7 +13,9 @@ from tests.broker.queues.driver import Driver, enqueue_with
 
 def copy_of(source: Driver, uid: int, move: int) -> list[Parts]:
     """Begin, the messages of each entry, the rows, and the import. The tokens count from 1."""
-    exported = {key: rows.encoded(key, value) for key, value in source.machine.export_rows(uid).items()}
+    exported = {
+        key: rows.encode_unpacked(key, value) for key, value in source.machine.export_rows(uid).items()
+    }
     exported |= source.machine.stored_queues()[uid].kind.all_rows(uid)
     runs = sorted(run for row in exported.items() if rows.has_runs(row[0]) for run in rows.runs_of(*row))
     made = [copy_commands.begin_copy(1, uid, 1, move)]

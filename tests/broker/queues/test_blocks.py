@@ -180,7 +180,7 @@ def test_runs_with_times_of_their_own_are_packed_before_a_checkpoint(kind: str) 
     del driver.machines[2]
     driver.queue()
     driver.run(*[KINDS[kind](number) for number in range(MANY)])
-    assert len(driver.machine._queues[Q].loose_runs()) <= 5 * lane.BLOCK_RUNS
+    assert len(driver.machine._queues[Q].unpacked_runs()) <= 5 * lane.BLOCK_RUNS
 
 
 def test_checkpoint_writes_no_old_block_of_delayed_messages_again() -> None:

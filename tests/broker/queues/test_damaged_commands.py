@@ -19,7 +19,7 @@ from node.broker.queues.commands import (
     links,
     pause_queue,
 )
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.commands.provenance import NOWHERE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
@@ -143,8 +143,8 @@ VALID = [
     streams.declare_publisher(REQUEST_ID, 2, b"a"),
     streams.store_last_offset(REQUEST_ID, 2, b"a", 1),
     streams.query_stream(REQUEST_ID, 2, b"a"),
-    streams.answer_turn(3, streams.Seek(streams.Whence.FIRST)),
-    forget(REQUEST_ID, 2, Remembered.STORED_OFFSETS, 5),
+    streams.answer_activation(3, streams.Seek(streams.Whence.FIRST)),
+    forget(REQUEST_ID, 2, RememberedState.STORED_OFFSETS, 5),
     mqtt.free_stale_ids(1, 1, 1, 2),
     prepare(REQUEST_ID, [Delivery(7, 1, 1), Delivery(8, 2, 3)]),
     unless_refused(()),

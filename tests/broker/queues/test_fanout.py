@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta, Relayed
+from cluster.replication.state_machine import Meta, RelayedEffects
 from node.broker.effects import Deliver, DeliverMany, Reply
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts
@@ -114,7 +114,7 @@ def _as_seen(effects: list[Any]) -> dict[object, Any]:
     """What each consumer gets, in its order, and the replies in theirs."""
     seen: dict[object, Any] = defaultdict(list)
     for effect in effects:
-        if isinstance(effect, Relayed):
+        if isinstance(effect, RelayedEffects):
             seen["relayed"] = _as_seen(effect.by_origin[2])
         elif isinstance(effect, Deliver | DeliverMany):
             for each in effect.each() if isinstance(effect, DeliverMany) else [effect]:

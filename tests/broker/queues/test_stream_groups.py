@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.effects import Cancelled, Dated, Rejection, TurnChanged
+from node.broker.effects import ActiveConsumerChanged, Cancelled, DeliveryTimes, Rejection
 from node.broker.queues import commands
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging
@@ -21,9 +21,9 @@ class Group(Scene):
 
     def note(self, effects):
         for _, effect in effects:
-            if isinstance(effect, TurnChanged | Cancelled):
+            if isinstance(effect, ActiveConsumerChanged | Cancelled):
                 self.told.append((*effect, None)[:2])
-            elif isinstance(effect, Dated):
+            elif isinstance(effect, DeliveryTimes):
                 self.dated.append(effect)
         return super().note(effects)
 
@@ -37,7 +37,7 @@ class Group(Scene):
         return self.by(number, streams.attach_reader(attach, FIRST, b"g", **options))
 
     def answer(self, number, start=FIRST):
-        self.by(number, streams.answer_turn(number, start))
+        self.by(number, streams.answer_activation(number, start))
 
     def take(self):
         told, self.told = self.told, []
@@ -151,4 +151,4 @@ def test_messages_keep_their_times_through_a_merge(monkeypatch):
         group.publish(4), group.wait(pause_ms)
     (merge,) = group.merges()
     group.do(merge), group.join(1), group.settle()
-    assert group.dated == [Dated(1, 4, [(1, START_MS), (3, START_MS + 1000), (4, START_MS + 6000)])]
+    assert group.dated == [DeliveryTimes(1, 4, [(1, START_MS), (3, START_MS + 1000), (4, START_MS + 6000)])]

@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.queues import commands
 from node.broker.queues.checkpoint import machine_rows
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import forgetting, names
@@ -42,7 +42,7 @@ def test_names_are_forgotten_in_steps_that_a_restart_does_not_change(monkeypatch
         scene.do(streams.store_last_offset(9, UID, b"%d" % number, 0))
     scene.attach(1, name=b"0")
     while isinstance(reply, bytes):
-        reply = scene.do(forget(9, UID, Remembered.STORED_OFFSETS, 1 << 50, reply))
+        reply = scene.do(forget(9, UID, RememberedState.STORED_OFFSETS, 1 << 50, reply))
         left.append(len(scene.stream.offsets))
     assert (reply, left) == (19, [13, 5, 1])
 

@@ -7,7 +7,7 @@ from node.broker.queues import commands
 from node.broker.queues.checkpoint.machine_rows import GONE_ROWS_MAX
 from node.broker.queues.commands import TimeColumns, hollow
 from node.broker.queues.commands.due_time import due_ms
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.legacy import name_limits
 from node.broker.queues.state.books import Exit
@@ -175,7 +175,7 @@ def with_saved_names(count):
 
 def test_forgotten_names_free_their_memory_with_a_checkpoint_that_comes_at_once():
     driver = with_saved_names(100)
-    assert replies(driver.run(forget(9, UID, Remembered.PUBLISHER_NAMES, 1 << 50))) == [100]
+    assert replies(driver.run(forget(9, UID, RememberedState.PUBLISHER_NAMES, 1 << 50))) == [100]
     assert driver.machine.is_save_due
     driver.checkpoint()
     assert driver.machine.stream(UID).publishing_ids_bytes == Stream(History()).publishing_ids_bytes
@@ -190,5 +190,5 @@ def test_a_deleted_stream_with_many_names_makes_a_checkpoint_due():
 
 def test_a_publisher_whose_name_is_forgotten_is_refused():
     scene = declared(b"p")
-    scene.do(forget(9, UID, Remembered.PUBLISHER_NAMES, 1 << 50))
+    scene.do(forget(9, UID, RememberedState.PUBLISHER_NAMES, 1 << 50))
     assert scene.do(named([1])) == Overflowed(((0, 0),), ((0, 0, 7, True),))

@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands, engine
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.publishing import PublishingIds
 from node.broker.queues.state import consumer, history
 from node.broker.queues.streams import commands as streams
@@ -48,7 +48,7 @@ def draw(rng, scene, revision):
             * 8,
             *[streams.attach_reader(attach, seek, rng.choice((b"", name)))] * 3,
             *[streams.attach_reader(attach, seek, name, is_dated=True, partition=rng.choice((1, 1, -1)))] * 3,
-            *[streams.answer_turn(number, seek)] * 5,
+            *[streams.answer_activation(number, seek)] * 5,
             streams.declare_publisher(1, UID, name),
             streams.store_last_offset(1, UID, name, first),
             *[commands.settle(number, ids)] * 4,
@@ -64,7 +64,7 @@ def draw(rng, scene, revision):
             commands.change_queue(1, UID, revision, arguments),
             streams.truncate(1, UID, Seek(Whence.OFFSET, first)),
             streams.store_offset(1, UID, name, seek),
-            forget(1, UID, rng.choice(list(Remembered)), scene.now_ms),
+            forget(1, UID, rng.choice(list(RememberedState)), scene.now_ms),
             streams.delete_offset(1, UID, min(scene.stream.offsets, default=b"c")),
         ]
     )

@@ -8,7 +8,7 @@ from cluster.cluster_time import Clock, LogTime
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientGroup
-from node.broker.effects import Probed, QueueEffect, QueueState, Rejection, Reply
+from node.broker.effects import QueueEffect, QueueProbed, QueueState, Rejection, Reply
 from node.broker.queues import commands
 from node.broker.queues.transient import TransientQueueMachine
 from tests.broker.queues.driver import CONFIG, HEADER_BYTES, REQUEST_ID, enqueue
@@ -23,7 +23,10 @@ def test_probe_of_another_node_is_an_effect_here_and_a_reply_there() -> None:
     owner, asker = TransientQueueMachine(1), TransientQueueMachine(2)
     _apply(owner, 1, commands.create_queue(0, 7, CONFIG))
     effects = _apply(owner, 2, commands.probe(REQUEST_ID, 7), commands.probe(REQUEST_ID + 1, 8))
-    assert effects == [Probed(2, REQUEST_ID, is_here=True), Probed(2, REQUEST_ID + 1, is_here=False)]
+    assert effects == [
+        QueueProbed(2, REQUEST_ID, is_here=True),
+        QueueProbed(2, REQUEST_ID + 1, is_here=False),
+    ]
     answers = [commands.answer(REQUEST_ID, 1), commands.answer(REQUEST_ID + 1, 0)]
     replies = [Reply(REQUEST_ID, QueueState(0, consumers=1)), Reply(REQUEST_ID + 1, Rejection.NO_QUEUE)]
     assert _apply(asker, 1, *answers) == replies

@@ -26,7 +26,7 @@ from cluster.replication.envelope import (
     SnapshotPart,
     SnapshotPartReply,
 )
-from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, GONE, HEADER
+from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, HEADER, ORIGIN_GONE_LAYOUT
 from cluster.replication.version import FIRST, encode
 from cluster.roster import NODE_ID_MAX
 from cluster.types import TRANSIENT_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
@@ -94,7 +94,10 @@ MESSAGES: list[tuple[str, Callable[[Peers], rpc.RaftMessage]]] = [
     ("that nobody can apply", lambda p: p.append(p.entry(p.batch(1, 1, b"odd")))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"\xff" * 5, kind=EntryKind.MEMBERSHIP))),
     ("that nobody can apply", lambda p: p.append(p.entry(NO_NODE_JOINS, kind=EntryKind.MEMBERSHIP))),
-    ("that nobody can apply", lambda p: p.append(p.entry(GONE.pack(0, 1), kind=EntryKind.ORIGIN_GONE))),
+    (
+        "that nobody can apply",
+        lambda p: p.append(p.entry(ORIGIN_GONE_LAYOUT.pack(0, 1), kind=EntryKind.ORIGIN_GONE)),
+    ),
     ("that nobody can apply", lambda p: p.append(p.entry(b"odd", kind=EntryKind.ROSTER))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"\xff" * 8, kind=EntryKind.ROSTER))),
     ("that nobody can apply", lambda p: p.append(p.entry(b"odd", kind=EntryKind.VERSION))),

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.membership.peer import Peer
 from cluster.membership.upgrade import Upgrade
-from cluster.replication.version import FIRST, UNRELEASED, UnsupportedVersion, to_follow
+from cluster.replication.version import FIRST, UNRELEASED, UnsupportedVersion, effective_version
 from node.broker.version import NEWEST, Behaviour
 
 
@@ -15,14 +15,14 @@ def test_data_of_an_unreleased_version_are_refused_in_one_line(number):
     with pytest.raises(
         UnsupportedVersion, match=f"unreleased Warren .group 4 is at version {number},"
     ) as refusal:
-        to_follow(4, number, NEWEST)
+        effective_version(4, number, NEWEST)
     assert "\n" not in str(refusal.value)
 
 
 def test_every_other_version_is_followed():
     released = [number for number in range(FIRST, NEWEST + 1) if number not in UNRELEASED]
     assert released == [FIRST, *Behaviour]
-    assert [to_follow(0, number, NEWEST) for number in released] == released
+    assert [effective_version(0, number, NEWEST) for number in released] == released
 
 
 @pytest.mark.parametrize(("version", "is_proposed"), [(12, False), (13, True), (17, False), (18, True)])

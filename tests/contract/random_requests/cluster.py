@@ -56,7 +56,7 @@ def draw_limits(rng: Random) -> Limits:
         (service, "READS_MAX", 1),
         (batch, "BATCH_RUNS_MAX", 2),
         (unpacking, "STEP_BYTES", 1_000),
-        (cohorts, "CROWD_MIN", 1),
+        (cohorts, "BATCHING_REQUESTS_MIN", 1),
     )
     return Limits(
         constants=[bound for bound in bounds if rng.random() < 0.25],

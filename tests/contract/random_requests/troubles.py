@@ -119,8 +119,8 @@ class Operator:
         """Requests then wait for the next measurement of memory."""
         cluster, node = self._cluster, self._node()
         cluster.has_refused_all = True
-        cluster.wake(node).frontend.set_rooms(Room(self._rng.choice((20_000, 200_000)), 1 << 20), [])
-        self._repairs.append(lambda: cluster.wake(node).frontend.set_rooms(UNMEASURED, []))
+        cluster.wake(node).frontend.set_headroom(Room(self._rng.choice((20_000, 200_000)), 1 << 20), [])
+        self._repairs.append(lambda: cluster.wake(node).frontend.set_headroom(UNMEASURED, []))
 
     def cut_off(self) -> None:
         """Its leases lapse, and after a longer time it loses its place in the groups."""

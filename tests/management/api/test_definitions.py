@@ -13,7 +13,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import Scope
 from node.management.definitions.definitions import FOR_RABBITMQ
-from node.management.definitions.export_notes import REFUSED
+from node.management.definitions.export_notes import REFUSED_TEXT
 from node.management.definitions.topology import BindingSection
 from tests.broker.metadata.driver import MetadataDriver
 from tests.management.api.client import ApiDriver
@@ -213,8 +213,8 @@ def test_export_says_what_rabbitmq_would_refuse(api: ApiDriver) -> None:
     )
     api("POST", "definitions", {"policies": [policy], "users": [user]})
     assert api("GET", "definitions").json["notes"] == [
-        f"{REFUSED} ha-mode from the policy 'p' in the vhost '/'",
-        f"{REFUSED} max-publish-rate from the limits of the user 'anna'",
+        f"{REFUSED_TEXT} ha-mode from the policy 'p' in the vhost '/'",
+        f"{REFUSED_TEXT} max-publish-rate from the limits of the user 'anna'",
     ]
 
 

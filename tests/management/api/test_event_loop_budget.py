@@ -127,7 +127,7 @@ def test_no_request_blocks_the_event_loop(
     monkeypatch.setattr(cooperative, "perf_counter", meter.now_s)
     # A survey of the memory is always due, is sliced by the same clock, and ends before the answer that awaits it.
     monkeypatch.setattr(memory_holders, "time", SimpleNamespace(monotonic=float, thread_time=meter.now_s))
-    for name, value in {"REST_S_MIN": 0, "REST_FACTOR": 0, "WAIT_S_MAX": None}.items():
+    for name, value in {"SURVEY_PAUSE_S_MIN": 0, "SURVEY_PAUSE_FACTOR": 0, "WAIT_S_MAX": None}.items():
         monkeypatch.setattr(memory_holders, name, value)
     monkeypatch.setattr(
         cluster, "TRAFFIC_S", 0

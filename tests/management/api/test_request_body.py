@@ -83,6 +83,6 @@ def test_body_that_does_not_go_on_gives_way(api: ApiDriver, monkeypatch: pytest.
     ("first", "status"), [("x", 200), ("é", 200), ("\N{RABBIT}", 503), (r"\ud83d\udc07", 503)]
 )
 def test_body_is_refused_if_its_text_does_not_fit(api: ApiDriver, first: str, status: int) -> None:
-    api.core.frontend.context.memory.set_rooms(Room(1_000_000, 0), [])
+    api.core.frontend.context.memory.set_headroom(Room(1_000_000, 0), [])
     body = f'{START}{first}{"x" * 200_000}"}}'.encode()
     assert api("POST", PATH, body, user="ann").status == status

@@ -92,7 +92,7 @@ class Channel(ClientChannel):
         self.chunk_credit -= 1
         self.chunks.append((piece.first_id - 1, piece.count, reader.time_ms(piece)))
 
-    def ask_turn(self, reader, *, is_active):
+    def request_activation(self, reader, *, is_active):
         self.turns.append(is_active)
 
     def _subject(self):
@@ -200,18 +200,18 @@ def test_a_member_forgets_what_it_had_not_sent_when_its_turn_ends(broker):
     client.publish("s", b"m")
     old, new = Channel(broker), Channel(broker)
     reader = old.read(1, group=b"g", partition=1)
-    reader.answer_turn()
+    reader.answer_activation()
     broker.run()
     new.read(9, group=b"g", partition=1)
     old.chunk_credit = 9
     reader.flush()
     assert (old.turns, new.turns, len(old.chunks), reader.is_active) == ([True, False], [], 1, False)
-    reader.answer_turn()
+    reader.answer_activation()
     broker.run()
     assert new.turns == [True]
     broker.tick(ANSWER_MS)
     assert (new.consumers, old.turns) == ({}, [True, False, True])
-    reader.answer_turn(Seek(Whence.OFFSET, 1))
+    reader.answer_activation(Seek(Whence.OFFSET, 1))
     broker.run()
     assert [chunk[:2] for chunk in old.chunks] == [(0, 2), (1, 1), (2, 1)]
     assert "another rule" in Channel(broker).read(1, group=b"g").text

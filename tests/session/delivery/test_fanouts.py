@@ -78,7 +78,7 @@ def test_a_turn_serves_so_many_consumers(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 def test_messages_gather_until_the_tick_only_right_after_many_writes(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(fanouts, "RESTING_MIN", COUNT)
+    monkeypatch.setattr(fanouts, "PAUSE_CONSUMERS_MIN", COUNT)
     scene = Scene()
     for _ in range(2):
         scene.assign(BODIES[:1])
@@ -95,7 +95,7 @@ def test_messages_gather_until_the_tick_only_right_after_many_writes(monkeypatch
 def test_a_wave_of_many_ticks_is_followed_by_a_rest(
     monkeypatch: pytest.MonkeyPatch, wave_ms_max: int, has_rested: bool
 ) -> None:
-    monkeypatch.setattr(fanouts, "RESTING_MIN", COUNT // 2)
+    monkeypatch.setattr(fanouts, "PAUSE_CONSUMERS_MIN", COUNT // 2)
     monkeypatch.setattr(fanouts, "TURN_WRITES_MAX", COUNT // 8)
     monkeypatch.setattr(fanouts, "WAVE_MS_MAX", wave_ms_max)
     scene = Scene()

@@ -10,9 +10,9 @@ from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.publishing import MessageOptions, TimeColumns
 from node.protocols.amqp091.wire import methods as m
-from node.session.delivery.progress import BATCHES_MAX, IDLE_MS, Progress
+from node.session.delivery.progress import BATCHES_MAX, IDLE_MS, AckProgress
 from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, PERIOD_MS, SUM, Latencies, pack_times
-from node.session.monitoring.stats import PATIENCE, STUCK_MS
+from node.session.monitoring.stats import STUCK_FACTOR, STUCK_MS
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -185,7 +185,7 @@ def test_batches_stay_few_and_counts_true_however_many_messages_are_held() -> No
     record = scene.broker.metadata.topology.queue("/", "work")
     assert record is not None
     stopwatch = scene.broker.frontend.context.stopwatch
-    progress, end_ms = Progress(stopwatch), 10 * count
+    progress, end_ms = AckProgress(stopwatch), 10 * count
     for number in range(count):
         progress.sent(record.uid, Slice(1, 0, 0, 1, 1 + number, False), 1, 0, 10 * number)
         assert len(progress.batches) < BATCHES_MAX
@@ -229,7 +229,7 @@ def test_worker_with_long_steady_jobs_is_only_slow_and_so_is_a_newcomer_beside_i
             scene.ack(job * batch + tag)
     assert scene.row["ack_rate"] == pytest.approx(batch * 1000 / job_ms, rel=1)
     scene.consume(prefetch=1, client=ready(scene.broker))
-    scene.broker.tick(PATIENCE * job_ms - 1)
+    scene.broker.tick(STUCK_FACTOR * job_ms - 1)
     assert scene.state == ("slow", None)
     scene.broker.tick(1)
     assert scene.state == ("stuck", "no_acks")

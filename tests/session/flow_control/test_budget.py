@@ -30,8 +30,8 @@ def test_largest_holder_is_of_the_largest_user_in_the_largest_vhost() -> None:
 
 def test_vhosts_have_equal_shares_and_so_have_their_users() -> None:
     budget = filled(*[("a", "x", 10)] * 100, ("a", "y", 10))
-    assert [budget.is_modest(client("b", "x"), more) for more in (150, 151)] == [True, False]
-    assert [budget.is_modest(client("a", "y"), more) for more in (140, 141)] == [True, False]
+    assert [budget.is_within_share(client("b", "x"), more) for more in (150, 151)] == [True, False]
+    assert [budget.is_within_share(client("a", "y"), more) for more in (140, 141)] == [True, False]
     assert [budget.is_small(client("a", "x"), size) for size in (3, 4)] == [True, False]
 
 
@@ -40,7 +40,7 @@ def test_bytes_follow_a_client_that_logs_in_and_leave_nothing_behind() -> None:
     budget.set(1, session, 500)
     session.vhost, session.user = "a", "x"
     budget.add(1, session, 100)
-    assert (budget.is_modest(session), budget.is_modest(client("", ""))) == (False, True)
+    assert (budget.is_within_share(session), budget.is_within_share(client("", ""))) == (False, True)
     budget.remove(1)
     assert (budget.size_bytes, budget.holders, budget._by_vhost, budget._by_user) == (0, {}, {}, {})
 

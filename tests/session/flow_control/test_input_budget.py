@@ -181,11 +181,11 @@ def test_beginnings_of_messages_that_wait_are_charged() -> None:
     """Each has been read as far as one read goes, so thousands of them would fill the node."""
     broker = Loopback(budget_bytes_max=ROOM)
     clients = [ready(broker) for _ in range(4)]
-    broker.frontend.context.memory.set_rooms(Room(5 * PIECE // 2, 0), [])
+    broker.frontend.context.memory.set_headroom(Room(5 * PIECE // 2, 0), [])
     for client in clients:
         _begin(client)
     assert [[close.reply_code for close in _closes(client)] for client in clients] == [[], [], [], [506]]
-    broker.frontend.context.memory.set_rooms(UNMEASURED, [])
+    broker.frontend.context.memory.set_headroom(UNMEASURED, [])
     for client in clients[:3]:
         _finish(client)
     assert ready_count(watched(broker)) == 3
@@ -197,10 +197,10 @@ def test_publishers_wait_as_long_as_their_beginnings_fit() -> None:
     clients = [ready(broker) for _ in range(20)]
     for number, client in enumerate(clients):
         free_bytes = (len(clients) - number + 1) * FRAME
-        broker.frontend.context.memory.set_rooms(Room(free_bytes, 0), [])
+        broker.frontend.context.memory.set_headroom(Room(free_bytes, 0), [])
         _begin(client)
     assert broker.frontend.waiting_count == len(clients) - 1
-    broker.frontend.context.memory.set_rooms(UNMEASURED, [])
+    broker.frontend.context.memory.set_headroom(UNMEASURED, [])
     for client in clients:
         _finish(client)
     assert ready_count(watched(broker)) == len(clients)
@@ -210,7 +210,7 @@ def test_no_message_begins_to_wait_just_below_the_alarm() -> None:
     """The alarm would block it, and only its end frees its memory."""
     broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker)
-    broker.frontend.context.memory.set_rooms(Room(40 << 20, 10 << 20), [])
+    broker.frontend.context.memory.set_headroom(Room(40 << 20, 10 << 20), [])
     _begin(first)
     _begin(second)
     assert (_closes(first), [close.reply_code for close in _closes(second)]) == ([], [506])
@@ -220,7 +220,7 @@ def test_nothing_is_kept_of_a_client_that_is_refused_within_a_message() -> None:
     """It sends on, and a frame of each of thousands would fill the node."""
     broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker)
-    broker.frontend.context.memory.set_rooms(Room(0, 0), [])
+    broker.frontend.context.memory.set_headroom(Room(0, 0), [])
     _begin(first)
     _begin(second)
     second.write(_frame(3, 1, bytes(FRAME))[:-1])
@@ -231,7 +231,7 @@ def test_user_with_most_waiting_messages_gives_a_place_to_another() -> None:
     broker = limited(Scope.USER, "u")
     broker.frontend.context.input_budget.budget.bytes_max = ROOM
     clients, other = [ready(broker) for _ in range(3)], broker.connect().login(user="u").open()
-    broker.frontend.context.memory.set_rooms(Room(5 * PIECE // 2, 0), [])
+    broker.frontend.context.memory.set_headroom(Room(5 * PIECE // 2, 0), [])
     for client in (*clients, other):
         _begin(client)
     assert [len(_closes(client)) for client in (*clients, other)] == [0, 0, 1, 0]

@@ -38,7 +38,7 @@ def raise_alarm(fleet: Fleet, node: int) -> None:
 
 
 def under_alarm(broker: Loopback) -> Loopback:
-    broker.frontend.set_rooms(Room(0, RESERVE_BYTES), [])
+    broker.frontend.set_headroom(Room(0, RESERVE_BYTES), [])
     broker.frontend.set_shortage("low on memory", is_low_on_memory=True)
     broker.frontend.set_alarms(disk=False, memory=True)
     return broker

@@ -4,7 +4,7 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import output_budget
-from node.session.flow_control.output_budget import PORTION_BYTES, STALL_TIMEOUT_MS
+from node.session.flow_control.output_budget import OVER_BUDGET_ALLOWANCE_BYTES, STALL_TIMEOUT_MS
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -37,11 +37,11 @@ def test_who_reads_everything_goes_on_when_the_others_have_too_much_to_read() ->
 def test_nobody_is_sent_large_messages_when_twice_the_bound_is_unread(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(output_budget, "UNREAD_BYTES_MAX", PORTION_BYTES)
+    monkeypatch.setattr(output_budget, "UNREAD_BYTES_MAX", OVER_BUDGET_ALLOWANCE_BYTES)
     broker = Loopback(budget_bytes_max=BOUND)
     slow, fast = _consumer(broker), _consumer(broker)
     _holds(broker, slow, 2 * BOUND + 1)
-    watched(broker).publish("q", *[bytes(2 * PORTION_BYTES)] * 2, channel=9)
+    watched(broker).publish("q", *[bytes(2 * OVER_BUDGET_ALLOWANCE_BYTES)] * 2, channel=9)
     assert slow.take() + fast.take() == []
     _holds(broker, slow, 0)
     assert len(slow.take() + fast.take()) == 2
@@ -57,25 +57,25 @@ def test_who_reads_gets_small_portions_however_much_is_unread() -> None:
     bodies = [b"%1000d" % number for number in range(200)]
     watched(broker).publish("q", *bodies, channel=9)
     assert [item.body for item in fast.take()] == bodies
-    assert max(writes) <= PORTION_BYTES
+    assert max(writes) <= OVER_BUDGET_ALLOWANCE_BYTES
 
 
 def test_who_has_settled_all_gets_one_larger_message_when_twice_the_bound_is_unread() -> None:
     broker = Loopback(budget_bytes_max=BOUND)
     _holds(broker, ready(broker), 2 * BOUND + 1)
     fast = _consumer(broker)
-    watched(broker).publish("q", *[bytes(2 * PORTION_BYTES)] * 2, channel=9)
+    watched(broker).publish("q", *[bytes(2 * OVER_BUDGET_ALLOWANCE_BYTES)] * 2, channel=9)
     assert len(fast.take()) == 1
     fast.send(1, m.BasicAck(1))
     assert len(fast.take()) == 1
 
 
 def test_get_of_a_large_message_waits_for_the_budget(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(output_budget, "UNREAD_BYTES_MAX", PORTION_BYTES)
+    monkeypatch.setattr(output_budget, "UNREAD_BYTES_MAX", OVER_BUDGET_ALLOWANCE_BYTES)
     broker = Loopback(budget_bytes_max=BOUND)
     slow, client = ready(broker), ready(broker)
     _holds(broker, slow, 2 * BOUND + 1)
-    watched(broker).publish("q", b"small", bytes(2 * PORTION_BYTES), channel=9)
+    watched(broker).publish("q", b"small", bytes(2 * OVER_BUDGET_ALLOWANCE_BYTES), channel=9)
     client.send(1, m.BasicGet(queue="q"), m.BasicGet(queue="q"))
     broker.tick(50)
     assert [item.body for item in client.take()] == [b"small"]

@@ -73,7 +73,7 @@ RUNS = 600
 def _room_for(broker: Loopback, runs: int) -> None:
     """So many runs are spare."""
     free_bytes = HEADROOM_RESERVES * RESERVE_BYTES + NEEDS * runs * ASSIGNED_RUN.size_bytes
-    broker.frontend.set_rooms(Room(free_bytes, RESERVE_BYTES), [])
+    broker.frontend.set_headroom(Room(free_bytes, RESERVE_BYTES), [])
 
 
 def _held(broker: Loopback) -> int:
@@ -207,7 +207,7 @@ def test_client_that_gets_without_acks_is_closed_when_no_room_is_left() -> None:
     client, other = ready(broker), watched(broker)
     other.publish("q", *[b"m"] * 100, channel=9)
     client.call(m.BasicGet(queue="q"), m.BasicGetOk)
-    broker.frontend.set_rooms(Room(0, RESERVE_BYTES), [])
+    broker.frontend.set_headroom(Room(0, RESERVE_BYTES), [])
     client.send(1, *[m.BasicGet(queue="q")] * 99)
     *got, close = client.take_methods()
     assert (1 + len(got), close.reply_code) == (RESERVE_BYTES // ASSIGNED_RUN.size_bytes, 506)

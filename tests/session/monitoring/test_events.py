@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.replication.state_machine import Meta
-from node.broker.events import ACTOR, EVENT_EXCHANGE, OMITTED, table_terms
+from node.broker.events import ACTOR, EVENT_EXCHANGE, OMITTED_HEADERS_KEY, table_terms
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope, VhostMetadata
@@ -239,7 +239,7 @@ def test_header_that_cannot_be_encoded_is_named_instead(value: object) -> None:
     audit = Audit("parameter.set")
     audit.change(changes.set_parameter(0, "", "", "g", value))
     ((_, headers),) = audit.take()
-    assert (headers["name"], headers[OMITTED], "value" in headers) == ("g", ["value"], False)
+    assert (headers["name"], headers[OMITTED_HEADERS_KEY], "value" in headers) == ("g", ["value"], False)
 
 
 def test_tables_are_shown_as_erlang_terms() -> None:

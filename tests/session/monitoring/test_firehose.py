@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from node.broker.events import OMITTED, TRACE_EXCHANGE
+from node.broker.events import OMITTED_HEADERS_KEY, TRACE_EXCHANGE
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
@@ -122,7 +122,7 @@ def test_headers_that_fit_into_no_copy_are_omitted(headers: Table) -> None:
     traced = Traced()
     traced.user.publish("q", b"", properties=BasicProperties(headers=headers, timestamp=(1 << 64) - 1))
     (copy,) = map(headers_of, traced.copies())
-    assert (copy[OMITTED], copy["routed_queues"]) == (["properties.headers"], ["q"])
+    assert (copy[OMITTED_HEADERS_KEY], copy["routed_queues"]) == (["properties.headers"], ["q"])
     assert copy["properties"] == {"timestamp": (1 << 63) - 1}
 
 

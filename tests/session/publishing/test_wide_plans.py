@@ -162,7 +162,7 @@ def test_queues_are_created_over_several_turns(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_each_queue_counts_its_messages_by_the_next_sample(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(counters, "BOOKED_QUEUES_MAX", 2)
+    monkeypatch.setattr(counters, "EAGERLY_COUNTED_QUEUES_MAX", 2)
     scene = Scene(3)
     client = publisher(scene.broker, queues=())
     for device in range(3, 20):

@@ -41,7 +41,7 @@ def costs(count: int) -> tuple[int, int, int]:
 
 def test_crowd_shares_its_rounds_and_a_few_clients_never_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     crowd, few = costs(21), costs(9)
-    monkeypatch.setattr(cohorts, "CROWD_MIN", 1_000)
+    monkeypatch.setattr(cohorts, "BATCHING_REQUESTS_MIN", 1_000)
     apart = costs(21)
     assert few == costs(9)
     assert crowd[0] < 0.9 * apart[0] and crowd[1] < 0.9 * apart[1]

@@ -18,7 +18,7 @@ def serves(copy: Entry | None, whole: Entry, machine: object) -> bool:
     if any(pin[0] == whole.index for uid in incoming.by_uid for pin in incoming.pins(uid)):
         return False
     for queue in machine.stored_queues().values():
-        for run in queue.loose_runs() + [run for block in queue.blocks() for run in packed.unpack(block)]:
+        for run in queue.unpacked_runs() + [run for block in queue.blocks() for run in packed.unpack(block)]:
             if run[0] == whole.index:
                 found = commands.find(copy.data, *run[1:4])
                 if not found.data or found.records != commands.find(whole.data, *run[1:4]).records:

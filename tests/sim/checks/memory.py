@@ -1,7 +1,7 @@
 """Now and then, the real objects of a node are weighed. They must not outweigh what the node counts (ADR 81).
 
 Each object is compared with the nearest count that must cover it: that of one table of a queue, of one queue, of one
-other `Counted`, or else of the whole node. So a generous count elsewhere cannot hide what is forgotten.
+other `SelfSizing`, or else of the whole node. So a generous count elsewhere cannot hide what is forgotten.
 The weighing only reads, and draws no random number, so a seed runs the same with it and without it.
 """
 

@@ -12,7 +12,7 @@ from cluster.types import Entry
 from node.broker.queues import read_ahead
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
-from node.broker.queues.ordering.key_order import Rekeying
+from node.broker.queues.ordering.key_order import KeyBackfill
 from node.broker.queues.ordering.kind import order_of
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
@@ -85,7 +85,7 @@ class QueueChecks:
     def check(self, sim: SimNode, core: NodeCore, group: Group) -> None:
         """Compare a replica with the others at the same index, and with the rows on its disk."""
         key = (sim.id, group.id)
-        if self._applied.get(key) == (sim.boot, group.applied) or group.installing or group.is_amid_entry:
+        if self._applied.get(key) == (sim.boot, group.applied) or group.installing or group.is_mid_apply:
             return
         self._applied[key] = (sim.boot, group.applied)
         model = self.model.groups[group.id]
@@ -220,7 +220,7 @@ def _keys(who: str, machine: QueueMachine, queue: Queue) -> None:
 
     Keys count as soon as a backfill is ahead of the deliveries. `LimitChecks` judges the service under other limits.
     """
-    if (order := order_of(queue)) is None or order.rekeying in (Rekeying.PAUSED, Rekeying.AS_ONE_KEY):
+    if (order := order_of(queue)) is None or order.rekeying in (KeyBackfill.PAUSED, KeyBackfill.AS_ONE_KEY):
         return
     settings = queue.settings
     out = [run for _, run in queue.delayed if run[RETURNS] and settings.order_by]

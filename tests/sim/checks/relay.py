@@ -20,12 +20,12 @@ from cluster.replication import outbox, version
 from cluster.replication.envelope import Envelope, RecordsRequest, RelayFrame
 from cluster.replication.group import Group, Handle
 from cluster.replication.incarnations import Incarnations
-from cluster.replication.origin import GONE, HEADER, Origins
+from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT, Origins
 from cluster.replication.state_machine import Meta
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.roster import NODE_ID_MAX
 from cluster.types import METADATA_GROUP, Entry, EntryKind
-from node.broker.effects import Recall, Traced
+from node.broker.effects import Recall, TracedDelivery
 from node.broker.queues.machine import QueueMachine
 from node.relay import record_cache
 from tests.sim.checks.history import Violation
@@ -54,7 +54,7 @@ class Expected:
 
 def comparable(effects: Iterable[object]) -> list[str]:
     """A restarted replica has fewer idle timers, so it repeats fewer recalls. It also follows fewer messages."""
-    return [repr(effect) for effect in effects if type(effect) not in (Recall, Traced)]
+    return [repr(effect) for effect in effects if type(effect) not in (Recall, TracedDelivery)]
 
 
 class Reference:
@@ -77,7 +77,7 @@ class Reference:
             machine.version = version.decode(entry.data)
             self._begin_incarnation(entry)
         elif entry.kind == EntryKind.ORIGIN_GONE:
-            node, epoch = GONE.unpack(entry.data)
+            node, epoch = ORIGIN_GONE_LAYOUT.unpack(entry.data)
             if origins.end(node, epoch):
                 self._keep(entry, machine.origin_gone(self._meta(entry, node)))
         elif entry.kind == EntryKind.BATCH and origins.accepts(*HEADER.unpack_from(entry.data)):
@@ -139,7 +139,8 @@ class RelayChecks:
         self._references: dict[int, Reference] = {}
         self._unchecked: list[tuple[int, Epoch, list[str]]] = []
         self._received: dict[tuple[int, Epoch], int] = defaultdict(int)
-        self._compared: dict[tuple[int, int, int], tuple[outbox.Outbox, int]] = {}  # by node, group, origin
+        # By node, group, origin.
+        self._compared: dict[tuple[int, int, int], tuple[outbox.RelayBuffer, int]] = {}
         run.model.on_commit.append(self._committed)
         run.world.on_flush.append(self._check_turn)
         run.world.on_send.append(self._count)

@@ -107,7 +107,7 @@ class Administrator(Actor):
             return
         unpacked = [run for block in queue.blocks(with_dead_letters=False) for run in packed.unpack(block)]
         acked = {each.run[:3] for each in queue.kind.history.extents(0)} if queue.kind.history else set()
-        for run in unpacked[:10] + queue.loose_runs(with_dead_letters=False)[:10]:
+        for run in unpacked[:10] + queue.unpacked_runs(with_dead_letters=False)[:10]:
             if run[:3] in acked:  # a policy retains it, and so it has no time to live
                 continue
             try:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.backup import manager, restore
-from cluster.backup.cut import Round
+from cluster.backup.cut import PositionPoll
 from cluster.backup.export import GroupCut
 from cluster.backup.pin_set import PinSet
 from cluster.replication import group, origin
@@ -17,7 +17,7 @@ Patch = pytest.MonkeyPatch
 def groups_are_cut_independently(patch: Patch) -> None:
     """Each replica is current, but they are not of one instant."""
     patch.setattr(PinSet, "is_at", lambda pin_set, indexes: True)
-    patch.setattr(Round, "is_at_rest", True)
+    patch.setattr(PositionPoll, "is_at_rest", True)
 
 
 def a_cut_trusts_the_freeze(patch: Patch) -> None:

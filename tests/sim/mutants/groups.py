@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.queues.checkpoint import histories
-from node.broker.queues.state.consumer import Member, Turn
+from node.broker.queues.state.consumer import ActivationState, Member
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import groups, publishers
 from node.broker.queues.streams.commands import NEXT
@@ -36,7 +36,7 @@ def a_successor_does_not_wait_for_the_answer(patch: Patch) -> None:
     def advance(queue: Queue, stream: Any, engine: Any) -> None:
         original(queue, stream, engine)
         for reader in queue.consumers.by_key.values():
-            if reader.member and reader.member.turn is Turn.STOPPING:
+            if reader.member and reader.member.turn is ActivationState.STOPPING:
                 groups.answer(queue, stream, reader, NEXT, engine.now)
         original(queue, stream, engine)
 
@@ -44,21 +44,21 @@ def a_successor_does_not_wait_for_the_answer(patch: Patch) -> None:
 
 
 def a_silent_member_keeps_its_turn(patch: Patch) -> None:
-    def member(partition: int, turn: Turn = Turn.WAITING, due_ts: int = 0) -> Member:
+    def member(partition: int, turn: ActivationState = ActivationState.WAITING, due_ts: int = 0) -> Member:
         return Member(partition, turn, due_ts and 1 << 60)
 
     patch.setattr(groups, "Member", member)
 
 
 def a_member_keeps_what_it_had_not_sent(patch: Patch) -> None:
-    original = ChunkReader.turn_changed
+    original = ChunkReader.on_activation_changed
 
-    def turn_changed(reader: ChunkReader, effect: Any) -> None:
+    def on_activation_changed(reader: ChunkReader, effect: Any) -> None:
         buffer = reader.read_ahead
         original(reader, effect)
         reader.read_ahead = buffer
 
-    patch.setattr(ChunkReader, "turn_changed", turn_changed)
+    patch.setattr(ChunkReader, "on_activation_changed", on_activation_changed)
 
 
 MUTANTS = [

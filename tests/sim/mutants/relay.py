@@ -7,7 +7,7 @@ from cluster.multiraft.replica_set import ReplicaSet
 from cluster.replication import relay
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group
-from cluster.replication.outbox import Outbox, Outboxes
+from cluster.replication.outbox import RelayBuffer, RelayBuffers
 from cluster.roster import Placement
 from node.relay.endpoint import RelayEndpoint
 from node.relay.record_cache import RecordCache
@@ -50,8 +50,8 @@ def a_replica_takes_over_before_it_has_caught_up_with_its_gateway(patch: Patch) 
 
 @found_as("effects differ")
 def an_outbox_that_begins_late_claims_the_whole_epoch(patch: Patch) -> None:
-    original = Outboxes.keep_for
-    patch.setattr(Outboxes, "keep_for", lambda self, origins, _: original(self, origins, 0))
+    original = RelayBuffers.keep_for
+    patch.setattr(RelayBuffers, "keep_for", lambda self, origins, _: original(self, origins, 0))
 
 
 @found_as("lost")
@@ -115,12 +115,12 @@ def the_planner_takes_processes_for_nodes(patch: Patch) -> None:
 
 @found_as("unbounded outbox")
 def an_outbox_takes_any_number_of_entries(patch: Patch) -> None:
-    patch.setattr(Outbox, "add", lambda self, index, effects: self.items.append((index, effects)))
+    patch.setattr(RelayBuffer, "add", lambda self, index, effects: self.items.append((index, effects)))
 
 
 @found_as("relay keeps garbage")
 def outboxes_do_not_age(patch: Patch) -> None:
-    patch.setattr(Outboxes, "age", lambda self, applied: None)
+    patch.setattr(RelayBuffers, "age", lambda self, applied: None)
 
 
 @found_as("unbounded cache")

@@ -24,7 +24,9 @@ class Amqp10(Part):
     def patches(self) -> Iterator[None]:
         with (
             patch.object(fifo, "assign", _within_windows(fifo.assign)),
-            patch.object(fifo.FifoKind, "try_hand_over", _within_windows(fifo.FifoKind.try_hand_over)),
+            patch.object(
+                fifo.FifoKind, "try_deliver_directly", _within_windows(fifo.FifoKind.try_deliver_directly)
+            ),
         ):
             yield
 

@@ -6,7 +6,7 @@ from node.broker.metadata.records import Phase
 from node.broker.queues.moves.incoming import IncomingCopy
 from node.broker.queues.moves.states import NO_STATE, MoveState, MoveStates, Stage
 from node.core import NodeCore
-from node.session.topology.moving_queues import Progress
+from node.session.topology.moving_queues import CutoverProgress
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.test_queue_moves import record_of
 
@@ -40,7 +40,7 @@ def steps_of(cluster: SimCluster) -> dict[str, Callable[[NodeCore], object]]:
 
     def has_joined(core: NodeCore) -> bool:
         local = core.frontend.moves._local.get(uid)
-        return local is not None and local.progress is not Progress.NOTHING
+        return local is not None and local.progress is not CutoverProgress.NOTHING
 
     def is_in_last_round(core: NodeCore) -> bool:
         if not any(state(each, source).stage is Stage.SEALED for each in cluster.cores.values()):

@@ -116,7 +116,9 @@ def flood(cluster: SimCluster, user: str, count: int) -> None:
     for number in range(count):
         node = nodes[number % len(nodes)]
         command = changes.set_parameter(0, "", "", user, rng.randbytes(400).hex())
-        cluster.cores[node].submit(METADATA_GROUP, audit.by(audit.Actor(f"n{node}", user)) + command)
+        cluster.cores[node].submit(
+            METADATA_GROUP, audit.actor_prefix(audit.Actor(f"n{node}", user)) + command
+        )
         cluster.world.wake(cluster.world.nodes[node])
     wait(cluster, 3_000)
 

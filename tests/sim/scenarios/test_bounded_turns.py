@@ -191,7 +191,7 @@ def test_node_that_still_replays_gets_no_leadership_back(monkeypatch: pytest.Mon
     monkeypatch.setattr(group.budget, "_clock_ns", itertools.count(step=TURN_NS).__next__)
     world.nodes[preferred].turn_ms = lambda: 10
     world.run(until_ms=ends_ms - 1)
-    assert group.is_amid_entry
+    assert group.is_mid_apply
     assert not group.raft.is_leader
     world.run(until_ms=ends_ms + 2_000)
     assert group.leads

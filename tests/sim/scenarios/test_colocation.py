@@ -94,7 +94,7 @@ def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
         assert "1 colocation group stays apart, because no shard has room" in core.move_policy.explain()[0]
     cluster.cores[3].usage_reports._disk = DiskGauges()
     until(cluster, lambda: len(shards_of(cluster)) == 1 and is_at_rest(cluster))
-    assert cluster.cores[3].move_policy.explain() == [explanation.DISABLED, explanation.FULLY_REPLICATED]
+    assert cluster.cores[3].move_policy.explain() == [explanation.DISABLED_TEXT, explanation.FULLY_REPLICATED]
 
 
 def test_group_that_fits_none_of_its_shards_gathers_in_another():
@@ -110,7 +110,7 @@ def test_group_that_fits_none_of_its_shards_gathers_in_another():
         METADATA_GROUP, changes.set_policy(0, "/", "p", pattern="^q", definition={"colocate": "shop"})
     )
     until(cluster, lambda: core.metadata.colocation.split)
-    assert explanation.GATHERING in core.move_policy.explain()
+    assert explanation.COLOCATING_TEXT in core.move_policy.explain()
     until(cluster, lambda: len(shards_of(cluster)) == 1)
     assert shards_of(cluster).isdisjoint(homes)
 
@@ -161,7 +161,7 @@ def test_each_commit_is_in_one_log_entry_while_its_group_moves():
 
     def check_sum(sim, _turn) -> None:
         for gid, machine in sim.process.shards.items():
-            if all(map(machine.has_queue, uids)) and not sim.process.host.groups[gid].is_amid_entry:
+            if all(map(machine.has_queue, uids)) and not sim.process.host.groups[gid].is_mid_apply:
                 assert sum(sum(machine.counts(uid)[:2]) for uid in uids) == total
 
     worker.on_event = forward

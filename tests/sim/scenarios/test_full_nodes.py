@@ -28,7 +28,7 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(disk_policy, "REVIEW_MS", 1_000)
     monkeypatch.setattr(disk_policy, "SETTLING_MS", 3_000)
     monkeypatch.setattr(policy, "STEADY_PASSES", 3)
-    monkeypatch.setattr(policy, "FUTILE_MS", 1_000)
+    monkeypatch.setattr(policy, "USELESS_PLAN_TIMEOUT_MS", 1_000)
 
 
 def stored_bytes(cluster: SimCluster, node: int, shard: int) -> int:
@@ -141,7 +141,7 @@ def test_move_that_waits_for_room_does_not_hold_up_the_relief(monkeypatch: pytes
 def test_only_an_operator_moves_queues_without_move_queues() -> None:
     cluster = grown(is_enabled=False)
     until_all_say(cluster, "is off on its leader")
-    assert not moved(cluster) and explanation.DISABLED in cluster.cores[1].move_policy.explain()
+    assert not moved(cluster) and explanation.DISABLED_TEXT in cluster.cores[1].move_policy.explain()
     for core in cluster.cores.values():
         target = core.move_policy.choose_target(record_of(cluster, "q0").uid)
         assert cluster.roster.placements[target].voters == (4, 5, 6)

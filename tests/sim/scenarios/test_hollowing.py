@@ -80,7 +80,7 @@ def damage(cluster: SimCluster, node: int) -> None:
 
 
 def test_a_costly_census_that_frees_nothing_is_not_repeated_at_once(monkeypatch):
-    monkeypatch.setattr(hollower, "REST_MS_PER_QUEUE", 3_000)
+    monkeypatch.setattr(hollower, "PAUSE_MS_PER_QUEUE", 3_000)
     cluster = started(3, 1)
     client = fill(cluster)
     compact(cluster)

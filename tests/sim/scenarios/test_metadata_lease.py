@@ -6,7 +6,7 @@ from collections.abc import Callable
 import pytest
 
 from cluster.cluster_time import TICK_MS
-from cluster.membership.invalidations import PATIENCE_TICKS
+from cluster.membership.invalidations import LAGGING_PEER_WAIT_TICKS
 from cluster.membership.metadata_lease import binding_ms
 from cluster.replication.envelope import Invalidate, InvalidateReply
 from cluster.types import METADATA_GROUP
@@ -110,7 +110,7 @@ def test_a_binding_and_its_end_hold_at_a_node_that_lags(nodes: int, lag_ms: int)
     scene = Scene(nodes)
     fleet = scene.fleet
     scene.withhold_metadata(lag_ms)
-    assert scene.bind_ms() < PATIENCE_TICKS * TICK_MS + ROUND_MS
+    assert scene.bind_ms() < LAGGING_PEER_WAIT_TICKS * TICK_MS + ROUND_MS
     scene.publish()
     answer_ms(fleet, scene.publisher, Confirmed)
     scene.withhold_metadata(lag_ms)

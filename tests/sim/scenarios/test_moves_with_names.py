@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.moves import incoming, name_rounds
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import names
@@ -43,7 +43,7 @@ def test_names_arrive_as_they_were_sealed(monkeypatch, forgets_all):
     until(cluster, lambda: any(each.sender.state_bytes > 50_000 for each in core.transfers.running.values()))
     check_memory(core)
     if forgets_all:
-        submit(forget(0, uid, Remembered.STORED_OFFSETS, 1 << 50))
+        submit(forget(0, uid, RememberedState.STORED_OFFSETS, 1 << 50))
     change()
     until(cluster, lambda: steps["seal"](core))
     sealed = dict(core.shards[source].stream(uid).offsets)

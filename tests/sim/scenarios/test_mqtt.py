@@ -5,7 +5,7 @@ import json
 import pytest
 
 from cluster.types import METADATA_GROUP
-from node.broker.effects import Announced
+from node.broker.effects import PeerAnnouncement
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing.interest import Announcement
 from tests.protocols.mqtt import client as wire
@@ -46,7 +46,7 @@ def test_the_end_of_a_filter_that_a_peer_never_had_leaves_nothing_there() -> Non
         Announcement(join_uid, [], is_first=True),
         Announcement(join_uid, [("/", "t", False)]),
     ):
-        interest.receive(Announced(2, json.dumps(announcement).encode()))
+        interest.receive(PeerAnnouncement(2, json.dumps(announcement).encode()))
     assert core.frontend.context.topics.remote[2] == {}
 
 

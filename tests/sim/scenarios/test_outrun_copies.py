@@ -203,7 +203,7 @@ def test_queue_moves_while_retries_alone_change_its_rows(monkeypatch, bottleneck
 @pytest.mark.long
 def test_move_that_nothing_can_help_is_given_up_before_it_fills_its_target(monkeypatch):
     monkeypatch.setattr(CopyLimits, "take", lambda *_: 0)
-    monkeypatch.setattr(transfers, "FUTILE_ROUNDS_MAX", 1)
+    monkeypatch.setattr(transfers, "ROUNDS_WITHOUT_PROGRESS_MAX", 1)
     cluster = with_queue({"x-max-length": 40})
     Flood(cluster, 1)
     wait(cluster, 500)

@@ -173,7 +173,7 @@ def test_a_lease_lapses_with_the_next_tick_although_all_nodes_are_well() -> None
     group = next(group for group in host.groups.values() if not group.leads)
     group.wake()
     group.raft.campaign()
-    assert host.health.is_calm()
+    assert host.health.are_all_healthy()
     host.tick(host.clock.now_ms + TICK_MS)
     assert list(host.health.leases.lapsed) == [group.id]
 

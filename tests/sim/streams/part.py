@@ -137,7 +137,7 @@ class Streams(Part):
             return
         core = self.run.cluster.cores[sim.id]
         group, machine = core.host.groups.get(self.stream.group), core.shards.get(self.stream.group)
-        if group is None or group.is_amid_entry or self._checked.get(sim.id) == (sim.boot, group.applied):
+        if group is None or group.is_mid_apply or self._checked.get(sim.id) == (sim.boot, group.applied):
             return
         self._checked[sim.id] = (sim.boot, group.applied)
         if machine is not None and (stream := machine.stream(self.stream.uid)) is not None:

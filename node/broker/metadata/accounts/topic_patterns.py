@@ -115,7 +115,7 @@ def _read_template(pattern: str, has_id: bool) -> Template | None:
     """None if the pattern has no variable, or a `Template` cannot match it."""
     if any(variable in pattern for variable in VARIABLES):
         return None
-    marked = _marked(pattern, has_id=has_id)
+    marked = _mark_variables(pattern, has_id=has_id)
     if marked == pattern or _NEEDS_TEXT.search(marked):
         return None
     try:
@@ -128,12 +128,12 @@ def _read_template(pattern: str, has_id: bool) -> Template | None:
 def _level_tree(pattern: str) -> Tree | None:
     """None if the pattern allows no topic."""
     try:
-        return parse(_marked(level_pattern(pattern), has_id=True)) if pattern else None
+        return parse(_mark_variables(level_pattern(pattern), has_id=True)) if pattern else None
     except PatternError:
         return None
 
 
-def _marked(pattern: str, *, has_id: bool) -> str:
+def _mark_variables(pattern: str, *, has_id: bool) -> str:
     for name, variable in zip((*_NAMES, CLIENT_ID) if has_id else _NAMES, VARIABLES, strict=False):
         pattern = pattern.replace(name, variable)
     return pattern

@@ -57,13 +57,13 @@ class Detail(NamedTuple):
 
 
 @lru_cache(ACTORS_MAX)
-def by(actor: Actor) -> Parts:
+def actor_prefix(actor: Actor) -> Parts:
     """Only a command that has this prefix is audited."""
-    return changes.command(ChangeKind.ACTOR, 0, _joined(actor))
+    return changes.command(ChangeKind.ACTOR, 0, _join_texts(actor))
 
 
-def detailed(detail: Detail) -> Parts:
-    return changes.command(ChangeKind.DETAIL, 0, _joined(detail[:-1]), detail.messages)
+def detail_prefix(detail: Detail) -> Parts:
+    return changes.command(ChangeKind.DETAIL, 0, _join_texts(detail[:-1]), detail.messages)
 
 
 @lru_cache(ACTORS_MAX)
@@ -79,7 +79,7 @@ def read_detail(joined: str, messages: int) -> Detail:
 
 def note(request_id: int, detail: Detail) -> Parts:
     """Record a change that was made outside the metadata. Reply: None."""
-    return detailed(detail) + changes.close_session(request_id, NO_SESSION)
+    return detail_prefix(detail) + changes.close_session(request_id, NO_SESSION)
 
 
 def drop_archived(request_id: int, stream: int, last_id: int) -> Parts:
@@ -104,10 +104,10 @@ def delete_ended(request_id: int, record: QueueRecord, messages: int | None = No
         causes = ["its subscribers are gone"]
     detail = Detail(cause=" or ".join(causes) or "it had ended in its shard")
     detail = detail if messages is None else detail._replace(messages=messages)
-    return by(Actor()) + detailed(detail) + changes.delete_queue(request_id, record.uid)
+    return actor_prefix(Actor()) + detail_prefix(detail) + changes.delete_queue(request_id, record.uid)
 
 
-def _joined(texts: Iterable[str]) -> str:
+def _join_texts(texts: Iterable[str]) -> str:
     """A name from JSON may have a lone surrogate, which no command can carry."""
     text = _SEPARATOR.join([each[:TEXT_SIZE_MAX].replace(_SEPARATOR, r"\x00") for each in texts])
     try:

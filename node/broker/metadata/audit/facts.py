@@ -11,7 +11,7 @@ from node.broker.argument_tables import decode_table
 from node.broker.metadata.audit.commands import SUBSCRIBER_PREFIXES
 from node.broker.metadata.audit.redaction import redacted, redacted_table
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.founding import FOUNDING
+from node.broker.metadata.founding import FOUNDING_PARAMETER
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.policies.policy import Policy
@@ -91,7 +91,7 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
     for (kind, is_minor), group in sorted(groups.items()):
         group.sort(key=lambda row: getattr(row.new or row.old, "uid", 0))
         is_unbound = kind is RowKind.EXCHANGE and target is not RowKind.VHOST and group[0].new is None
-        own = _together(group) if len(group) > SINGLE_MAX else map(_fact, group)
+        own = _bulk_facts(group) if len(group) > SINGLE_MAX else map(_fact, group)
         yield
         for fact in own:
             facts.append(fact._replace(cause="auto-delete" if is_unbound else cause, is_temporary=is_minor))
@@ -116,7 +116,7 @@ def creation_of(row: RowChange) -> Fact:
 
 def _fact(row: RowChange) -> Fact:
     kind, old, new = row
-    if kind is RowKind.PARAMETER and new is None and old[1:4] == FOUNDING:
+    if kind is RowKind.PARAMETER and new is None and old[1:4] == FOUNDING_PARAMETER:
         return Fact("cluster", old.value["action"], "", old.value["name"])
     subject = _SUBJECTS.get(kind, lambda entity: _unknown(kind, entity))
     *names, view = subject(new or old)
@@ -136,7 +136,7 @@ def _fact(row: RowChange) -> Fact:
     return Fact(names[0], action, names[1], names[2], before, after, uid, is_temporary(new or old))
 
 
-def _together(rows: list[RowChange]) -> Iterator[Fact]:
+def _bulk_facts(rows: list[RowChange]) -> Iterator[Fact]:
     """A vhost may have 100,000 queues, and no turn may take long. So these facts have only names, and bindings none."""
     first = _fact(rows[0])._replace(name="", before=None, after=None)
     if rows[0].kind is RowKind.BINDING:
@@ -251,4 +251,4 @@ _SUBJECTS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
         dict(row.limits),
     ),
 }
-"""Rows of any other kind are audited too, unless they are `SILENT`."""
+"""Rows of any other kind are audited too, unless they are `SILENT_KINDS`."""

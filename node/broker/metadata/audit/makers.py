@@ -19,7 +19,7 @@ from node.broker.metadata.stepping import slices_of
 
 
 @dataclass(slots=True)
-class Made:
+class CreatedRange:
     """The things with the uids from `first` to `last`, of which `left` still exist. `uid` is that of this row."""
 
     uid: int
@@ -38,7 +38,7 @@ class Makers:
 
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
-        self._ranges: list[Made] = []
+        self._ranges: list[CreatedRange] = []
 
     def of(self, uids: Iterable[int]) -> Steps[set[Owner | None]]:
         """None stands for the maker of what is older than this table."""
@@ -75,9 +75,9 @@ class Makers:
             last.left += 1
             self._context.rows.put(_ROW, last.uid, last)
         else:
-            self.restore(Made(self._context.new_uid(meta), uid, uid, 1, maker))
+            self.restore(CreatedRange(self._context.new_uid(meta), uid, uid, 1, maker))
 
-    def restore(self, made: Made) -> None:
+    def restore(self, made: CreatedRange) -> None:
         """Add a range behind all others."""
         self._ranges.append(made)
         self._context.rows.put(_ROW, made.uid, made)

@@ -14,7 +14,7 @@ RESERVED_SECTIONS: Final = 64
 """Of each class and tier, for busy users. Otherwise one who comes late would flood the section of `OTHER_USERS`."""
 
 
-class Outboxed(NamedTuple):
+class UnarchivedRecord(NamedTuple):
     """A record in JSON, and when it came into its outbox."""
 
     stream: int
@@ -22,7 +22,7 @@ class Outboxed(NamedTuple):
     text: str
 
 
-class Outboxes:
+class AuditOutboxes:
     """Attributes:
     by_stream: the outboxes that are not empty, each by rising id. Do not change them.
     sizes: their bytes.
@@ -31,7 +31,7 @@ class Outboxes:
 
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
-        self.by_stream: dict[int, OrderedDict[int, Outboxed]] = {}
+        self.by_stream: dict[int, OrderedDict[int, UnarchivedRecord]] = {}
         self.sizes: dict[int, int] = {}
         self.sections: dict[int, Section] = {}
         self._uids: dict[int, int] = {}  # of the rows of the sections
@@ -50,7 +50,7 @@ class Outboxes:
             self.put_section(self._context.new_uid(meta), Section(stream, user, meta.ts))
         return stream
 
-    def append(self, uid: int, row: Outboxed) -> None:
+    def append(self, uid: int, row: UnarchivedRecord) -> None:
         self.put_record(uid, row)
         if row.stream in self.sections:
             owner, owed_bytes = self.sections[row.stream].owner, len(row.text)
@@ -87,12 +87,12 @@ class Outboxes:
         self._streams[section.owner, section.tier] = section.stream
         self._context.rows.put(RowKind.AUDIT_SECTION, uid, section)
 
-    def put_record(self, uid: int, row: Outboxed) -> None:
+    def put_record(self, uid: int, row: UnarchivedRecord) -> None:
         self.by_stream.setdefault(row.stream, OrderedDict())[uid] = row
         self._count(row.stream, len(row.text))
         self._context.rows.put(RowKind.AUDIT_RECORD, uid, row)
 
-    def _drop_oldest(self, stream: int) -> Outboxed:
+    def _drop_oldest(self, stream: int) -> UnarchivedRecord:
         uid, row = self.by_stream[stream].popitem(last=False)
         self._count(stream, -len(row.text))
         if not self.by_stream[stream]:

@@ -24,8 +24,8 @@ from node.broker.metadata.audit.commands import (
     read_detail,
 )
 from node.broker.metadata.audit.facts import MADE_KINDS, Fact, creation_of, facts_of, is_temporary
-from node.broker.metadata.audit.makers import Made, Makers
-from node.broker.metadata.audit.outboxes import Outboxed, Outboxes
+from node.broker.metadata.audit.makers import CreatedRange, Makers
+from node.broker.metadata.audit.outboxes import AuditOutboxes, UnarchivedRecord
 from node.broker.metadata.audit.sections import (
     BROKER,
     MIXED_STREAMS,
@@ -64,7 +64,7 @@ MIXED_BYTES_MAX: Final = 8 << 20
 Record = dict[str, Any]
 """As `/api/audit` shows it, without the fields that are empty."""
 _NO_DETAIL: Final = Detail()
-_DECLARING: Final = frozenset(
+_DECLARING_COMMANDS: Final = frozenset(
     (
         *(
             ChangeKind.DECLARE_QUEUE,
@@ -132,14 +132,14 @@ class Tally:
         }
 
 
-class Audited(NamedTuple):
+class AuditLogEffect(NamedTuple):
     """An effect at the node that has submitted a command: a record for its log, and its request in words."""
 
     record: Record
     text: str = ""
 
 
-class _Filing(NamedTuple):
+class _RecordDestination(NamedTuple):
     """Where the record of a fact goes. `is_limited`: beyond an allowance, the fact is only counted."""
 
     owner: Owner
@@ -164,11 +164,11 @@ class AuditTrail(MetadataPart):
         self._accounts = accounts
         self.actor: Actor | None = None
         self._detail = _NO_DETAIL
-        self.effects: list[Audited] = []
-        self.outboxes = Outboxes(context)
+        self.effects: list[AuditLogEffect] = []
+        self.outboxes = AuditOutboxes(context)
         self._makers = Makers(context)
         self._tallies: dict[tuple[object, ...], Tally] = {}
-        self._oldest: Tally | None = None
+        self._oldest_tally: Tally | None = None
         self._tally_counts: Counter[int] = Counter()  # by class
 
     def summaries(self) -> list[Record]:
@@ -217,7 +217,7 @@ class AuditTrail(MetadataPart):
         self.forget_prefixes()
         if actor is None:
             return
-        if len(changed) == 1 and command in _DECLARING and self._context.version >= _SECTIONS_SINCE:
+        if len(changed) == 1 and command in _DECLARING_COMMANDS and self._context.version >= _SECTIONS_SINCE:
             self._add_creation(meta, actor, detail, changed[0])
             return
         facts = (yield from facts_of(command, changed, self._topology)) if changed else []
@@ -237,10 +237,10 @@ class AuditTrail(MetadataPart):
             filings = yield from self._file(owner, facts, details)
             yield from self._makers.follow(meta, owner, changed)
         else:
-            filings = [_Filing(Owner(MIXED, actor.user))] * len(facts)
+            filings = [_RecordDestination(Owner(MIXED, actor.user))] * len(facts)
         for fact, own, filing in zip(facts, details, filings, strict=True):
             if record := self._add(meta, actor, fact, own._replace(text=text), filing):
-                self.effects.append(Audited(record, own.text))
+                self.effects.append(AuditLogEffect(record, own.text))
             yield
 
     def _add_creation(self, meta: Meta, actor: Actor, detail: Detail, row: RowChange) -> None:
@@ -256,8 +256,8 @@ class AuditTrail(MetadataPart):
             self._extend_summary(meta, actor, detail, tally)
             return
         stored = detail._replace(text="") if detail.text else detail
-        if record := self._add(meta, actor, creation_of(row), stored, _Filing(owner)):
-            self.effects.append(Audited(record, detail.text))
+        if record := self._add(meta, actor, creation_of(row), stored, _RecordDestination(owner)):
+            self.effects.append(AuditLogEffect(record, detail.text))
 
     def forget_prefixes(self) -> None:
         """They are in no row, so they must not outlast their entry."""
@@ -276,7 +276,9 @@ class AuditTrail(MetadataPart):
             return _owner(UserClass.ADMINISTRATOR, user)
         return _owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
 
-    def _file(self, owner: Owner, facts: list[Fact], details: list[Detail]) -> Steps[list[_Filing]]:
+    def _file(
+        self, owner: Owner, facts: list[Fact], details: list[Detail]
+    ) -> Steps[list[_RecordDestination]]:
         """What the broker deletes takes the room of its maker, or any user could flood the broker's sections."""
         makers = []
         for fact in facts:
@@ -287,18 +289,20 @@ class AuditTrail(MetadataPart):
         for fact, detail, made_by in zip(facts, details, makers, strict=True):
             is_own = all(each is not None and each.user == owner.user for each in made_by)
             if owner != BROKER:
-                filings.append(_filing(owner, fact, detail, is_own=is_own))
+                filings.append(_destination_of(owner, fact, detail, is_own=is_own))
                 continue
             maker = next(iter(made_by)) if len(made_by) == 1 else None
-            filing = _filing(maker or BROKER, fact, detail, is_own=True)
+            filing = _destination_of(maker or BROKER, fact, detail, is_own=True)
             filings.append(filing._replace(is_limited=filing.is_limited and (has_one_maker or not made_by)))
         return filings
 
-    def _add(self, meta: Meta, actor: Actor, fact: Fact, detail: Detail, filing: _Filing) -> Record | None:
+    def _add(
+        self, meta: Meta, actor: Actor, fact: Fact, detail: Detail, filing: _RecordDestination
+    ) -> Record | None:
         """Returns the record, or the summary if this change begins one."""
         tally = self._tally_for(meta, actor, filing.owner, (fact.kind, fact.action, fact.is_temporary))
         if tally.user_class == MIXED:
-            window_uid = (self._oldest or tally).uid
+            window_uid = (self._oldest_tally or tally).uid
             stream = MIXED_ROUTINE if fact.is_temporary or _is_made_since(fact, window_uid) else MIXED_LASTING
             if self._has_allowance(tally, fact) and self.outboxes.sizes.get(stream, 0) < MIXED_BYTES_MAX:
                 self._count_record(tally)
@@ -351,7 +355,7 @@ class AuditTrail(MetadataPart):
 
     def _is_window_over(self, now_ms: int) -> bool:
         """It lasts while a mixed outbox is full: its summaries would add to that."""
-        is_past = self._oldest is not None and self._oldest.window < now_ms // WINDOW_MS
+        is_past = self._oldest_tally is not None and self._oldest_tally.window < now_ms // WINDOW_MS
         return is_past and all(self.outboxes.sizes.get(each, 0) < MIXED_BYTES_MAX for each in MIXED_STREAMS)
 
     def _end_window(self, meta: Meta) -> None:
@@ -361,11 +365,11 @@ class AuditTrail(MetadataPart):
             self._context.rows.drop(_row_kind(tally), tally.uid)
             if tally.summary_id:
                 self.effects.append(
-                    Audited(self._append(meta, self._summary_stream(meta, tally), tally.summary))
+                    AuditLogEffect(self._append(meta, self._summary_stream(meta, tally), tally.summary))
                 )
         self._tallies.clear()
         self._tally_counts.clear()
-        self._oldest = None
+        self._oldest_tally = None
 
     def _summary_stream(self, meta: Meta, tally: Tally) -> int:
         if tally.user_class == MIXED:
@@ -375,23 +379,23 @@ class AuditTrail(MetadataPart):
 
     def _append(self, meta: Meta, stream: int, fields: Record) -> Record:
         record = fields | {"id": self._context.new_uid(meta)}
-        self.outboxes.append(record["id"], Outboxed(stream, meta.ts, _ENCODE(record)))
+        self.outboxes.append(record["id"], UnarchivedRecord(stream, meta.ts, _ENCODE(record)))
         return record
 
     def _add_tally(self, tally: Tally) -> None:
         self._tally_counts[tally.user_class] += 1
         self._tallies[tally.key] = tally
-        self._oldest = self._oldest or tally
+        self._oldest_tally = self._oldest_tally or tally
         self._context.rows.put(_row_kind(tally), tally.uid, tally)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         if kind is RowKind.AUDIT_SECTION:
             self.outboxes.put_section(uid, Section(*fields))
         elif kind is RowKind.AUDIT_RECORD:
-            self.outboxes.put_record(uid, Outboxed(*fields))
+            self.outboxes.put_record(uid, UnarchivedRecord(*fields))
         elif kind is RowKind.AUDIT_MAKER:
             first, last, left, user_class, user = fields
-            self._makers.restore(Made(uid, first, last, left, _owner(user_class, user)))
+            self._makers.restore(CreatedRange(uid, first, last, left, _owner(user_class, user)))
         else:
             self._add_tally(Tally(uid, *fields))
 
@@ -399,21 +403,23 @@ class AuditTrail(MetadataPart):
 _ENCODE: Final = json.JSONEncoder(separators=(",", ":"), sort_keys=True).encode
 
 
-def _filing(owner: Owner, fact: Fact, detail: Detail, *, is_own: bool) -> _Filing:
+def _destination_of(owner: Owner, fact: Fact, detail: Detail, *, is_own: bool) -> _RecordDestination:
     """Only a creation, a change of settings, and the end of the owner's own exchange or binding have an allowance.
 
     Any queue may have held messages: the count of a deletion has only those that were ready, and may be unknown.
     """
     has_messages = detail.messages % NO_COUNT > 0
     if not is_own and (fact.action == "deleted" or has_messages):
-        return _Filing(owner, Tier.FOREIGN, is_limited=False)
+        return _RecordDestination(owner, Tier.FOREIGN, is_limited=False)
     if fact.action == "deleted" and fact.kind in TOPOLOGY_KINDS:
         is_counted = fact.kind != "queue" or detail.messages != NO_COUNT
         is_routine = not has_messages and (is_counted or fact.is_temporary)
-        return _Filing(owner, Tier.ROUTINE if is_routine else Tier.LASTING, is_limited=fact.kind != "queue")
+        return _RecordDestination(
+            owner, Tier.ROUTINE if is_routine else Tier.LASTING, is_limited=fact.kind != "queue"
+        )
     is_declared = fact.action == "created" and fact.kind in TOPOLOGY_KINDS
     tier = Tier.ROUTINE if is_declared or (fact.is_temporary and not has_messages) else Tier.LASTING
-    return _Filing(owner, tier, is_limited=fact.action in ("created", "changed"))
+    return _RecordDestination(owner, tier, is_limited=fact.action in ("created", "changed"))
 
 
 def _row_kind(tally: Tally) -> RowKind:

@@ -31,7 +31,7 @@ def _age(value: Any) -> int | None:
     return (age_ms(value) or None) if isinstance(value, str) else None
 
 
-def _speed(value: Any) -> int | None:
+def _rate_sort_key(value: Any) -> int | None:
     return (-interval_ns(value) or None) if isinstance(value, str) else None
 
 
@@ -42,9 +42,9 @@ LIMITS: dict[str, Callable[[Any], int | None]] = {
     "x-max-length-bytes": _number,
     "x-delivery-limit": _number,
     "x-retain-acked-bytes": _number,
-    "x-delivery-rate": _speed,
+    "x-delivery-rate": _rate_sort_key,
     "x-max-unacked": _number,
-    "x-key-delivery-rate": _speed,
+    "x-key-delivery-rate": _rate_sort_key,
     "x-key-max-unacked": _number,
     "x-dedup-window": _age,
     "x-dedup-max": _number,

@@ -52,14 +52,14 @@ class Accounts(MetadataPart):
             tuple[str, str], dict[str, TopicPermissionRow]
         ] = {}  # by (user, vhost), exchange
         self.change_count = 0
-        self._changed: deque[str] = deque(maxlen=CHANGES_KEPT)  # the users of the last changes
+        self._changed_users: deque[str] = deque(maxlen=CHANGES_KEPT)  # the users of the last changes
 
     def changed_since(self, change_count: int) -> list[str] | None:
         """The users whom the changes after that count concern. None: any user."""
         count = self.change_count - change_count
-        if count > len(self._changed):
+        if count > len(self._changed_users):
             return None
-        return list(dict.fromkeys(islice(reversed(self._changed), count)))
+        return list(dict.fromkeys(islice(reversed(self._changed_users), count)))
 
     def user(self, name: str) -> UserRecord | None:
         return self._users.get(name)
@@ -266,7 +266,7 @@ class Accounts(MetadataPart):
             self._put_topic_permission(uid, *fields)
 
     def _count_change(self, user: str) -> None:
-        self._changed.append(user)
+        self._changed_users.append(user)
         self.change_count += 1
 
     def _put_user(self, uid: int, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
@@ -323,4 +323,4 @@ class Accounts(MetadataPart):
 
     def count_memory(self, sizes: Sizes) -> None:
         super().count_memory(sizes)
-        sizes.measure(Holder.DEFINITIONS, self._changed)
+        sizes.measure(Holder.DEFINITIONS, self._changed_users)

@@ -9,14 +9,14 @@ from node.broker.metadata.rows import MetadataRows, RowKind
 from node.broker.metadata.vhost import Version, Vhost
 from node.broker.version import NEWEST
 from node.errors import NotFound, PreconditionFailed
-from node.sizes import Counted, Holder, Sizes, shallow_bytes
+from node.sizes import Holder, SelfSizing, Sizes, shallow_bytes
 
 Handlers = dict[int, Callable[..., Any]]
 """By the kind of their command. Each takes `meta` and the fields after the request id, and returns the reply.
 One that may take long returns the `Steps` that lead to it."""
 
 
-class MetadataContext(Counted):
+class MetadataContext(SelfSizing):
     """The rows, the uid allocator and the vhosts. `version` and `effects` are those of the entry being applied.
 
     Attributes:
@@ -62,7 +62,7 @@ class MetadataContext(Counted):
         sizes.count_each(self.vhosts.values(), Vhost.count_memory)
 
 
-class MetadataPart(Counted):
+class MetadataPart(SelfSizing):
     """What the machine asks of each part, which overrides what it needs. `ROW_KINDS` are the rows that it restores."""
 
     ROW_KINDS: ClassVar[tuple[RowKind, ...]] = ()

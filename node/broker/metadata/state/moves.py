@@ -26,7 +26,7 @@ from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
 
-class Placed(NamedTuple):
+class PlacedQueue(NamedTuple):
     id: int
     since_ms: int
 
@@ -61,15 +61,15 @@ class Moves(MetadataPart):
         self._topology = topology
         self._colocation = colocation
         self._is_bound = is_bound
-        self._last: dict[int, Move] = {}
+        self._last_moves: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
         self.unsettled: dict[int, Move] = {}
-        self.placed: dict[int, Placed] = {}
+        self.placed: dict[int, PlacedQueue] = {}
         self.plans: dict[int, MovePlan] = {}
         topology.on_drop += [self._drop, self._drop_plan, self._drop_placed]
 
     def last(self, uid: int) -> Move:
-        return self._last.get(uid, NO_MOVE)
+        return self._last_moves.get(uid, NO_MOVE)
 
     def is_movable(self, uid: int) -> bool:
         record = self._topology.queue_by_uid(uid)
@@ -128,7 +128,7 @@ class Moves(MetadataPart):
         last = self.last(uid)
         if last.target != target if last.phase is Phase.DRAINING else len(self.plans) >= PLANS_MAX:
             return False
-        rivals = [each for each in self._rivals(uid, target) if each != uid]
+        rivals = [each for each in self._conflicting_plans(uid, target) if each != uid]
         if rivals and (reason != MoveReason.OPERATOR or self._is_any_draining(rivals)):
             return False
         self._drop_plan(uid)
@@ -142,7 +142,7 @@ class Moves(MetadataPart):
         """Send the rest of a queue's colocation group to `target`. Returns whether that has added a plan."""
         if self._context.version < Behaviour.RELEASE_1_1 or self._colocation.key_of(uid) is None:
             return False
-        for rival in self._rivals(uid, target):
+        for rival in self._conflicting_plans(uid, target):
             if not self._is_any_draining([rival]):
                 self._drop_plan(rival)
         count = len(self.plans)
@@ -159,7 +159,7 @@ class Moves(MetadataPart):
                     self._put_plan(each, MovePlan(plan_id, source, target, reason, meta.ts))
         return len(self.plans) > count
 
-    def _rivals(self, uid: int, target: int) -> list[int]:
+    def _conflicting_plans(self, uid: int, target: int) -> list[int]:
         return [each for each in self.planned_with(uid) if self.plans[each].target != target]
 
     def _is_any_draining(self, uids: list[int]) -> bool:
@@ -216,7 +216,7 @@ class Moves(MetadataPart):
         )
         self._drop_placed(uid)
         if uid in self.plans and not self.plans[uid].is_automatic:
-            self._put_placed(uid, Placed(self._context.new_uid(meta), meta.ts))
+            self._put_placed(uid, PlacedQueue(self._context.new_uid(meta), meta.ts))
         plan = self.plans.get(uid)
         self._drop_plan(uid)
         self._topology.replace_queue(replace(record, group=target))
@@ -245,7 +245,7 @@ class Moves(MetadataPart):
 
     def restore_row(self, kind: RowKind, move: int, fields: list[Any]) -> None:
         if kind is RowKind.PLACED_QUEUE:
-            self._put_placed(fields[0], Placed(move, fields[1]))
+            self._put_placed(fields[0], PlacedQueue(move, fields[1]))
             return
         if kind is RowKind.MOVE_PLAN:
             uid, source, target, reason, since_ms = fields
@@ -267,7 +267,7 @@ class Moves(MetadataPart):
         self.unsettled.pop(uid, None)
         if is_unsettled:
             self.unsettled[uid] = move
-        self._last[uid] = move
+        self._last_moves[uid] = move
         if move.phase is Phase.ENDED:
             self.active.pop(uid, None)
         else:
@@ -276,7 +276,7 @@ class Moves(MetadataPart):
     def _drop(self, uid: int) -> None:
         self.active.pop(uid, None)
         self.unsettled.pop(uid, None)
-        if (last := self._last.pop(uid, None)) is not None:
+        if (last := self._last_moves.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.MOVE, last.id)
 
     def _put_plan(self, uid: int, plan: MovePlan) -> None:
@@ -287,7 +287,7 @@ class Moves(MetadataPart):
         if (plan := self.plans.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.MOVE_PLAN, plan.id)
 
-    def _put_placed(self, uid: int, placed: Placed) -> None:
+    def _put_placed(self, uid: int, placed: PlacedQueue) -> None:
         self._context.rows.put(RowKind.PLACED_QUEUE, placed.id, (uid, placed.since_ms))
         self.placed[uid] = placed
 

@@ -20,7 +20,7 @@ from node.errors import NotFound, PreconditionFailed
 STANDBYS_MAX: Final = 16
 
 
-class _Cleared(NamedTuple):
+class _ClearedRetirement(NamedTuple):
     retirement_id: int
 
 
@@ -133,7 +133,7 @@ class Standbys(MetadataPart):
 
     def _put_cleared(self, uid: int, retirement_id: int) -> None:
         self._cleared_uid, self._cleared_id = uid, retirement_id
-        self._context.rows.put(RowKind.CLEARED_RETIREMENT, uid, _Cleared(retirement_id))
+        self._context.rows.put(RowKind.CLEARED_RETIREMENT, uid, _ClearedRetirement(retirement_id))
 
     def _put(self, standby: Standby) -> None:
         self._standbys[standby.name] = standby

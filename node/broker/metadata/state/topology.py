@@ -40,7 +40,8 @@ class Topology(MetadataPart):
         self._vhosts = context.vhosts
         self._queues: dict[int, QueueNode] = {}
         self._by_group: dict[int, dict[int, None]] = {}  # by group, uid
-        self._owned: dict[int, dict[int, dict[int, QueueNode]]] = {}  # exclusive queues by node, session, uid
+        # Exclusive queues by node, session, uid.
+        self._exclusive_by_owner: dict[int, dict[int, dict[int, QueueNode]]] = {}
         self.on_put: list[Callable[[QueueRecord], None]] = []  # each gets a new or changed queue
         self.on_dropping: list[Callable[[int], Steps[None]]] = []  # each gets the uid of a queue that will go
         self.on_drop: list[Callable[[int], None]] = []  # each gets the uid of a queue that is gone
@@ -109,13 +110,13 @@ class Topology(MetadataPart):
 
     def explicit_bindings(self, vhost: str, limit: int | None = None) -> Iterator[BindingRecord]:
         """The declared bindings of a vhost. Args: limit: for each exchange."""
-        return map(_record, self._explicit(vhost, limit))
+        return map(_record, self._explicit_bindings(vhost, limit))
 
     def bindings_at(
         self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
     ) -> Iterator[BindingRecord]:
         """The declared bindings of one queue, or those from and to one exchange."""
-        return map(_record, self._attached(vhost, name, limit, is_exchange=is_exchange))
+        return map(_record, self._attached_bindings(vhost, name, limit, is_exchange=is_exchange))
 
     def bindings_from(self, vhost: str, exchange: str) -> dict[BindingKey, Binding]:
         """The bindings that leave an exchange, by rising uid. Do not change them, or keep them."""
@@ -138,14 +139,16 @@ class Topology(MetadataPart):
             name: only bindings of this queue or exchange. Its own name is not searched.
         """
         bindings = (
-            self._explicit(vhost) if name is None else self._attached(vhost, name, is_exchange=is_exchange)
+            self._explicit_bindings(vhost)
+            if name is None
+            else self._attached_bindings(vhost, name, is_exchange=is_exchange)
         )
         for binding in bindings:
             source, destination = binding.source.record.name, binding.destination.record.name
             names = f"{'' if source == name else source}\n{'' if destination == name else destination}"
             yield _record(binding) if text in f"{names}\n{binding.routing_key}".lower() else None
 
-    def _explicit(self, vhost: str, limit: int | None = None) -> Iterator[Binding]:
+    def _explicit_bindings(self, vhost: str, limit: int | None = None) -> Iterator[Binding]:
         host = self._vhosts.get(vhost)
         if host is None:
             return
@@ -162,7 +165,7 @@ class Topology(MetadataPart):
                 if target := (host.exchanges if is_exchange else host.queues).get(name):
                     yield from list(target.incoming)
 
-    def _attached(
+    def _attached_bindings(
         self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
     ) -> Iterator[Binding]:
         host = self._vhosts.get(vhost)
@@ -275,7 +278,7 @@ class Topology(MetadataPart):
         node = self._queues[uid] = host.add_queue(record)
         self._by_group.setdefault(group, {})[uid] = None
         if owner is not None:
-            self._owned.setdefault(owner.node, {}).setdefault(owner.session, {})[uid] = node
+            self._exclusive_by_owner.setdefault(owner.node, {}).setdefault(owner.session, {})[uid] = node
         self._report_put(record)
         return record
 
@@ -327,19 +330,19 @@ class Topology(MetadataPart):
         for on_drop in self.on_drop:
             on_drop(uid)
         if record.owner is not None:
-            sessions = self._owned[record.owner.node]
+            sessions = self._exclusive_by_owner[record.owner.node]
             del sessions[record.owner.session][record.uid]
             if not sessions[record.owner.session]:
                 del sessions[record.owner.session]
             if not sessions:
-                del self._owned[record.owner.node]
+                del self._exclusive_by_owner[record.owner.node]
         if reason is not QueueEnd.VHOST_DELETED:
             self._tombstones.add(record)
         self._context.effects.append(QueueDeleted(record, reason))
 
     def drop_exclusive_queues(self, node: int, session: int | None = None) -> Steps[None]:
         """Delete the exclusive queues of one session, or of all sessions of a node."""
-        sessions = self._owned.get(node, {})
+        sessions = self._exclusive_by_owner.get(node, {})
         if session is None:
             uids, reason = [uid for owned in sessions.values() for uid in owned], QueueEnd.ORIGIN_GONE
         else:

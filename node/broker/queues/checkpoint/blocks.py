@@ -19,10 +19,10 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.kind import Blocks
 from node.broker.queues.state import columns, dead_letter_outbox, packed
-from node.broker.queues.state.delayed import DUE, Remainder
+from node.broker.queues.state.delayed import DUE_COLUMN, Remainder
 from node.broker.queues.state.queue import Queue
 
-TAKEN = struct.Struct(">I")
+TAKEN_COUNT = struct.Struct(">I")
 SHARED_MAX = 64
 SHARED_BYTES_MAX = 1024
 """After a fanout, many queues have the same one block. So many recent ones of this size share their tables."""
@@ -60,16 +60,18 @@ def pack(queue: Queue, version: int) -> Blocks:
         queue.delayed.pack()
         delayed = queue.delayed.blocks.items()
         values[DELAYED_BLOCK, 0] = {number: block for number, (block, _) in delayed}
-        values[DELAYED_TAKEN, 0] = {number: TAKEN.pack(taken) for number, (_, taken) in delayed if taken}
+        values[DELAYED_TAKEN, 0] = {
+            number: TAKEN_COUNT.pack(taken) for number, (_, taken) in delayed if taken
+        }
     if queue.outbox.run_count:
         queue.outbox.pack()
         values[DEAD_LETTER_BLOCK, 0] = dict(queue.outbox.blocks)
     if queue.unique_ids is not None:
         values[UNIQUE_IDS, 0] = dict(queue.unique_ids.pages)
-    return _shared({section: by_number for section, by_number in values.items() if by_number})
+    return _intern_blocks({section: by_number for section, by_number in values.items() if by_number})
 
 
-def _shared(values: Blocks) -> Blocks:
+def _intern_blocks(values: Blocks) -> Blocks:
     """Return the same values. Other queues may have that object too, so it must not change."""
     if len(values) == 1 and len(values.get((READY_BLOCK, 0), ())) == 1:
         ((number, block),) = values[READY_BLOCK, 0].items()
@@ -92,7 +94,7 @@ def read_block(queue: Queue, key: bytes, value: bytes) -> None:
 
 def restore(queue: Queue) -> Steps[None]:
     """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
-    saved = queue.saved_blocks = _shared(queue.saved_blocks)
+    saved = queue.saved_blocks = _intern_blocks(queue.saved_blocks)
     if saved and not queue.is_in_blocks:
         raise ValueError(f"queue {queue.uid} has blocks, and is of a version without them")
     for (section, priority), values in saved.items():
@@ -101,7 +103,9 @@ def restore(queue: Queue) -> Steps[None]:
                 put_ready(queue, priority, number, checked(block, packed.FIELDS))
             elif section == DELAYED_BLOCK:
                 taken = saved.get((DELAYED_TAKEN, 0), {}).get(number)
-                remainder = Remainder(checked(block, DUE + 1), TAKEN.unpack(taken)[0] if taken else 0)
+                remainder = Remainder(
+                    checked(block, DUE_COLUMN + 1), TAKEN_COUNT.unpack(taken)[0] if taken else 0
+                )
                 if remainder.run_count <= 0:
                     raise ValueError(f"queue {queue.uid} has taken all of its delayed block {number}")
                 queue.own_delayed().restore(number, remainder)

@@ -16,7 +16,7 @@ from node.broker.queues.checkpoint.layout import (
     encode_keyed,
 )
 from node.broker.queues.commands.links import pack_sequences, unpack_sequences
-from node.broker.queues.state.consumer import Consumer, ConsumerKey, Held, Member, Turn
+from node.broker.queues.state.consumer import ActivationState, Consumer, ConsumerKey, HeldRun, Member
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, count_of, size_of
@@ -28,13 +28,14 @@ IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED
 """Its flags. Three say which of the next parts follow it: a part whose values are all 0 is left out."""
 READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
 LINK = struct.Struct(">QI")  # key, bytes of the sequences that follow
-NAMED = struct.Struct(">BQB")  # flags, first returned id, bytes of the name that follows
+NAMED_READER_HEAD = struct.Struct(">BQB")  # flags, first returned id, bytes of the name that follows
 IS_STANDBY, IS_MEMBER = 1, 2
 MEMBER = struct.Struct(">iBQ")  # a `Member`, behind the name
 ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
-PREPARED = struct.Struct(">Q")  # a delivery id before these times. Only the size of the row tells of it
+# A delivery id before these times. Only the size of the row tells of it.
+PREPARED_DELIVERY_ID = struct.Struct(">Q")
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
-SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
+PAUSED_SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
@@ -45,7 +46,7 @@ def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
         yield QUEUE_KEY.pack(b"Q", queue.uid, PAUSE), _pause_value(queue.consumers.pause)
 
 
-def held_chunks(queue: Queue) -> Iterator[tuple[bytes, list[Held]]]:
+def held_chunks(queue: Queue) -> Iterator[tuple[bytes, list[HeldRun]]]:
     """Each with the key of its row."""
     for key, consumer in queue.consumers.by_key.items():
         for number, chunk in consumer.chunks.items():
@@ -111,7 +112,7 @@ def _consumer_value(consumer: Consumer) -> bytes:
     if consumer.name:
         flags |= HAS_NAME
         role = consumer.is_standby * IS_STANDBY | (consumer.member is not None) * IS_MEMBER
-        named = NAMED.pack(role, consumer.returned_id, len(consumer.name)) + consumer.name
+        named = NAMED_READER_HEAD.pack(role, consumer.returned_id, len(consumer.name)) + consumer.name
         named += MEMBER.pack(*consumer.member) if consumer.member is not None else b""
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
@@ -126,7 +127,7 @@ def _consumer_value(consumer: Consumer) -> bytes:
     if consumer.assigned_at:
         consumer.deadline()  # this also removes old times, so that equal states give equal rows
         times = b"".join([ASSIGNED_AT.pack(*pair) for pair in consumer.assigned_at])
-    prepared = PREPARED.pack(consumer.prepared_id) if consumer.prepared_id else b""
+    prepared = PREPARED_DELIVERY_ID.pack(consumer.prepared_id) if consumer.prepared_id else b""
     return head + ahead + link + named + prepared + times
 
 
@@ -147,15 +148,15 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         at += LINK.size + size_bytes
         consumer.sequences = unpack_sequences(value[at - size_bytes : at])
     if flags & HAS_NAME:
-        role, consumer.returned_id, size_bytes = NAMED.unpack_from(value, at)
-        at += NAMED.size + size_bytes
+        role, consumer.returned_id, size_bytes = NAMED_READER_HEAD.unpack_from(value, at)
+        at += NAMED_READER_HEAD.size + size_bytes
         consumer.name, consumer.is_standby = value[at - size_bytes : at], bool(role & IS_STANDBY)
         if role & IS_MEMBER:
             partition, turn, due_ts = MEMBER.unpack_from(value, at)
-            consumer.member, at = Member(partition, Turn(turn), due_ts), at + MEMBER.size
+            consumer.member, at = Member(partition, ActivationState(turn), due_ts), at + MEMBER.size
     if (len(value) - at) % ASSIGNED_AT.size:
-        (consumer.prepared_id,) = PREPARED.unpack_from(value, at)
-        at += PREPARED.size
+        (consumer.prepared_id,) = PREPARED_DELIVERY_ID.unpack_from(value, at)
+        at += PREPARED_DELIVERY_ID.size
     if at < len(value):
         consumer.assigned_at += ASSIGNED_AT.iter_unpack(value[at:])
     queue.consumers.add(consumer)
@@ -166,7 +167,7 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
         queue.is_timed = queue.has_timeouts = True
 
 
-def encode_held(chunk: list[Held]) -> bytes:
+def encode_held(chunk: list[HeldRun]) -> bytes:
     pack_one = HELD_VALUE.pack
     return b"".join(
         [
@@ -178,7 +179,7 @@ def encode_held(chunk: list[Held]) -> bytes:
     )
 
 
-def decode_held(value: bytes, decoder: RunDecoder) -> list[Held]:
+def decode_held(value: bytes, decoder: RunDecoder) -> list[HeldRun]:
     return [(fields[0], decoder.decode(fields[1:])) for fields in decode_records(HELD_VALUE, value, 1)]
 
 
@@ -195,8 +196,8 @@ def read_held(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> No
 
 
 def _pause_value(pause: Pause) -> bytes:
-    return SINCE.pack(pause.ts) + pause.by
+    return PAUSED_SINCE.pack(pause.ts) + pause.by
 
 
 def read_pause(queue: Queue, value: bytes) -> None:
-    queue.consumers.pause = Pause(SINCE.unpack_from(value)[0], value[SINCE.size :])
+    queue.consumers.pause = Pause(PAUSED_SINCE.unpack_from(value)[0], value[PAUSED_SINCE.size :])

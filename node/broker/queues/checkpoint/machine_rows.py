@@ -36,8 +36,8 @@ class DirtyQueues:
     def __init__(self, *, is_started: bool = False) -> None:
         self._is_started = is_started  # the store has the row of the version
         self.touched: dict[int, None] = {}
-        self._expired: dict[int, None] = {}
-        self._pending: Rows = {}  # of the queues that were dropped or imported
+        self._expired_uids: dict[int, None] = {}
+        self._pending_rows: Rows = {}  # of the queues that were dropped or imported
         self.is_save_due = False
         self.orphans: list[tuple[int, Iterator[bytes]]] = []
 
@@ -46,22 +46,22 @@ class DirtyQueues:
 
     def expire(self, uid: int) -> None:
         """Record that a queue has expired, or that an expired queue was deleted."""
-        self._expired[uid] = None
+        self._expired_uids[uid] = None
 
     def drop(self, queue: Queue) -> None:
         """Delete the rows of a queue at the next checkpoint, but for `orphans`."""
-        self._pending.update(dict.fromkeys(queue_rows.saved_keys(queue)))
+        self._pending_rows.update(dict.fromkeys(queue_rows.saved_keys(queue)))
         names = iter(queue.kind.saved_keys(queue.uid))
-        self._pending.update(dict.fromkeys(first := list(islice(names, GONE_ROWS_MAX))))
+        self._pending_rows.update(dict.fromkeys(first := list(islice(names, GONE_ROWS_MAX))))
         if len(first) == GONE_ROWS_MAX:
             self.orphans.append((queue.uid, names))
         self.touched.pop(queue.uid, None)
-        self.is_save_due |= len(self._pending) >= GONE_ROWS_MAX or bool(self.orphans)
+        self.is_save_due |= len(self._pending_rows) >= GONE_ROWS_MAX or bool(self.orphans)
 
     def add_rows(self, uid: int, rows: Mapping[bytes, bytes]) -> None:
         """Write these with the next checkpoint. A queue was restored from them, and takes them for saved."""
-        self._pending.update({key: None for owner, rest in self.orphans if owner == uid for key in rest})
-        self._pending.update(rows)
+        self._pending_rows.update({key: None for owner, rest in self.orphans if owner == uid for key in rest})
+        self._pending_rows.update(rows)
 
     def take_orphans(self, rows: list[tuple[bytes, bytes]]) -> None:
         """Before `restore`: remove the rows of names whose stream is deleted, and go on deleting them."""
@@ -83,9 +83,9 @@ class DirtyQueues:
         """Return a part of `changed_rows`, while many queues have changed. Deletions go first, as there."""
         if len(self.touched) <= STEP_QUEUES_MAX:
             return []
-        rows: Rows = dict(self._pending)
+        rows: Rows = dict(self._pending_rows)
         rows.update({key: None for uid, rest in self.orphans if uid in queues for key in rest})
-        self._pending = {}
+        self._pending_rows = {}
         for _ in range(STEP_QUEUES_MAX):
             queue_rows.add_changes(queues[self.touched.popitem()[0]], rows, version)
         return list(rows.items())
@@ -95,11 +95,11 @@ class DirtyQueues:
     ) -> list[Row]:
         """Return the rows that differ from the store, in the layout of a version. The caller must write them."""
         # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
-        rows: Rows = dict(self._pending)
+        rows: Rows = dict(self._pending_rows)
         rows.update(dict.fromkeys(self._next_orphans(queues, version)))
         if not self._is_started:
             rows[VERSION_KEY] = bytes((ROW_VERSION,))
-        for uid in self._expired:
+        for uid in self._expired_uids:
             rows[EXPIRED_KEY.pack(b"X", uid)] = b"" if uid in expired else None
         for uid in self.touched:
             queue_rows.add_changes(queues[uid], rows, version)
@@ -130,7 +130,7 @@ class DirtyQueues:
 
     def _reset(self) -> None:
         self._is_started, self.is_save_due = True, bool(self.orphans)
-        self.touched, self._expired, self._pending = {}, {}, {}
+        self.touched, self._expired_uids, self._pending_rows = {}, {}, {}
 
 
 def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> bytes:

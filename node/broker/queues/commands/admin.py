@@ -94,7 +94,7 @@ class QueueConfig(NamedTuple):
     @staticmethod
     def decode(data: bytes) -> "QueueConfig":
         """Raises MalformedCommand if the bytes are too short or of another version."""
-        return (_shared_decoded if len(data) <= CACHED_BYTES_MAX else _decoded)(data)
+        return (_decode_config_cached if len(data) <= CACHED_BYTES_MAX else _decode_config)(data)
 
 
 def _config(flags: tuple[bool, bool, bool], arguments: bytes, version: int) -> QueueConfig:
@@ -103,7 +103,7 @@ def _config(flags: tuple[bool, bool, bool], arguments: bytes, version: int) -> Q
     return QueueConfig(*flags, arguments, oldest)
 
 
-def _decoded(data: bytes) -> QueueConfig:
+def _decode_config(data: bytes) -> QueueConfig:
     if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> _CONFIG_FLAGS >= len(ARGUMENTS_VERSIONS):
         raise MalformedCommand("not a queue configuration")
     durable, exclusive, auto_delete = unpack_flags(data[1], _CONFIG_FLAGS)
@@ -114,7 +114,7 @@ def _decoded(data: bytes) -> QueueConfig:
 
 # Queues that are declared alike share one object.
 _shared_config = lru_cache(CACHED_TABLES_MAX)(_config)
-_shared_decoded = lru_cache(CACHED_TABLES_MAX)(_decoded)
+_decode_config_cached = lru_cache(CACHED_TABLES_MAX)(_decode_config)
 
 
 class MessageAction(IntEnum):

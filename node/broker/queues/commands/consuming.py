@@ -22,7 +22,7 @@ SETTLE = struct.Struct(">QI")
 SETTLE_ONE = struct.Struct(">QIQQ")  # with a single range, as most have
 ACK = struct.Struct(">QQQ")  # one of those in `settle_many`
 REQUEUE = struct.Struct(">QBI")
-_DUE = struct.Struct(">q")  # may follow the ranges of a REQUEUE
+_REQUEUE_DUE_TIME = struct.Struct(">q")  # may follow the ranges of a REQUEUE
 _PREFETCH_MAX = 0xFFFFFFFF
 
 UNSENT = 2
@@ -79,7 +79,7 @@ def clamped_priority(priority: int) -> int:
 
 
 def vouch(origin: int, newcomer: int) -> Parts:
-    """Answer the effect `Challenged` (`Behaviour.RELEASE_0_5`)."""
+    """Answer the effect `LivenessChallenge` (`Behaviour.RELEASE_0_5`)."""
     return frame(CommandKind.VOUCH, U64_PAIR.pack(origin, newcomer))
 
 
@@ -144,7 +144,7 @@ def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool, due_ms: int
     With `failed`, each also counts as a failed delivery, and so towards the delivery limit. If `due_ms`, in ms since
     1970, is in the future, they wait until then, whatever the queue's retries are (`Behaviour.RELEASE_1_1`).
     """
-    due = _DUE.pack(due_ms) if due_ms else b""
+    due = _REQUEUE_DUE_TIME.pack(due_ms) if due_ms else b""
     return _with_ranges(CommandKind.REQUEUE, REQUEUE.pack(consumer, failed, len(ranges)), ranges, due)
 
 
@@ -174,9 +174,9 @@ def decode_requeue(
         raise MalformedCommand
     consumer, failed, count = REQUEUE.unpack_from(data, body)
     start, due_ms = body + REQUEUE.size, 0
-    if may_be_timed and end - start == U64_PAIR.size * count + _DUE.size:
-        end -= _DUE.size
-        (due_ms,) = _DUE.unpack_from(data, end)
+    if may_be_timed and end - start == U64_PAIR.size * count + _REQUEUE_DUE_TIME.size:
+        end -= _REQUEUE_DUE_TIME.size
+        (due_ms,) = _REQUEUE_DUE_TIME.unpack_from(data, end)
     return consumer, failed, _unpack_ranges(data, start, end, count), due_ms
 
 

@@ -9,7 +9,7 @@ from node.broker.queues.commands.framing import CommandKind, MalformedCommand, P
 _FORGET: Final = struct.Struct(">QQBQ")
 
 
-class Remembered(IntEnum):
+class RememberedState(IntEnum):
     """What neither time nor consumers take from a queue."""
 
     DEDUP_IDS = 1
@@ -31,7 +31,9 @@ class Scan(NamedTuple):
         return cls(int.from_bytes(packed[:4]), packed[4:])
 
 
-def forget(request_id: int, uid: int, what: Remembered, before_ms: int = 0, resume: bytes = b"") -> Parts:
+def forget(
+    request_id: int, uid: int, what: RememberedState, before_ms: int = 0, resume: bytes = b""
+) -> Parts:
     """The reply is how many the queue has forgotten, a `Rejection`, or a packed `Scan` if there are more names.
 
     Args:
@@ -41,8 +43,8 @@ def forget(request_id: int, uid: int, what: Remembered, before_ms: int = 0, resu
     return frame(CommandKind.FORGET, _FORGET.pack(request_id, uid, what, before_ms) + resume)
 
 
-def decode_forget(data: bytes, body: int, end: int) -> tuple[int, int, Remembered, int, Scan]:
+def decode_forget(data: bytes, body: int, end: int) -> tuple[int, int, RememberedState, int, Scan]:
     request_id, uid, what, before_ms, resume = decode_head(_FORGET, data, body, end)
-    if not min(Remembered) <= what <= max(Remembered):
+    if not min(RememberedState) <= what <= max(RememberedState):
         raise MalformedCommand
-    return request_id, uid, Remembered(what), before_ms, Scan.unpack(resume)
+    return request_id, uid, RememberedState(what), before_ms, Scan.unpack(resume)

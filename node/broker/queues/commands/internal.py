@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, Parts, frame
 
-DROPPED = struct.Struct(">QQB")
+DROPPED_DEAD_LETTERS = struct.Struct(">QQB")
 """The first and the last number of dead letters that have not arrived, and their `Exit`."""
 
 
@@ -20,7 +20,7 @@ def sync_point(request_id: int) -> Parts:
 
 
 def query_pending(request_id: int, consumer: int) -> Parts:
-    """A `sync_point` whose reply is the number of a `Pending` (`Behaviour.RELEASE_1_0`)."""
+    """A `sync_point` whose reply is the number of a `PendingSupply` (`Behaviour.RELEASE_1_0`)."""
     return frame(CommandKind.SYNC_POINT, U64_PAIR.pack(request_id, consumer))
 
 
@@ -37,9 +37,9 @@ def answer(request_id: int, value: int) -> Parts:
 def dead_letters_done(uid: int, last: int, dropped: Iterable[tuple[int, int, int]] = ()) -> Parts:
     """Remove a queue's dead letters up to number `last`: they have reached their queues, or were given up.
 
-    `dropped` tells the latter, ascending; see `DROPPED`. It is new in `Behaviour.RELEASE_1_0`.
+    `dropped` tells the latter, ascending; see `DROPPED_DEAD_LETTERS`. It is new in `Behaviour.RELEASE_1_0`.
     """
-    ranges = b"".join([DROPPED.pack(*each) for each in dropped])
+    ranges = b"".join([DROPPED_DEAD_LETTERS.pack(*each) for each in dropped])
     return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last) + ranges)
 
 
@@ -59,5 +59,5 @@ def drop_all_sources() -> Parts:
 
 
 def announce(request_id: int, payload: bytes) -> Parts:
-    """Give the owner of a transient group the effect `Announced`. The reply is None."""
+    """Give the owner of a transient group the effect `PeerAnnouncement`. The reply is None."""
     return frame(CommandKind.ANNOUNCE, U64.pack(request_id) + payload)

@@ -16,12 +16,12 @@ from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, TRAITS, Run, first_part
 
-Assigned = Callable[[Consumer, Run, int, int], None]
+OnAssigned = Callable[[Consumer, Run, int, int], None]
 """Called for each assignment with: the consumer, the run, its first delivery id, and `Settings.attempts_mask`."""
 
 
 def assign(
-    queue: Queue, slices_max: int, now: int, assigned: Assigned, *, allow_read_ahead: bool, by_stretch: bool
+    queue: Queue, slices_max: int, now: int, assigned: OnAssigned, *, allow_read_ahead: bool, by_stretch: bool
 ) -> int:
     """Give ready messages to consumers until one of both runs out. Returns the number of runs given.
 

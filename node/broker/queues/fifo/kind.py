@@ -40,7 +40,7 @@ class FifoKind(ReplayableKind):
 
     admit = staticmethod(admission.admit)
 
-    def try_hand_over(self, queue: Queue, engine: Engine, run: Run) -> bool:
+    def try_deliver_directly(self, queue: Queue, engine: Engine, run: Run) -> bool:
         """The consumer whose turn it is must get all of the run. The result is that of `Queue.put` and `assign`."""
         consumers, rotations, count = queue.consumers, queue.consumers.with_credit, run[COUNT]
         if queue.ready_count or self.replay.remaining or not rotations or engine.slices_left <= 0:

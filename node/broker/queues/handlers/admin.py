@@ -12,7 +12,7 @@ from node.broker.queues.commands.admin import (
     decode_message_op,
     decode_pause,
 )
-from node.broker.queues.commands.forgetting import Remembered, Scan, decode_forget
+from node.broker.queues.commands.forgetting import RememberedState, Scan, decode_forget
 from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, numbered, reconfigure
@@ -96,7 +96,7 @@ def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta:
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     elif queue.settings.is_unique:  # a purge could not free the ids of read-ahead at once
         engine.effects.recall(queue.consumers.reading_ahead, needs_reply=False)
-    _reconfigured(engine, queue)
+    _on_reconfigured(engine, queue)
 
 
 def backfill(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
@@ -106,10 +106,10 @@ def backfill(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> No
         reconfigure.backfill(queue, last, entry_traits)
         queue.kind.on_backfilled(queue, meta.ts)
         engine.unsaved_runs += len(entry_traits)
-        _reconfigured(engine, queue)
+        _on_reconfigured(engine, queue)
 
 
-def _reconfigured(engine: Engine, queue: Queue) -> None:
+def _on_reconfigured(engine: Engine, queue: Queue) -> None:
     if not queue.outbox.run_count:
         engine.with_dead_letters.pop(queue.uid, None)
     if queue.backfill_pending[1]:
@@ -160,7 +160,7 @@ def forget(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
     scan = Scan()
-    if what is Remembered.DEDUP_IDS:
+    if what is RememberedState.DEDUP_IDS:
         scan = Scan(queue.dedup_window.clear() + numbered.forget_sequences(engine, queue))
         engine.id_timers.rearm(queue)
     elif (stream := stream_of(queue)) is not None:

@@ -88,7 +88,7 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     if last_due > now or can_refuse or settings.is_unique:
         parts = unique_parts(queue, run, runs, engine, data) if settings.is_unique else runs
         rejected = _place_each(queue, parts, dues, last_due, options, engine, can_refuse=can_refuse)
-    elif runs[1:] or (runs and not queue.kind.try_hand_over(queue, engine, runs[0])):
+    elif runs[1:] or (runs and not queue.kind.try_deliver_directly(queue, engine, runs[0])):
         queue.put_all(runs)
     if ids:
         if rejected:

@@ -55,7 +55,7 @@ def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
                 queue, run, options, sizes, engine, data, is_warned=is_warned
             ):
                 rejected.append((first, last, queue.uid, True))
-        elif not queue.kind.try_hand_over(queue, engine, run):
+        elif not queue.kind.try_deliver_directly(queue, engine, run):
             queue.put(run)
             if queue.consumers.with_credit or queue.consumers.with_read_ahead_credit or queue.is_timed:
                 engine.follow_up(queue)
@@ -86,15 +86,15 @@ def answer(
             engine.effects.reply(meta, request_id, Rejection.MOVED)
         else:
             moved = [(0, count - 1, uid, False) for uid in uids if uid in engine.departed]
-            engine.effects.reply_overflowed(meta, request_id, _overflowed(engine, moved))
+            engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, moved))
     elif rejected or meta.origin in engine.effects.unreported_overflows:
         engine.has_refused = True
-        engine.effects.reply_overflowed(meta, request_id, _overflowed(engine, rejected))
+        engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, rejected))
     elif request_id:
         engine.effects.reply(meta, request_id, missing)
 
 
-def _overflowed(engine: Engine, rejected: list[Refusal]) -> Overflowed:
+def _overflow_reply(engine: Engine, rejected: list[Refusal]) -> Overflowed:
     """A node of release 1.0 could not decode relayed refusals."""
     ranges = tuple(merge_ranges([each[:2] for each in rejected]))
     return Overflowed(ranges, disjoint_refusals(rejected) if engine.version >= Behaviour.RELEASE_1_1 else ())

@@ -2,7 +2,7 @@
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
-from node.broker.effects import Challenged, Rejection, Vouched
+from node.broker.effects import LivenessChallenge, LivenessConfirmed, Rejection
 from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
 from node.broker.queues.commands.consuming import ATTACH
@@ -31,7 +31,7 @@ def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, star
         engine.effects.reply(meta, request_id, Rejection.DUPLICATE)
     elif in_turn and (predecessor := _predecessor(engine, queue, meta.origin)):
         engine.effects.reply(meta, request_id, Rejection.PRECEDED)
-        engine.effects.add(predecessor[0], Challenged(predecessor[1], meta.origin, number))
+        engine.effects.add(predecessor[0], LivenessChallenge(predecessor[1], meta.origin, number))
     elif queue.consumers.has_exclusive() or (exclusive and queue.consumers.attached_count):
         engine.effects.reply(meta, request_id, Rejection.EXCLUSIVE_USE)
     else:
@@ -85,7 +85,7 @@ def _predecessor(engine: Engine, queue: Queue, origin: int) -> ConsumerKey | Non
 
 def vouch(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
     origin, newcomer = decode_pair(data, body, end)
-    engine.effects.add(origin, Vouched(newcomer))
+    engine.effects.add(origin, LivenessConfirmed(newcomer))
 
 
 def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:

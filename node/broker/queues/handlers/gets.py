@@ -18,7 +18,7 @@ def get_some(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> No
     _serve_get(engine, meta, decode_exact(GET_SOME, data, body, end))
 
 
-def is_futile(queue: Queue) -> bool:
+def can_answer_empty_locally(queue: Queue) -> bool:
     """Whether anybody's basic.get needs no entry. A get is a use for x-expires, and its entry fires a due timer."""
     return not (queue.kind.can_get(queue, (NO_NODE, 0)) or queue.settings.expires_ms or queue.next_due())
 

@@ -9,7 +9,7 @@ from node.broker.queues.commands.framing import (
     decode_one,
     decode_pair,
 )
-from node.broker.queues.commands.internal import DROPPED
+from node.broker.queues.commands.internal import DROPPED_DEAD_LETTERS
 from node.broker.queues.engine import Engine
 from node.broker.queues.pending import pending_of
 from node.broker.queues.state.books import Exit
@@ -22,14 +22,14 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
     uid, last, rest = decode_head(U64_PAIR, data, body, end)
     if rest and (
         engine.version < Behaviour.RELEASE_1_0
-        or len(rest) % DROPPED.size
-        or not _DROPS.keys() >= set(rest[DROPPED.size - 1 :: DROPPED.size])
+        or len(rest) % DROPPED_DEAD_LETTERS.size
+        or not _DROPS.keys() >= set(rest[DROPPED_DEAD_LETTERS.size - 1 :: DROPPED_DEAD_LETTERS.size])
     ):
         raise MalformedCommand
     queue = engine.stored.get(uid)
     if queue is None or queue.is_sealed:
         return
-    for first, last_dropped, reason in DROPPED.iter_unpack(rest):
+    for first, last_dropped, reason in DROPPED_DEAD_LETTERS.iter_unpack(rest):
         queue.dead_letters_done(min(first - 1, last))
         queue.dead_letters_done(min(last_dropped, last), _DROPS[reason])
     queue.dead_letters_done(last)

@@ -48,7 +48,7 @@ def attach_link(engine: Engine, meta: Meta, data: bytes, body: int, end: int) ->
         key, window = (meta.origin, number), prefetch or UNLIMITED_WINDOW
         consumer = Consumer(key, (meta.origin, session), window, attached=True, priority=priority, link=link)
         if (predecessor := _consumer_of(queue, link)) is not None:
-            _succeed(engine, consumer, predecessor, queue)
+            _replace_predecessor(engine, consumer, predecessor, queue)
         consumer.next_id = max(consumer.next_id, first_id)
         consumer.sequences += ((consumer.next_id, sequence_of(sequence)),)
         engine.dirty.touch(uid)
@@ -90,7 +90,7 @@ def _consumer_of(queue: Queue, link: int) -> Consumer | None:
     return next((each for each in queue.consumers.by_key.values() if each.link == link), None)
 
 
-def _succeed(engine: Engine, consumer: Consumer, predecessor: Consumer, queue: Queue) -> None:
+def _replace_predecessor(engine: Engine, consumer: Consumer, predecessor: Consumer, queue: Queue) -> None:
     if predecessor.attached:
         queue.consumers.detach(predecessor)
         engine.effects.cancel(predecessor)

@@ -29,7 +29,7 @@ from node.broker.queues.state.runs import (
     size_of,
 )
 
-Selected = dict[tuple[int, int], list[Range]]
+SelectedRanges = dict[tuple[int, int], list[Range]]
 """By log index and command offset: ranges of records, ascending."""
 
 
@@ -46,7 +46,7 @@ def apply_action(
         case MessageAction.DELAY:
             due = max(value, now)
             for was_due, run in items:
-                later = _later(run, due - was_due)
+                later = _postpone_expiry(run, due - was_due)
                 if queue.unique_ids is not None and 0 < expiry_of(run) <= now:
                     later = run  # it stays expired, because another message may have taken its id
                 elif queue.unique_ids is not None and later != run:
@@ -62,14 +62,14 @@ def apply_action(
     return sum([run[COUNT] for run in runs])
 
 
-def _by_command(selection: Iterable[MessageRange]) -> Selected:
-    selected: Selected = {}
+def _by_command(selection: Iterable[MessageRange]) -> SelectedRanges:
+    selected: SelectedRanges = {}
     for index, command_offset, first, count, _ in sorted(selection):
         selected.setdefault((index, command_offset), []).append((first, first + count - 1))
     return selected
 
 
-def _later(run: Run, ms: int) -> Run:
+def _postpone_expiry(run: Run, ms: int) -> Run:
     """A message with a time to live lives as long after its new time as it would have lived after the old one."""
     priority, expires_at, size = run[TRAITS]
     return (*run[:6], (priority, min(max(expires_at + ms, 1), TIME_MAX), size)) if expiry_of(run) else run
@@ -78,7 +78,7 @@ def _later(run: Run, ms: int) -> Run:
 # --- ready messages ----------------------------------------------------------------------------------
 
 
-def _take_ready(queue: Queue, selected: Selected) -> list[Run]:
+def _take_ready(queue: Queue, selected: SelectedRanges) -> list[Run]:
     taken = [run for lane in queue.in_order for run in _take_from(lane, selected)]
     for parked in queue.kind.parked:
         returned = [run for run in taken if run[RETURNS]]
@@ -88,13 +88,13 @@ def _take_ready(queue: Queue, selected: Selected) -> list[Run]:
     return taken
 
 
-def _take_parked(parked: ParkedRuns, selected: Selected) -> list[Run]:
+def _take_parked(parked: ParkedRuns, selected: SelectedRanges) -> list[Run]:
     items = parked.items(may_match=_Extractor(selected, 0).may_match)
     positions = [position for position, run in items if split(run, selected.get(run[:2], ()))[1]]
     return [parked.take_at(position) for position in positions]
 
 
-def _take_from(lane: Lane, selected: Selected) -> list[Run]:
+def _take_from(lane: Lane, selected: SelectedRanges) -> list[Run]:
     """Take the selected messages out of a lane. Returns their runs in the order of the lane."""
     from_returned = _Extractor(selected, 0)
     returned = from_returned.extract(lane.returned)
@@ -134,20 +134,20 @@ class _Extractor:
         changed, changed_last: positions of the first and the last run of which something was taken; -1: there is none.
     """
 
-    __slots__ = ("_ascending", "_indexes", "_selected", "changed", "changed_last", "position", "taken")
+    __slots__ = ("_indexes", "_selected", "_sorted_indexes", "changed", "changed_last", "position", "taken")
 
-    def __init__(self, selected: Selected, position: int) -> None:
+    def __init__(self, selected: SelectedRanges, position: int) -> None:
         self.taken: list[Run] = []
         self.position = position
         self.changed = self.changed_last = -1
         self._selected = selected
         # Never iterated unsorted: its order differs between replicas.
         self._indexes = {index for index, _ in selected}
-        self._ascending = sorted(self._indexes)
+        self._sorted_indexes = sorted(self._indexes)
 
     def may_match(self, block: bytes) -> bool:
         """Whether a block may have a selected message."""
-        return packed.may_have_entries(self._ascending, block)
+        return packed.may_have_entries(self._sorted_indexes, block)
 
     def extract(self, runs: Iterable[Run]) -> list[Run]:
         """Return what is left of the runs."""

@@ -122,7 +122,9 @@ def _enforce_delivery_limit(queue: Queue, lane: Lane, now: int) -> None:
 def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     """Return what the leader must read next, of at most `entries_max` entries. Most blocks stay packed."""
     first, last = queue.backfill_pending
-    named = [run[:2] for run in queue.loose_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last]
+    named = [
+        run[:2] for run in queue.unpacked_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last
+    ]
     work = [index for index, _ in named]  # for each run's worth of it, the entry that causes it
     floors = sorted(_floors(queue, first).items(), key=itemgetter(1))
     for block, floor in floors:  # what the blocks alone cost ends the range before any is read

@@ -24,7 +24,7 @@ from node.broker.queues.state.runs import (
     TRAITS,
     Run,
     expiry_of,
-    joined,
+    join_adjacent,
 )
 from node.broker.queues.state.unique_ids import UniqueIds
 
@@ -63,7 +63,7 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
         if start < end:
             yield _part(run, start, end)
     if duplicates:
-        queue.drop(joined(duplicates), Exit.DUPLICATE)
+        queue.drop(join_adjacent(duplicates), Exit.DUPLICATE)
 
 
 def _is_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, command_offset: int) -> bool:

@@ -22,8 +22,9 @@ class Candidates:
     """A page is open while it may have entries to examine. The others are checked for changes in rotation."""
 
     def __init__(self) -> None:
-        self._examined: dict[int, bytes] = {}  # by page: a block of indexes, and their counts at that time
-        self._draining: dict[
+        # By page: a block of indexes, and their counts at that time.
+        self._examined_by_page: dict[int, bytes] = {}
+        self._draining_by_page: dict[
             int, bytes
         ] = {}  # the same, for the entries that the last choice has passed over
         self._open: set[int] = set()
@@ -36,7 +37,7 @@ class Candidates:
         """From now on, entries below `stop` may be chosen. Returns whether there may be any."""
         self._stop = max(self._stop, stop)
         if not self._rotation and self._rotation_at != applied:
-            self._rotation, self._rotation_at = list(self._examined), applied
+            self._rotation, self._rotation_at = list(self._examined_by_page), applied
         return bool(self._open or self._rotation) or self._stop > self._opened_stop
 
     def choose(self, live: EntryRefCounts) -> dict[int, int]:
@@ -48,8 +49,8 @@ class Candidates:
         self._choices += 1
         chosen: dict[int, int] = {}
         uses = 0
-        for page in heapq.nsmallest(PAGES_MAX, self._open, key=self._scrambled):
-            changed = self._changed(live, page)
+        for page in heapq.nsmallest(PAGES_MAX, self._open, key=self._shuffle_key):
+            changed = self._changed_counts(live, page)
             if not changed:
                 self._open.remove(page)
             for index in sorted(changed.keys() - self._find_draining(page, changed)):
@@ -60,15 +61,15 @@ class Candidates:
         return chosen
 
     def never_examined(self, indexes: Collection[int]) -> set[int]:
-        return set(indexes).difference(*map(self._known, {index >> PAGE_SHIFT for index in indexes}))
+        return set(indexes).difference(*map(self._known_counts, {index >> PAGE_SHIFT for index in indexes}))
 
     def mark_examined(self, uses: Mapping[int, int]) -> None:
         by_page: dict[int, dict[int, int]] = {}
         for index, count in uses.items():
             by_page.setdefault(index >> PAGE_SHIFT, {})[index] = count
         for page, counts in by_page.items():
-            known = self._known(page) | counts
-            self._examined[page] = columns.encode([list(known), list(known.values())])
+            known = self._known_counts(page) | counts
+            self._examined_by_page[page] = columns.encode([list(known), list(known.values())])
 
     def _open_pages(self, live: EntryRefCounts) -> None:
         if self._stop > self._opened_stop:
@@ -77,13 +78,13 @@ class Candidates:
                 [page for page in live.sections(PAGE_SHIFT, self._opened_stop) if page in pages]
             )
             self._opened_stop = self._stop
-        self._open.update([page for page in self._rotation[-PAGES_MAX:] if self._changed(live, page)])
+        self._open.update([page for page in self._rotation[-PAGES_MAX:] if self._changed_counts(live, page)])
         del self._rotation[-PAGES_MAX:]
 
-    def _changed(self, live: EntryRefCounts, page: int) -> dict[int, int]:
-        counts, known = live.of_section(PAGE_SHIFT, page), self._known(page)
+    def _changed_counts(self, live: EntryRefCounts, page: int) -> dict[int, int]:
+        counts, known = live.of_section(PAGE_SHIFT, page), self._known_counts(page)
         if not counts:
-            self._examined.pop(page, None)
+            self._examined_by_page.pop(page, None)
         return {index: count for index, count in counts.items() - known.items() if index < self._stop}
 
     def _find_draining(self, page: int, changed: dict[int, int]) -> Collection[int]:
@@ -91,18 +92,18 @@ class Candidates:
 
         A fair queue thins out many entries evenly. Each would be read in every round, and rewritten at every half.
         """
-        before = self._known(page) | _counts(self._draining.pop(page, None))
+        before = self._known_counts(page) | _counts(self._draining_by_page.pop(page, None))
         draining = {
             index: count for index, count in changed.items() if count < before.get(index, 0) < 2 * count
         }
         if draining:
-            self._draining[page] = columns.encode([list(draining), list(draining.values())])
+            self._draining_by_page[page] = columns.encode([list(draining), list(draining.values())])
         return draining
 
-    def _known(self, page: int) -> dict[int, int]:
-        return _counts(self._examined.get(page))
+    def _known_counts(self, page: int) -> dict[int, int]:
+        return _counts(self._examined_by_page.get(page))
 
-    def _scrambled(self, number: int) -> int:
+    def _shuffle_key(self, number: int) -> int:
         return hash((self._choices, number))  # of integers, so the same in every process
 
 

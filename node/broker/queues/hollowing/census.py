@@ -50,7 +50,7 @@ class Census:
                 continue
             self.cost += 1
             self._blocks += (blocks := list(queue.blocks()))
-            for run in (runs := queue.loose_runs()):
+            for run in (runs := queue.unpacked_runs()):
                 if run[LOG_INDEX] in self._spans:
                     self._spans[run[LOG_INDEX]].append((run[OFFSET], run[FIRST], run[COUNT]))
             runs_max -= QUEUE_RUNS + len(blocks) + len(runs)

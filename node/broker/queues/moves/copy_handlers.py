@@ -8,7 +8,7 @@ from node.broker.queues.commands.fields import FieldReader
 from node.broker.queues.commands.framing import CommandKind, MalformedCommand, decode_one
 from node.broker.queues.moves.copy_commands import COPY, TOKEN_END, Resume, decode_messages, decode_rows
 from node.broker.queues.moves.incoming import Head, IncomingCopy
-from node.broker.queues.moves.rows import translated
+from node.broker.queues.moves.rows import translate_row
 from node.broker.queues.moves.states import MoveStates
 from node.broker.queues.state import columns
 from node.broker.version import Behaviour
@@ -54,7 +54,7 @@ def copy_rows(states: MoveStates, meta: Meta, data: bytes, body: int, end: int) 
     rows = decode_rows(uid, data, body, end)
     if copy := _accept(states, meta, request_id, uid, token):
         for key, value in rows:
-            states.incoming.put_row(uid, key, value and translated(key, value, copy.places.translate))
+            states.incoming.put_row(uid, key, value and translate_row(key, value, copy.places.translate))
             yield
 
 

@@ -19,7 +19,7 @@ class EntryRuns:
 
     def blocks(self) -> Iterator[tuple[int, bytes]]:
         """All runs as of the first step. Each block comes with its lowest index."""
-        blocks, loose = list(self._queue.blocks()), self._queue.loose_runs()
+        blocks, loose = list(self._queue.blocks()), self._queue.unpacked_runs()
         for block in blocks:
             yield columns.bounds(block, LOG_INDEX)[0], block
         for start in range(0, len(loose), BLOCK_RUNS):

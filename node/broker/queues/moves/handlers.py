@@ -17,7 +17,7 @@ from node.broker.queues.state.lane import BLOCK_RUNS
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
-Step = Callable[[MoveStates, int, int, int, bytes], Steps[None] | None]
+MoveHandler = Callable[[MoveStates, int, int, int, bytes], Steps[None] | None]
 """Takes the origin, the uid, the move, and the rest of the command."""
 
 
@@ -111,7 +111,7 @@ def import_copy(states: MoveStates, _origin: int, uid: int, move: int, rest: byt
     if move <= states.get(uid).move or copy is None or copy.head.token != token:
         return
     if (queue := (yield from import_rows(uid, copy.rows, copy.loose, copy.ids, copy.unique_ids))) is not None:
-        runs = queue.loose_runs()
+        runs = queue.unpacked_runs()
         for start in range(0, len(runs), BLOCK_RUNS):
             engine.refcounts.add(runs[start : start + BLOCK_RUNS])
             yield
@@ -120,7 +120,7 @@ def import_copy(states: MoveStates, _origin: int, uid: int, move: int, rest: byt
         engine.dirty.add_rows(uid, copy.rows)
         engine.add(queue)
         states.incoming.drop(uid, is_imported=True)
-        _serve(states, queue, move)
+        _resume_serving(states, queue, move)
 
 
 def import_queue(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> None:
@@ -132,7 +132,7 @@ def import_queue(states: MoveStates, _origin: int, uid: int, move: int, rest: by
     queue = empty_moves.import_queue(uid, rest)
     _make_room(states.engine, uid)
     states.engine.add(queue)
-    _serve(states, queue, move)
+    _resume_serving(states, queue, move)
 
 
 def await_import(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) -> None:
@@ -151,7 +151,7 @@ def _make_room(engine: Engine, uid: int) -> None:
         engine.dirty.expire(uid)
 
 
-def _serve(states: MoveStates, queue: Queue, move: int) -> None:
+def _resume_serving(states: MoveStates, queue: Queue, move: int) -> None:
     engine, uid = states.engine, queue.uid
     if queue.kind.has_many_names:
         engine.with_many_names[uid] = None
@@ -162,7 +162,7 @@ def _serve(states: MoveStates, queue: Queue, move: int) -> None:
     states.put(uid, MoveState(move, Stage.STAYING, nodes))
     _adopt_consumers(engine, queue)
     if uid in engine.queues:
-        _changed(engine, queue)
+        _mark_changed(engine, queue)
 
 
 def _adopt_consumers(engine: Engine, queue: Queue) -> None:
@@ -198,9 +198,9 @@ def claim(states: MoveStates, origin: int, uid: int, move: int, rest: bytes) -> 
             if (
                 consumer is queue.consumers.active
             ):  # its node may not have followed this shard when it became so
-                states.engine.tell_turn(consumer, is_active=True)
+                states.engine.notify_active(consumer, is_active=True)
     if queue is not None:
-        _changed(states.engine, queue)
+        _mark_changed(states.engine, queue)
 
 
 def drop_unclaimed(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> None:
@@ -224,12 +224,12 @@ def _end_unclaimed(states: MoveStates, node: int, uid: int, move: int, claimed: 
         end_consumers(states.engine, queue, ended, states.engine.now, failed=False)
 
 
-def _changed(engine: Engine, queue: Queue) -> None:
+def _mark_changed(engine: Engine, queue: Queue) -> None:
     queue.consumers.activate_next(engine)
     engine.changed(queue)
 
 
-STEPS: dict[int, Step] = {
+STEPS: dict[int, MoveHandler] = {
     CommandKind.STOP_PUBLISHING: stop_publishing,
     CommandKind.SEAL_BACKLOG: seal_backlog,
     CommandKind.IMPORT_COPY: import_copy,

@@ -70,13 +70,13 @@ class IncomingCopy:
 class IncomingCopies:
     """`pinned_count`: their references to entries, which stand for no message of a queue."""
 
-    __slots__ = ("_changed", "_deletions", "_engine", "by_uid", "pinned_count")
+    __slots__ = ("_changed_rows", "_deletions", "_engine", "by_uid", "pinned_count")
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
         self.by_uid: dict[int, IncomingCopy] = {}
         self.pinned_count = 0
-        self._changed: Rows = {}
+        self._changed_rows: Rows = {}
         self._deletions: dict[int, DeferredDeletion] = {}  # by uid. No copy has the same
 
     def put_head(self, uid: int, head: Head) -> None:
@@ -85,19 +85,19 @@ class IncomingCopies:
                 self._advance_deletion(uid)
             self.by_uid[uid] = IncomingCopy()
         self.by_uid[uid].head = head
-        self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = _HEAD_VALUE.pack(*head)
+        self._changed_rows[_KEY.pack(PREFIX, uid, _HEAD)] = _HEAD_VALUE.pack(*head)
 
     def add_places(self, uid: int, block: bytes) -> None:
         table = self.by_uid[uid].places
-        self._changed[_places_key(uid, len(table.blocks))] = block
+        self._changed_rows[_places_key(uid, len(table.blocks))] = block
         table.add(block)
         (pin,) = table.pins(-1)
         self._engine.refcounts.add([pin])
         self.pinned_count += pin[COUNT]
 
     def put_row(self, uid: int, key: bytes, value: bytes | None) -> None:
-        self._changed[_KEY.pack(PREFIX, uid, _ROW) + key] = value
-        self._engine.dirty.is_save_due |= len(self._changed) >= UNSAVED_ROWS_MAX
+        self._changed_rows[_KEY.pack(PREFIX, uid, _ROW) + key] = value
+        self._engine.dirty.is_save_due |= len(self._changed_rows) >= UNSAVED_ROWS_MAX
         copy = self.by_uid[uid]
         if rows.has_ids(key):
             copy.ids.put_row(int.from_bytes(key[QUEUE_KEY.size :]), value)
@@ -114,8 +114,8 @@ class IncomingCopies:
             copy.loose.pop(key, None)
         else:
             copy.rows[key] = value
-            if rows.is_loose(key):
-                copy.loose[key] = rows.decoded(key, value)
+            if rows.is_unpacked(key):
+                copy.loose[key] = rows.decode_unpacked(key, value)
 
     def drop_rows(self, uid: int) -> Steps[None]:
         copy = self.by_uid[uid]
@@ -166,7 +166,7 @@ class IncomingCopies:
         """The queues have given their rows before."""
         for uid in self._deletions:
             self._update_deletion(uid)
-        changed, self._changed = self._changed, {}
+        changed, self._changed_rows = self._changed_rows, {}
         if full:
             while self._deletions:
                 self._deletions.popitem()[1].stop_following()
@@ -186,16 +186,16 @@ class IncomingCopies:
     def _update_deletion(self, uid: int) -> None:
         """No restart may bring back a name that has gone since, by itself or with its stream."""
         deletion = self._deletions[uid]
-        self._changed |= dict.fromkeys(deletion.take_forgotten())
+        self._changed_rows |= dict.fromkeys(deletion.take_forgotten())
         if not deletion.suffixes or deletion.stream is not stream_of(self._engine.stored.get(uid)):
             deletion.stop_following()
-        self._changed[_KEY.pack(PREFIX, uid, _HEAD)] = None if deletion.stream is None else b""
+        self._changed_rows[_KEY.pack(PREFIX, uid, _HEAD)] = None if deletion.stream is None else b""
 
     def _advance_deletion(self, uid: int) -> None:
         """Some of them, with the next checkpoint."""
         deletion = self._deletions[uid]
         self._update_deletion(uid)
-        self._changed |= dict.fromkeys(deletion.take(UNSAVED_ROWS_MAX))
+        self._changed_rows |= dict.fromkeys(deletion.take(UNSAVED_ROWS_MAX))
         if deletion.stream is not None:
             self._engine.dirty.touch(uid)
         if deletion.suffixes:
@@ -224,7 +224,7 @@ class IncomingCopies:
             self.add_places(uid, checked(value, places.FIELDS))
         else:
             self.put_row(uid, key[_KEY.size :], value)
-        self._changed.clear()
+        self._changed_rows.clear()
 
     def _read_deletion(self, uid: int, section: int, key: bytes, value: bytes) -> None:
         engine, size = self._engine, _KEY.size + QUEUE_KEY.size * (section == _ROW)

@@ -31,7 +31,7 @@ class NameRounds:
 
     def follows(self, kind: object) -> bool:
         """False: it has missed changes, as when a snapshot has replaced the stream."""
-        return kind is self._kind and len(self._noting()) == len(self._changes)
+        return kind is self._kind and len(self._tracked_tables()) == len(self._changes)
 
     def begin_round(self) -> Iterator[list[Row]]:
         """The rows, a step's worth at a time. The stream may change between two steps."""
@@ -43,10 +43,10 @@ class NameRounds:
         return iter(lambda: list(islice(rows, STEP_NAMES_MAX)), [])
 
     def close(self) -> None:
-        for table in self._noting():
+        for table in self._tracked_tables():
             table.changed = None
 
-    def _noting(self) -> list[NameTable[Any]]:
+    def _tracked_tables(self) -> list[NameTable[Any]]:
         return [
             table for table, own in zip(self._tables, self._changes, strict=False) if table.changed is own
         ]

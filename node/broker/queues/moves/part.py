@@ -10,7 +10,7 @@ from node.broker.queues.commands.framing import CommandKind, decode_head
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import copy_handlers, incoming
 from node.broker.queues.moves.commands import MOVE
-from node.broker.queues.moves.handlers import STEPS, Step, await_import
+from node.broker.queues.moves.handlers import STEPS, MoveHandler, await_import
 from node.broker.queues.moves.locating import apply_locate
 from node.broker.queues.moves.states import MoveState, MoveStates, Stage
 from node.broker.queues.moves.timelines import apply_hand_over
@@ -43,7 +43,7 @@ class MovePart(ShardPart):
     def _copy(self, kind: int, meta: Meta, data: bytes, body: int, end: int) -> Steps[None] | None:
         return copy_handlers.HANDLERS[kind](self.state, meta, data, body, end)
 
-    def _apply(self, step: Step, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
+    def _apply(self, step: MoveHandler, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
         request_id, uid, move, rest = decode_head(MOVE, data, body, end)
         yield from step(self.state, meta.origin, uid, move, rest) or ()
         self._engine.effects.reply(meta, request_id, self.state.get(uid).move)

@@ -29,7 +29,7 @@ _WITH_BLOCKS: Final = (
 )
 
 Snapshot = dict[bytes, bytes | list[Any]]
-"""Rows by key. Held and returned runs are lists, which are quick to copy and to compare; see `encoded`."""
+"""Rows by key. Held and returned runs are lists, which are quick to copy and to compare; see `encode_unpacked`."""
 
 
 def export_rows(queue: Queue, version: int) -> Snapshot:
@@ -41,14 +41,14 @@ def export_rows(queue: Queue, version: int) -> Snapshot:
     return rows
 
 
-def encoded(key: bytes, value: bytes | list[Any]) -> bytes:
+def encode_unpacked(key: bytes, value: bytes | list[Any]) -> bytes:
     if isinstance(value, bytes):
         return value
     return consumers.encode_held(value) if key[_SECTION] == layout.HELD else layout.encode_runs(value)
 
 
-def decoded(key: bytes, value: bytes) -> list[Any]:
-    """Of a row that `is_loose`."""
+def decode_unpacked(key: bytes, value: bytes) -> list[Any]:
+    """Of a row that `is_unpacked`."""
     if key[_SECTION] == layout.HELD:
         return consumers.decode_held(value, RunDecoder())
     return returned.decode(value, RunDecoder())
@@ -56,7 +56,7 @@ def decoded(key: bytes, value: bytes) -> list[Any]:
 
 def memory_of(key: bytes, value: bytes) -> int:
     """About what a row takes in a copy."""
-    runs = len(value) // RUN.size if is_loose(key) else 0
+    runs = len(value) // RUN.size if is_unpacked(key) else 0
     return PAIR_BYTES + TEXT_BYTES + len(key) + len(value) + RUN_BYTES * runs
 
 
@@ -72,13 +72,13 @@ def is_unique_id_page(key: bytes) -> bool:
     return key[_SECTION] == layout.UNIQUE_IDS
 
 
-def is_loose(key: bytes) -> bool:
+def is_unpacked(key: bytes) -> bool:
     """Whether it has runs that are not packed."""
     return key[_SECTION] in (layout.RETURNED, layout.HELD)
 
 
 def has_runs(key: bytes) -> bool:
-    return key.startswith(_WITH_BLOCKS, _SECTION) or is_loose(key)
+    return key.startswith(_WITH_BLOCKS, _SECTION) or is_unpacked(key)
 
 
 def is_costly(key: bytes) -> bool:
@@ -95,7 +95,7 @@ def runs_of(key: bytes, value: bytes) -> list[Run]:
     return packed.unpack(value)
 
 
-def translated(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> bytes:
+def translate_row(key: bytes, value: bytes, translate: Callable[[Run], Run]) -> bytes:
     if is_unique_id_page(key):
         return translated_page(value, translate)
     if not has_runs(key):

@@ -109,17 +109,17 @@ def weigh(machine: QueueMachine, unit_of: Callable[[int], Hashable]) -> Generato
 
 def _sample(queue: Queue) -> list[Place]:
     """Some of its messages, evenly spaced."""
-    blocks = _spaced(list(queue.blocks()), SAMPLES)
+    blocks = _sample_evenly(list(queue.blocks()), SAMPLES)
     runs: list[Sequence[int]] = [
         columns.record(block, position)
         for block in blocks
-        for position in _spaced(range(columns.length(block)), SAMPLES // len(blocks))
+        for position in _sample_evenly(range(columns.length(block)), SAMPLES // len(blocks))
     ]
-    runs = runs or [run[:4] for run in _spaced(queue.loose_runs(), SAMPLES)]
+    runs = runs or [run[:4] for run in _sample_evenly(queue.unpacked_runs(), SAMPLES)]
     return [(run[LOG_INDEX], run[OFFSET], run[FIRST] + run[COUNT] // 2) for run in runs]
 
 
-def _spaced(items: Sequence[T], count_max: int) -> list[T]:
+def _sample_evenly(items: Sequence[T], count_max: int) -> list[T]:
     count = min(len(items), count_max)
     return [items[(2 * number + 1) * len(items) // (2 * count)] for number in range(count)]
 
@@ -140,7 +140,7 @@ def _count_holders(
     for uid in uids if len(uids) > 1 else ():
         if (queue := machine.stored_queues().get(uid)) is None:
             continue
-        runs, blocks = queue.loose_runs(), list(queue.blocks())
+        runs, blocks = queue.unpacked_runs(), list(queue.blocks())
         found = {place for run in runs if run[:2] in records for place in held(*run[:4])}
         yield QUEUE_COST + len(runs) // BLOCK_COST
         for block in blocks:

@@ -20,7 +20,7 @@ def checksums(state: MqttState, start: int, size: int) -> tuple[dict[int, int], 
     uids = [0, *sessions]
     first = bisect_left(uids, start - FIRST_ENTITY)
     by_entity = {
-        FIRST_ENTITY + uid: _of_session(sessions[uid]) if uid else _of_rest(state)
+        FIRST_ENTITY + uid: _of_session(sessions[uid]) if uid else _checksum_other_state(state)
         for uid in uids[first : first + size]
     }
     return by_entity, FIRST_ENTITY + uids[first + size] if first + size < len(uids) else 0
@@ -33,7 +33,7 @@ def _of_session(session: Session) -> int:
     return zlib.crc32(session_head(session) + sizes + names, session.is_external)
 
 
-def _of_rest(state: MqttState) -> int:
+def _checksum_other_state(state: MqttState) -> int:
     wills, retained = state.wills, state.retained
     numbers = [state.last_session, wills.last_number, len(wills.due), len(wills.waiters), retained.digest]
     numbers += [number for source in sorted(retained.sources.items()) for number in source]

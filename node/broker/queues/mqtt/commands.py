@@ -123,7 +123,7 @@ def open_session(
         will: one packed record; empty: the client has no will.
         replaces: the session of another user that Clean Start may end (`Behaviour.RELEASE_0_5`). Before that version,
             it ends any.
-        in_turn: an earlier owner stays and gets `AskedToLeave`, and the reply is `Rejection.PRECEDED` (that version).
+        in_turn: an earlier owner stays and gets `TakeoverRequested`; the reply is `Rejection.PRECEDED` (that version).
         hung_up_accepted_ms: for that effect. An owner that has connected after this time, since 1970, stays.
         is_external: a token or a server gives the user its permissions (`Behaviour.RELEASE_1_1`).
     """

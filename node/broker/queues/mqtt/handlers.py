@@ -5,7 +5,7 @@ from heapq import nsmallest
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
-from node.broker.effects import AskedToLeave, Overflowed, Rejection, Reply, SessionOpened, StaleIds
+from node.broker.effects import Overflowed, Rejection, Reply, SessionOpened, StaleIds, TakeoverRequested
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.consuming import decode_settle
 from node.broker.queues.commands.framing import decode_one
@@ -34,7 +34,9 @@ def open_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
             state.engine.effects.reply(meta, command.request_id, Rejection.OTHER_USER)
             return
         if old.node and command.in_turn and state.engine.version >= Behaviour.RELEASE_0_5:
-            asked = AskedToLeave(old.connection, meta.origin, command.connection, command.hung_up_accepted_ms)
+            asked = TakeoverRequested(
+                old.connection, meta.origin, command.connection, command.hung_up_accepted_ms
+            )
             state.engine.effects.add(old.node, asked)
             state.engine.effects.reply(meta, command.request_id, Rejection.PRECEDED)
             return
@@ -85,7 +87,7 @@ def _vacate(state: MqttState, session: Session, now: int, *, is_kept: bool, is_d
         lifecycle.end(state, session)
 
 
-def _owned(state: MqttState, meta: Meta, owner: commands.Owner) -> Session | None:
+def _owned_session(state: MqttState, meta: Meta, owner: commands.Owner) -> Session | None:
     """Return the session if the sender owns it, and otherwise reject the command."""
     session = state.sessions.by_uid.get(owner.session)
     if session is None or session.node != meta.origin or session.connection != owner.connection:
@@ -97,7 +99,7 @@ def _owned(state: MqttState, meta: Meta, owner: commands.Owner) -> Session | Non
 
 def attach_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, uid, number, window = commands.decode_attach_session(data, body, end)
-    if (session := _owned(state, meta, owner)) is None:
+    if (session := _owned_session(state, meta, owner)) is None:
         return
     queue = state.engine.queues.get(uid)
     if queue is None or not uid:
@@ -118,7 +120,7 @@ def attach_session(state: MqttState, meta: Meta, data: bytes, body: int, end: in
 
 def end_connection(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, has_will, expiry_s, first_unsent = commands.decode_end_connection(data, body, end)
-    if (session := _owned(state, meta, owner)) is not None:
+    if (session := _owned_session(state, meta, owner)) is not None:
         session.expiry_s = expiry_s
         if not has_will:
             session.will = b""
@@ -128,7 +130,7 @@ def end_connection(state: MqttState, meta: Meta, data: bytes, body: int, end: in
 
 def pin_qos(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, pinned_qos, removed_qos = commands.decode_pin_qos(data, body, end)
-    if (session := _owned(state, meta, owner)) is not None:
+    if (session := _owned_session(state, meta, owner)) is not None:
         session.pinned_qos, session.removed_qos = pinned_qos or None, removed_qos
         state.engine.effects.reply(meta, owner.request_id)
 
@@ -176,7 +178,7 @@ def hand_over(state: MqttState, meta: Meta, data: bytes, body: int, end: int) ->
 
 def receive_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, first_number, packet_ids = commands.decode_receive_qos2(data, body, end)
-    if (session := _owned(state, meta, owner)) is not None:
+    if (session := _owned_session(state, meta, owner)) is not None:
         session.received = received = session.received or {}
         for number, packet_id in enumerate(packet_ids, first_number):
             received[packet_id] = number
@@ -186,7 +188,7 @@ def receive_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
 
 def forget_received(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, packet_ids = commands.decode_forget(data, body, end)
-    if (session := _owned(state, meta, owner)) is not None:
+    if (session := _owned_session(state, meta, owner)) is not None:
         if session.received:
             for packet_id in packet_ids:
                 session.received.pop(packet_id, None)
@@ -196,7 +198,7 @@ def forget_received(state: MqttState, meta: Meta, data: bytes, body: int, end: i
 
 def release_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, packet_ids, settled = commands.decode_release_qos2(data, body, end)
-    if (session := _owned(state, meta, owner)) is not None:
+    if (session := _owned_session(state, meta, owner)) is not None:
         session.released = session.released or {}
         session.released.update(dict.fromkeys(packet_ids))
         state.engine.effects.reply(meta, owner.request_id)
@@ -207,7 +209,9 @@ def release_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
 
 def forget_released(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, packet_ids = commands.decode_forget(data, body, end)
-    if (session := _owned(state, meta, owner._replace(request_id=0))) is not None and session.released:
+    if (
+        session := _owned_session(state, meta, owner._replace(request_id=0))
+    ) is not None and session.released:
         for packet_id in packet_ids:
             session.released.pop(packet_id, None)
         session.released = session.released or None
@@ -215,7 +219,7 @@ def forget_released(state: MqttState, meta: Meta, data: bytes, body: int, end: i
 
 def free_stale_ids(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
     owner, first = commands.decode_free_stale_ids(data, body, end)
-    if (session := _owned(state, meta, owner)) is None:
+    if (session := _owned_session(state, meta, owner)) is None:
         return
     if (stale := session.stale_ids) is not None and first <= stale.first:
         session.stale_ids = stale._replace(attempts=stale.attempts + 1)

@@ -14,7 +14,7 @@ FIRED_TIMERS_MAX = 1024
 
 def disconnect(state: MqttState, session: Session, now: int, *, first_unsent: int = 0) -> None:
     """End the connection of a session. Its will and its end may be due at once."""
-    queue = _leave(state, session, now, first_unsent)
+    queue = _disconnect_session(state, session, now, first_unsent)
     if queue is not None:
         state.engine.follow_up(queue)
     catch_up(state, session, now)
@@ -35,7 +35,7 @@ def origin_gone(state: MqttState, node: int, now: int) -> Steps[bool]:
         return False
     for uid in sorted(owned):
         session = owned[uid]
-        queue = _leave(state, session, now, 0)
+        queue = _disconnect_session(state, session, now, 0)
         # Other consumers of the queue may be of the same node, and must not get a message before they end.
         if queue is not None:
             state.engine.defer_follow_up(queue)
@@ -52,7 +52,7 @@ def rolled_back(state: MqttState) -> None:
         state.sessions.touch(session)
 
 
-def _leave(state: MqttState, session: Session, now: int, first_unsent: int) -> Queue | None:
+def _disconnect_session(state: MqttState, session: Session, now: int, first_unsent: int) -> Queue | None:
     queue = deliveries.detach(state.engine, session, first_unsent, now) if session.queue_uid else None
     state.sessions.disown(session)
     expiry_s = session.expiry_s

@@ -5,7 +5,7 @@ from heapq import nsmallest
 from itertools import islice
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Rope
+from node.broker.effects import ChunkedReply
 from node.broker.queues.commands.framing import U64, decode_head
 from node.broker.queues.mqtt import commands, pages
 from node.broker.queues.mqtt.commands import Position
@@ -39,7 +39,7 @@ def read_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: int
     else:
         pieces = pages.encode_retained_page({}, position)
     is_local = meta.origin == state.engine.effects.local_node
-    state.engine.effects.reply(meta, request_id, b"".join(pieces) if is_local else Rope(pieces))
+    state.engine.effects.reply(meta, request_id, b"".join(pieces) if is_local else ChunkedReply(pieces))
 
 
 def _read_page(

@@ -8,7 +8,7 @@ import xxhash
 
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.broker.topics.topic_tree import TopicTree
-from node.sizes import Counted, Holder, Sizes, shallow_bytes
+from node.sizes import Holder, SelfSizing, Sizes, shallow_bytes
 
 TopicKey = tuple[int, str]
 """The uid of a vhost, and a topic name."""
@@ -29,7 +29,7 @@ class RetainedTopics:
     size_bytes: int = 0
 
 
-class RetainedStore(Counted):
+class RetainedStore(SelfSizing):
     """Invariant: each vhost in `by_vhost` has a message.
 
     Attributes:

@@ -7,7 +7,7 @@ from typing import Final
 
 from node.broker.effects import StaleIds
 from node.broker.queues.state.timer_heap import TimerHeap
-from node.sizes import NUMBER_BYTES, Counted, Holder, Sizes, shallow_bytes
+from node.sizes import NUMBER_BYTES, Holder, SelfSizing, Sizes, shallow_bytes
 
 SESSION_BYTES: Final = 400
 """Beside its texts and its tables."""
@@ -52,7 +52,7 @@ class Session:
         sizes.add(Holder.SUBSCRIBERS, size_bytes)
 
 
-class Sessions(Counted):
+class Sessions(SelfSizing):
     """Invariant: the indexes have no empty dicts, and `by_uid` is in ascending order.
 
     Attributes:

@@ -42,7 +42,7 @@ class FairOrder(KeyOrder):
     Messages also expire or are dropped, and nobody reports that. So each item of an index is checked when it is next.
     """
 
-    __slots__ = ("_limits", "_ranks", "_refills", "_returned", "_returned_count", "_throttled")
+    __slots__ = ("_limits", "_ranks", "_refills", "_returned_by_key", "_returned_count", "_throttled_keys")
 
     def __init__(self, limits: Limits, *, is_ordered: bool) -> None:
         super().__init__(is_ordered=is_ordered)
@@ -51,9 +51,9 @@ class FairOrder(KeyOrder):
 
     def _clear(self, cursors: dict[int, int]) -> None:
         self._ranks = Ranks({}, [], cursors)
-        self._throttled: set[int] = set()
+        self._throttled_keys: set[int] = set()
         self._refills: list[tuple[int, int]] = []  # a heap: when each of those has a token, and the key
-        self._returned: dict[int, list[Run]] = {}  # a heap for each key
+        self._returned_by_key: dict[int, list[Run]] = {}  # a heap for each key
         self._returned_count = 0
 
     def __contains__(self, key: object) -> bool:
@@ -102,16 +102,16 @@ class FairOrder(KeyOrder):
             super().unlock(runs)
         else:
             keys = loops.count_keys(self.busy, runs, -1)
-            self._list_all(set(keys) - self._throttled if self._throttled else keys)
+            self._list_all(set(keys) - self._throttled_keys if self._throttled_keys else keys)
 
     def returned(self, runs: list[Run]) -> None:
         if self.is_counting:
             if self.is_ordered:
                 super().returned(runs)
             for key, run in zip(keys := list(map(key_of, runs)), runs, strict=True):
-                heappush(self._returned.setdefault(key, []), run)
+                heappush(self._returned_by_key.setdefault(key, []), run)
             self._returned_count += len(runs)
-            self._list_all(set(keys).difference(self._ranks.by_key) - self._throttled)
+            self._list_all(set(keys).difference(self._ranks.by_key) - self._throttled_keys)
 
     def _list(self, key: int) -> None:
         self._list_all((key,))
@@ -119,11 +119,11 @@ class FairOrder(KeyOrder):
     def _list_all(self, keys: Collection[int]) -> None:
         """Restore the invariant for some keys."""
         limits, states, waiting = self._limits, self._limits.buckets.states, self.parked.by_key.keys
-        if self._returned or states:
-            ready = {key for key in keys if key in waiting or key in self._returned}
+        if self._returned_by_key or states:
+            ready = {key for key in keys if key in waiting or key in self._returned_by_key}
             waiting = {key for key in ready if states.get(key, 0) <= limits.now_ns}
-            for key in ready - waiting - self._throttled:
-                self._throttled.add(key)
+            for key in ready - waiting - self._throttled_keys:
+                self._throttled_keys.add(key)
                 heappush(self._refills, (states[key], key))
         loops.rank_keys(self._ranks, keys, waiting, self.busy, limits.key_unacked_max)
 
@@ -142,13 +142,13 @@ class FairOrder(KeyOrder):
                 self._refills = [each for each in self._refills if each[0] > self._limits.now_ns]
                 heapify(self._refills)
         if refilled:
-            self._throttled.difference_update(refilled)
+            self._throttled_keys.difference_update(refilled)
             self._list_all(refilled)
         if len(heap) > 2 * len(ranks) + STALE_MIN:
             heap[:] = ranks.values()
             heapify(heap)
         valid = len(self.parked.by_key) + 2 * sum([len(lane.returned) for lane in queue.in_order])
-        if len(ranks) + len(self._throttled) + self._returned_count > 2 * valid + STALE_MIN:
+        if len(ranks) + len(self._throttled_keys) + self._returned_count > 2 * valid + STALE_MIN:
             self._clear(cursors)
             self._index_ready(queue)
 
@@ -170,7 +170,7 @@ class FairOrder(KeyOrder):
         runs: list[Run] = []
         while len(runs) < count_max and len(expired) < EXPIRED_MAX and self.has_turn(queue):
             index = self.parked.by_key
-            is_exact = index.are_keys_exact and not self._returned
+            is_exact = index.are_keys_exact and not self._returned_by_key
             is_waiting = index.keys.__contains__ if is_exact else partial(self._is_waiting, queue)
             turns = loops.pop_equals(self._ranks, count_max - len(runs), is_waiting)
             if (last := next(reversed(turns.values()))) >> BUSY_SHIFT < CURSORS_MAX:
@@ -186,7 +186,7 @@ class FairOrder(KeyOrder):
         while keys and len(expired) < EXPIRED_MAX:
             returned = {
                 key: place[0].take_returned(place[1])
-                for key in filter(self._returned.__contains__, keys)
+                for key in filter(self._returned_by_key.__contains__, keys)
                 if (place := self._first_returned(queue, key))
             }
             runs = [*returned.values(), *self.parked.take_firsts(filterfalse(returned.__contains__, keys))]
@@ -202,7 +202,7 @@ class FairOrder(KeyOrder):
     def next_refill_ns(self, queue: Queue) -> int:
         """When the next key with ready messages gets a token. 0: none waits for one."""
         while self._refills and not self._is_waiting(queue, self._refills[0][1]):
-            self._throttled.remove(heappop(self._refills)[1])
+            self._throttled_keys.remove(heappop(self._refills)[1])
         return self._refills[0][0] if self._refills else 0
 
     def _is_waiting(self, queue: Queue, key: int) -> bool:
@@ -210,15 +210,15 @@ class FairOrder(KeyOrder):
 
     def _first_returned(self, queue: Queue, key: int) -> tuple[Lane, int] | None:
         """The oldest returned run of a key: its lane, and its index there."""
-        while key in self._returned:
-            runs = self._returned[key]
+        while key in self._returned_by_key:
+            runs = self._returned_by_key[key]
             lane = queue.lane(runs[0][TRAITS][PRIORITY] & PRIORITY_MASK)
             if (at := lane.find_returned(runs[0])) >= 0:
                 return lane, at
             heappop(runs)
             self._returned_count -= 1
             if not runs:
-                del self._returned[key]
+                del self._returned_by_key[key]
         return None
 
     # --- rows and memory ---
@@ -234,7 +234,7 @@ class FairOrder(KeyOrder):
     @property
     def memory_bytes(self) -> int:
         numbers = sum(map(len, self._ranks)) + self._returned_count
-        pairs = len(self._refills) + len(self._returned)
+        pairs = len(self._refills) + len(self._returned_by_key)
         return (
             super().memory_bytes
             + sum(map(getsizeof, self._ranks))

@@ -13,7 +13,7 @@ from node.message import codec
 from node.message.content_header import find_app_id
 from node.message.reference import RECORD_HEAD
 
-_TEXTS, _SIGNED, _UNSIGNED = b"Sx", b"bsIlL", b"Bui"
+_TEXTS, _SIGNED_TAGS, _UNSIGNED_TAGS = b"Sx", b"bsIlL", b"Bui"
 
 
 def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count: int) -> list[bytes]:
@@ -43,8 +43,8 @@ def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count
 
 def _as_key(tagged: bytes) -> bytes:
     """Clients choose the width of an integer themselves, so it counts as its digits."""
-    if tagged[0] in _SIGNED or tagged[0] in _UNSIGNED:
-        return b"%d" % int.from_bytes(tagged[1:], signed=tagged[0] in _SIGNED)
+    if tagged[0] in _SIGNED_TAGS or tagged[0] in _UNSIGNED_TAGS:
+        return b"%d" % int.from_bytes(tagged[1:], signed=tagged[0] in _SIGNED_TAGS)
     return tagged[1:]
 
 

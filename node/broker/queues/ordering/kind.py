@@ -4,7 +4,7 @@ from itertools import chain
 
 from cluster.replication.state_machine import Meta
 from cluster.replication.steps import Steps
-from node.broker.effects import Pending, QueueFlow
+from node.broker.effects import PendingSupply, QueueFlow
 from node.broker.queue_arguments import Settings
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
@@ -12,7 +12,7 @@ from node.broker.queues.fifo.kind import FifoKind
 from node.broker.queues.kind import Blocks, Ranges
 from node.broker.queues.ordering import dispatch, rows, selection
 from node.broker.queues.ordering.fair_order import FairOrder
-from node.broker.queues.ordering.key_order import KeyOrder, Rekeying
+from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.consumer import Consumer
@@ -42,7 +42,7 @@ class KeyedKind(FifoKind):
 
     # --- serving ---
 
-    def try_hand_over(self, queue: Queue, engine: Engine, run: Run) -> bool:
+    def try_deliver_directly(self, queue: Queue, engine: Engine, run: Run) -> bool:
         return False
 
     def serve(self, queue: Queue, engine: Engine, *, allow_read_ahead: bool) -> bool:
@@ -73,9 +73,9 @@ class KeyedKind(FifoKind):
         basic_get.wait(queue, holder, request_id, engine)
 
     @property
-    def pending(self) -> Pending:
+    def pending(self) -> PendingSupply:
         """Unless it is rekeying, busy keys or limits hold them back."""
-        return Pending.COMING if self.order.is_rekeying else Pending.NOTHING
+        return PendingSupply.COMING if self.order.is_rekeying else PendingSupply.NOTHING
 
     @property
     def ignores_early_timers(self) -> bool:
@@ -114,9 +114,9 @@ class KeyedKind(FifoKind):
     def on_backfilled(self, queue: Queue, now: int) -> None:
         order = self.order
         if not queue.backfill_pending[1]:
-            order.rekeying = Rekeying.DONE
-        elif order.rekeying is Rekeying.AS_ONE_KEY and _knows_next_keys(queue):
-            order.rekeying = Rekeying.AHEAD
+            order.rekeying = KeyBackfill.DONE
+        elif order.rekeying is KeyBackfill.AS_ONE_KEY and _knows_next_keys(queue):
+            order.rekeying = KeyBackfill.AHEAD
         if not order.is_counting:
             self.count_keys(queue, now)
         super().on_backfilled(queue, now)
@@ -129,7 +129,7 @@ class KeyedKind(FifoKind):
 
     def _index(self, queue: Queue) -> None:
         self.order.is_counting = False
-        if queue.settings.key_by and self.order.rekeying in (Rekeying.DONE, Rekeying.AHEAD):
+        if queue.settings.key_by and self.order.rekeying in (KeyBackfill.DONE, KeyBackfill.AHEAD):
             self.order.index(queue)
 
     def keep_keys(self, before: KeyOrder) -> None:
@@ -196,7 +196,9 @@ def reschedule(queue: Queue, before: Settings, now: int, version: int, *, has_me
         if isinstance(old, KeyedKind) and has_same_keys:
             new.keep_keys(old.order)
         elif settings.key_by and has_messages:
-            new.order.rekeying = Rekeying.AS_ONE_KEY if version >= Behaviour.RELEASE_1_1 else Rekeying.PAUSED
+            new.order.rekeying = (
+                KeyBackfill.AS_ONE_KEY if version >= Behaviour.RELEASE_1_1 else KeyBackfill.PAUSED
+            )
         new.count_keys(queue, now)
     else:
         queue.kind = FifoKind(old)

@@ -7,7 +7,7 @@ from node.broker.queues.checkpoint.blocks import checked, count_ready
 from node.broker.queues.checkpoint.layout import ORDER
 from node.broker.queues.kind import Blocks
 from node.broker.queues.ordering.fair_order import FairOrder
-from node.broker.queues.ordering.key_order import KeyOrder, Rekeying
+from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.parked_reference import Block
@@ -15,7 +15,7 @@ from node.broker.queues.state.queue import Queue
 
 HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS, KEY_SPANS, KEY_SEGMENTS = [(ORDER, part) for part in range(6)]
 CURSORS, CLOCK, BUCKETS = [(ORDER, part) for part in range(6, 9)]
-HEAD_VALUE = struct.Struct(">QB")  # the next parked position, `Rekeying`
+HEAD_VALUE = struct.Struct(">QB")  # the next parked position, `KeyBackfill`
 CLOCK_VALUE = struct.Struct(">QQQ")  # of `Limits`: `now_ns`, `served_ts`, `state`
 
 
@@ -55,7 +55,7 @@ def restore(queue: Queue, order: KeyOrder, limits: Limits) -> Steps[None]:
     saved = queue.saved_blocks
     for value in saved.get(HEAD, {}).values():
         order.parked.end, rekeying = HEAD_VALUE.unpack(value)
-        order.rekeying = Rekeying(rekeying)
+        order.rekeying = KeyBackfill(rekeying)
     order.since = _decode_table(saved.get(SINCE))
     if isinstance(order, FairOrder):
         order.restore_cursors(_decode_table(saved.get(CURSORS)))

@@ -10,7 +10,7 @@ from itertools import islice, takewhile
 from typing import Final, Protocol
 
 from node.broker.queues.ordering.fair_order import FairOrder
-from node.broker.queues.ordering.key_order import KeyOrder, Rekeying
+from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.replay import feeding
 from node.broker.queues.replay.replay import Replay
@@ -60,7 +60,7 @@ def allowance(queue: Queue, schedule: Schedule) -> int:
     count = limits.allowance(queue.unacked_count)
     if order.is_counting:
         return count
-    if order.rekeying is Rekeying.PAUSED or limits.key_rate:
+    if order.rekeying is KeyBackfill.PAUSED or limits.key_rate:
         return 0
     if order.is_ordered and (schedule.replay.remaining or any(queue.delayed.retries())):
         return 0

@@ -17,7 +17,7 @@ from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.history import Extent
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run, ranked
+from node.broker.queues.state.runs import COUNT, PRIORITY, PRIORITY_MASK, TRAITS, Run, with_rank
 
 FED_RUNS_MAX: Final = 256
 """Most runs in one step. All of them are assigned, even beyond the budget of the entry."""
@@ -106,7 +106,7 @@ def take(queue: Queue, replay: Replay, counts: dict[int, int]) -> list[Run]:
     """Remove messages of `pending` extents from the history: by the `start` of each, how many of its first ones."""
     history = replay.history
     if replay.is_ranked:
-        runs = [ranked(extent.run, extent.start) for extent in history.take_fronts(counts)]
+        runs = [with_rank(extent.run, extent.start) for extent in history.take_fronts(counts)]
         _forget_upcoming(replay, counts)
     else:  # they are neighbours
         stop = min(max(counts) + counts[max(counts)], replay.stop)

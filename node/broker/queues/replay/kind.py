@@ -14,7 +14,7 @@ from node.broker.queues.replay.replay import NO_REPLAY, Replay
 from node.broker.queues.state.history import ACKED, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.rewrite import Rewrite
-from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, RANKED, RUN_BYTES, TRAITS, Run, joined
+from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, RANKED, RUN_BYTES, TRAITS, Run, join_adjacent
 from node.sizes import PAIR_BYTES, Holder, Sizes, shallow_bytes
 
 _REPLAY: Final = struct.Struct(">6Q")
@@ -81,7 +81,9 @@ class ReplayableKind(Kind[Queue, Engine]):
     def on_timer(self, queue: Queue, now: int) -> None:
         if (history := self.history) is not None:
             end = self.replay.start if self.replay.remaining else history.end
-            if position := retention.aged_end(history, queue.settings.retention_ms or self.kept_ms, end, now):
+            if position := retention.expired_until(
+                history, queue.settings.retention_ms or self.kept_ms, end, now
+            ):
                 self.truncate(queue, history, position)
 
     # --- changed settings ---
@@ -96,7 +98,9 @@ class ReplayableKind(Kind[Queue, Engine]):
 
     def rewrite(self, step: Rewrite) -> None:
         if self.history is not None:
-            self.history.rewrite(step._replace(change=lambda run: joined([*map(as_acked, step.change(run))])))
+            self.history.rewrite(
+                step._replace(change=lambda run: join_adjacent([*map(as_acked, step.change(run))]))
+            )
 
     def on_backfilled(self, queue: Queue, now: int) -> None:
         self._enforce_bytes(queue)

@@ -180,7 +180,7 @@ def select(block: bytes, ranges: Sequence[tuple[int, int]]) -> bytes:
     return b"".join(parts)
 
 
-def replaced(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
+def with_values(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
     """Give some records, by position, another value in one column. The other columns are not decoded."""
     layout, count, columns = _layout_of(block), length(block), block[4]
     low, old = _distances(block, field)
@@ -199,7 +199,7 @@ def replaced(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
     return bytes(changed)
 
 
-def appended(block: bytes, values: Sequence[int]) -> bytes | None:
+def with_record(block: bytes, values: Sequence[int]) -> bytes | None:
     """Add a record without decoding the block. None: it does not fit the lowest values and the widths."""
     limits, lows_at, start, stored = _layout_of(block)
     count, highs_at = length(block), lows_at + limits.size
@@ -219,7 +219,7 @@ def appended(block: bytes, values: Sequence[int]) -> bytes | None:
     return b"".join([(count + 1).to_bytes(4), block[4:highs_at], highs, *parts])
 
 
-def extended(block: bytes, values: Sequence[int]) -> bytes:
+def with_columns(block: bytes, values: Sequence[int]) -> bytes:
     """Add columns at the end, each with the same value in all records, without decoding the block."""
     columns = block[4]
     lows_at = _HEAD.size + columns

@@ -13,7 +13,7 @@ from node.broker.queues.state.runs import COUNT, PLAIN, Run, count_of, first_par
 from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
 from node.sizes import CountedByOwner
 
-Held = tuple[int, Run]
+HeldRun = tuple[int, Run]
 """The first delivery id, and the run. Delivery `first_id + k` is message `first_record + k` of the command."""
 ConsumerKey = tuple[int, int]
 """A node, and the id that this node has given to a session or a consumer."""
@@ -23,10 +23,10 @@ HELD_SHIFT = 10
 million deliveries changes one chunk only."""
 
 _NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN)
-_run_of: Callable[[Held], Run] = itemgetter(1)
+_run_of: Callable[[HeldRun], Run] = itemgetter(1)
 
 
-class Turn(IntEnum):
+class ActivationState(IntEnum):
     """Where a member of a group stands; see streams/groups.py. The numbers are stored."""
 
     WAITING = 0
@@ -44,7 +44,7 @@ class Member(NamedTuple):
     """
 
     partition: int
-    turn: Turn = Turn.WAITING
+    turn: ActivationState = ActivationState.WAITING
     due_ts: int = 0
 
 
@@ -81,7 +81,8 @@ class Consumer(CountedByOwner):
     member: Member | None = None  # its name is that of a group
     returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
     prepared_id: int = 0  # a delivery that a running commit will settle. Until then there is no timeout
-    chunks: dict[int, list[Held]] = field(default_factory=dict)  # ascending numbers, each list ascending ids
+    # Ascending numbers, each list ascending ids.
+    chunks: dict[int, list[HeldRun]] = field(default_factory=dict)
     dirty_chunks: dict[int, None] = field(default_factory=dict)
     saved_chunks: tuple[int, ...] | None = None  # their numbers in the store; None: it has no row there
     assigned_at: MutableSequence[tuple[int, int]] = EMPTY_LIST  # (first id, when), with a timeout
@@ -207,7 +208,7 @@ def read_ahead_count(consumers: Iterable[Consumer]) -> int:
     return sum([min(consumer.unacked - consumer.window, consumer.read_ahead) for consumer in consumers])
 
 
-def _cut(held: list[Held], first: int, last: int, stop: int) -> list[Run]:
+def _cut(held: list[HeldRun], first: int, last: int, stop: int) -> list[Run]:
     """Remove the ids `first..last` from a chunk, and return their runs. Runs that are only partly in it are cut.
 
     The runs from index `stop` on begin after `last`. The chunk must keep something.
@@ -218,7 +219,7 @@ def _cut(held: list[Held], first: int, last: int, stop: int) -> list[Run]:
     if start >= stop or first > last:
         return []
     part = held[start:stop]
-    kept: list[Held] = []
+    kept: list[HeldRun] = []
     head_id, run = part[0]
     if head_id < first:
         kept.append((head_id, first_part(run, first - head_id)))

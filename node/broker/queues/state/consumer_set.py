@@ -15,7 +15,7 @@ _number_of = attrgetter("number")
 
 
 class TurnListener(Protocol):
-    def tell_turn(self, consumer: Consumer, *, is_active: bool) -> None: ...
+    def notify_active(self, consumer: Consumer, *, is_active: bool) -> None: ...
 
 
 class Pause(NamedTuple):
@@ -110,7 +110,7 @@ class ConsumerSet:
             heappush(self._candidates, (-consumer.priority, consumer.number, consumer))
         self.activate_next(listener)
         if self.is_single_active and self.active is not consumer and listener is not None:
-            listener.tell_turn(consumer, is_active=False)
+            listener.notify_active(consumer, is_active=False)
         self.serve(consumer)
 
     def index(self) -> None:
@@ -216,7 +216,7 @@ class ConsumerSet:
             self.active = self._candidates[0][2]
             self.serve(self.active)
             if listener is not None:
-                listener.tell_turn(self.active, is_active=True)
+                listener.notify_active(self.active, is_active=True)
 
     def deactivate(self, consumer: Consumer) -> None:
         if self.active is consumer:
@@ -263,15 +263,15 @@ class ConsumerSet:
     def _revoke_credit(self, consumer: Consumer) -> None:
         if consumer.has_credit:
             consumer.has_credit = False
-            _leave(self.with_credit, consumer)
+            _leave_rotation(self.with_credit, consumer)
 
     def _revoke_read_ahead_credit(self, consumer: Consumer) -> None:
         if consumer.has_read_ahead_credit:
             consumer.has_read_ahead_credit = False
-            _leave(self.with_read_ahead_credit, consumer)
+            _leave_rotation(self.with_read_ahead_credit, consumer)
 
 
-def _leave(rotations: RoundRobin, consumer: Consumer) -> None:
+def _leave_rotation(rotations: RoundRobin, consumer: Consumer) -> None:
     rotation = rotations[consumer.priority]
     rotation.remove(consumer)
     if not rotation:

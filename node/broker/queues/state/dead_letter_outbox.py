@@ -46,7 +46,7 @@ class DeadLetter(NamedTuple):
     target: int = 0
 
 
-Numbered = tuple[int, DeadLetter]
+NumberedDeadLetter = tuple[int, DeadLetter]
 """A run of dead letters, and the number of its first message."""
 
 
@@ -62,29 +62,29 @@ class DeadLetterOutbox:
     def __init__(self) -> None:
         self.run_count = self.size_bytes = 0
         self.next_number = 1
-        self._front: list[Numbered] = []  # last first, so that the next is popped from the end
+        self._front: list[NumberedDeadLetter] = []  # last first, so that the next is popped from the end
         self.blocks: deque[tuple[int, bytes]] = deque()
-        self._tail: list[Numbered] = []
+        self._tail: list[NumberedDeadLetter] = []
 
-    def __iter__(self) -> Iterator[Numbered]:
+    def __iter__(self) -> Iterator[NumberedDeadLetter]:
         yield from reversed(self._front)
         for first, block in self.blocks:
             yield from _unpack(first, block)
         yield from self._tail
 
-    def from_number(self, number: int) -> Iterator[Numbered]:
+    def from_number(self, number: int) -> Iterator[NumberedDeadLetter]:
         """The runs that end with this number or later. Earlier blocks stay packed."""
         passed = max(bisect_right(self.blocks, number, key=itemgetter(0)) - 1, 0)
         in_blocks = chain.from_iterable(starmap(_unpack, islice(self.blocks, passed, None)))
         runs = chain(reversed(self._front), in_blocks, self._tail)
         return (each for each in runs if each[0] + each[1].run[COUNT] > number)
 
-    def loose_runs(self) -> list[Run]:
+    def unpacked_runs(self) -> list[Run]:
         """Return the runs that are not packed."""
         return [dead_letter.run for _, dead_letter in (*self._front, *self._tail)]
 
     @property
-    def loose_count(self) -> int:
+    def unpacked_count(self) -> int:
         return len(self._front) + len(self._tail)
 
     @property
@@ -100,7 +100,7 @@ class DeadLetterOutbox:
 
     def append_block(self, block: bytes, count: int, size_bytes: int, reason: DeathReason, ts: int) -> None:
         """Add packed runs of `count` messages as dead letters for the dead letter exchange, without unpacking them."""
-        self.add_block(self.next_number, columns.extended(block, (reason, ts, 0)), size_bytes)
+        self.add_block(self.next_number, columns.with_columns(block, (reason, ts, 0)), size_bytes)
         self.next_number += count
 
     def add(self, first: int, dead_letter: DeadLetter) -> None:
@@ -120,7 +120,7 @@ class DeadLetterOutbox:
         self.size_bytes += size_bytes
         self.blocks.append((first, block))
 
-    def peek(self) -> Numbered:
+    def peek(self) -> NumberedDeadLetter:
         """Return the first run. There must be one."""
         if not self._front:
             if self.blocks:
@@ -168,12 +168,12 @@ NO_OUTBOX: Final = DeadLetterOutbox()
 """Shared by the queues that have never had a dead letter; see `Queue.own_outbox`."""
 
 
-def _pack(dead_letters: Sequence[Numbered]) -> tuple[int, bytes]:
+def _pack(dead_letters: Sequence[NumberedDeadLetter]) -> tuple[int, bytes]:
     reasons, times, runs, targets = zip(*[dead_letter for _, dead_letter in dead_letters], strict=True)
     return dead_letters[0][0], packed.pack(runs, reasons, times, targets)
 
 
-def _unpack(first: int, block: bytes) -> list[Numbered]:
+def _unpack(first: int, block: bytes) -> list[NumberedDeadLetter]:
     reasons, times, targets = [columns.column(block, field) for field in range(packed.FIELDS, FIELDS)]
     dead_letters = []
     for reason, ts, run, target in zip(reasons, times, packed.unpack(block), targets, strict=True):

@@ -19,7 +19,7 @@ from node.broker.queues.state.digest_log import (
     CHUNK_SHIFT,
     DIGEST_BYTES,
     OBJECT_BYTES,
-    PACKED,
+    PACKED_CHUNK_PREFIX,
     PREFIX_BYTES,
     DigestLog,
 )
@@ -76,7 +76,7 @@ class DedupWindow:
 
     __slots__ = (
         "_stamps_bytes",
-        "_whole",
+        "_whole_ids",
         "due_ts",
         "limits",
         "log",
@@ -95,7 +95,7 @@ class DedupWindow:
     def _begin(self) -> None:
         self.log, self.start, self._stamps_bytes = DigestLog(), 0, 0
         self.stamps: dict[int, bytes] = {}
-        self._whole: list[bytearray] = []
+        self._whole_ids: list[bytearray] = []
 
     def __len__(self) -> int:
         return self.log.end - self.start
@@ -105,7 +105,7 @@ class DedupWindow:
         """The memory that its ids take."""
         if not self.log.chunks:
             return 0
-        whole_bytes = sum([OBJECT_BYTES + each.__alloc__() for each in self._whole])
+        whole_bytes = sum([OBJECT_BYTES + each.__alloc__() for each in self._whole_ids])
         stamps_bytes = self._stamps_bytes + OBJECT_BYTES * len(self.stamps) + self.stamps.__sizeof__()
         return self.log.size_bytes + whole_bytes + stamps_bytes
 
@@ -145,8 +145,8 @@ class DedupWindow:
             digests = [
                 each if is_new else b"" for each, is_new in zip(digests, self.are_new(digests), strict=True)
             ]
-        if whole_ids and limits is None and (self._whole or not log.chunks):
-            self._keep_whole(compress(whole_ids, digests))
+        if whole_ids and limits is None and (self._whole_ids or not log.chunks):
+            self._keep_whole_ids(compress(whole_ids, digests))
         log.extend(digests)
         if limits is not None and limits.window_ms and log.end > begin:
             self._stamp(begin, limits.clock_ms)
@@ -154,11 +154,11 @@ class DedupWindow:
             self._evict_excess()
             self.free_chunks(1 + (log.end - begin >> CHUNK_SHIFT))
 
-    def _keep_whole(self, ids: Iterable[bytes]) -> None:
+    def _keep_whole_ids(self, ids: Iterable[bytes]) -> None:
         for position, each in enumerate(ids, self.log.end):
             if not position % CHUNK_IDS:
-                self._whole.append(bytearray())
-            self._whole[-1] += bytes((len(each),)) + each
+                self._whole_ids.append(bytearray())
+            self._whole_ids[-1] += bytes((len(each),)) + each
 
     def _stamp(self, begin: int, at_ms: int) -> None:
         for position in (begin, *range((begin | CHUNK_IDS - 1) + 1, self.log.end, CHUNK_IDS)):
@@ -224,7 +224,7 @@ class DedupWindow:
         for _ in range(min(count_max, (self.start >> CHUNK_SHIFT) - self.log.first)):
             self._stamps_bytes -= len(self.stamps.pop(self.log.first, b""))
             self.log.drop_chunk()
-            del self._whole[:1]
+            del self._whole_ids[:1]
             if self.stamps.__sizeof__() > 4 * OBJECT_BYTES * (1 + len(self.stamps)):  # a dict does not shrink
                 self.stamps = dict(self.stamps)
 
@@ -250,22 +250,22 @@ class DedupWindow:
 
     def pack(self) -> bool:
         """Keep only the digests from now on. Returns whether that changes the rows."""
-        if not self._whole:
+        if not self._whole_ids:
             return False
-        self._whole, self.saved_tail = [], -1
+        self._whole_ids, self.saved_tail = [], -1
         return True
 
     def chunks(self, start: int = 0) -> Iterator[tuple[int, bytes]]:
         """The number and the row of each chunk from the number `start` on."""
         skipped = max(start - self.log.first, 0)
-        rows = map(bytes, self._whole[skipped:]) if self._whole else self.log.chunks[skipped:]
+        rows = map(bytes, self._whole_ids[skipped:]) if self._whole_ids else self.log.chunks[skipped:]
         return enumerate(rows, self.log.first + skipped)
 
     def read_chunk(self, number: int, value: bytes) -> None:
         """Restore a chunk from its row. Chunks must come in the order of their numbers."""
-        if not value.startswith(PACKED):
-            self._whole.append(bytearray(value))
-            value = PACKED + b"".join(digests_of(_split_ids(value)))
+        if not value.startswith(PACKED_CHUNK_PREFIX):
+            self._whole_ids.append(bytearray(value))
+            value = PACKED_CHUNK_PREFIX + b"".join(digests_of(_split_ids(value)))
         self.log.put_row(number, value)
         self.start = self.log.first << CHUNK_SHIFT
 

@@ -20,7 +20,7 @@ Item = tuple[int, Run]
 
 BLOCK_RUNS = 1024
 """Most runs in a block. To sort and pack them takes some 2 ms."""
-DUE: Final = packed.FIELDS
+DUE_COLUMN: Final = packed.FIELDS
 """The column that says when a run is due."""
 
 
@@ -42,13 +42,13 @@ class Remainder(NamedTuple):
 
     def items(self) -> list[Item]:
         block = self.as_block()
-        return list(zip(columns.column(block, DUE), packed.unpack(block), strict=True))
+        return list(zip(columns.column(block, DUE_COLUMN), packed.unpack(block), strict=True))
 
     def items_from(self, due: int) -> Iterator[Item]:
         """Yield those that are due then or later, in order."""
         block = self.block
         positions = range(self.taken, columns.length(block))
-        skipped = bisect_left(positions, due, key=lambda at: columns.record(block, at)[DUE])
+        skipped = bisect_left(positions, due, key=lambda at: columns.record(block, at)[DUE_COLUMN])
         return (_item(block, at) for at in positions[skipped:])
 
 
@@ -212,7 +212,7 @@ NO_DELAYED: Final = DelayedRuns()
 
 def _item(block: bytes, position: int) -> Item:
     values = columns.record(block, position)
-    return values[DUE], packed.run_of(values)
+    return values[DUE_COLUMN], packed.run_of(values)
 
 
 def _without(block: bytes, positions: list[int]) -> bytes:

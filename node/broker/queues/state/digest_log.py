@@ -8,7 +8,7 @@ CHUNK_SHIFT: Final = 8
 CHUNK_IDS: Final = 1 << CHUNK_SHIFT
 DIGEST_BYTES: Final = 12
 """A new id matches one of a million with a chance of 1 in 10 ** 23."""
-PACKED: Final = b"\0"
+PACKED_CHUNK_PREFIX: Final = b"\0"
 """Begins a chunk. A row of whole ids begins with the length of the first, which is never 0."""
 PREFIX_BYTES: Final = 4
 OBJECT_BYTES: Final = 64
@@ -83,7 +83,7 @@ class DigestLog:
         while self._bucket_count < min(len(self.chunks) * CHUNK_IDS // _BUCKET_IDS, _BUCKETS_MAX):
             self._split_bucket()
         self._tag = ((self.first + len(self.chunks)) % _CHUNKS_MAX).to_bytes(2)
-        self.chunks.append(PACKED)
+        self.chunks.append(PACKED_CHUNK_PREFIX)
 
     def _split_bucket(self) -> None:
         if self._bucket_count > self.mask:
@@ -114,12 +114,12 @@ class DigestLog:
         if row is None:
             if self.chunks and number == self.first:
                 self.drop_chunk()
-        elif row.startswith(PACKED) and len(row) - 1 in range(
+        elif row.startswith(PACKED_CHUNK_PREFIX) and len(row) - 1 in range(
             DIGEST_BYTES, DIGEST_BYTES * CHUNK_IDS + 1, DIGEST_BYTES
         ):
-            known = self.chunks[-1] if self.end % CHUNK_IDS else PACKED
+            known = self.chunks[-1] if self.end % CHUNK_IDS else PACKED_CHUNK_PREFIX
             if number != self.end >> CHUNK_SHIFT or not row.startswith(known):
                 self.reset(number)
-                known = PACKED
+                known = PACKED_CHUNK_PREFIX
             self.extend([digest for (digest,) in _DIGEST.iter_unpack(row[len(known) :])])
             self.chunks[-1] = row  # so they share its memory

@@ -237,14 +237,14 @@ class History:
         inside = [min(each.end, position) - each.start for each in extents if each.start < position]
         return sum(self._counts[:number]) + sum(inside)
 
-    def loose_runs(self) -> list[Run]:
+    def unpacked_runs(self) -> list[Run]:
         return [extent.run for extent in self.open_extents()]
 
     def open_extents(self) -> Iterator[Extent]:
         return chain.from_iterable([block for block in self._blocks if isinstance(block, list)])
 
     @property
-    def loose_bytes(self) -> int:
+    def unpacked_bytes(self) -> int:
         """Its memory beside `blocks` and `saved`."""
         extents = sum([len(block) for block in self._blocks if isinstance(block, list)])
         return shallow_bytes(self) + (RUN_BYTES + PAIR_BYTES) * extents
@@ -263,7 +263,7 @@ class History:
                 self._open(-1).append(extent)
         else:
             if len(blocks) > OPEN_BLOCKS:
-                blocks[-OPEN_BLOCKS] = _packed(blocks[-OPEN_BLOCKS])
+                blocks[-OPEN_BLOCKS] = _pack_extents(blocks[-OPEN_BLOCKS])
             blocks.append([extent])
             self._starts.append(self.end)
             self._counts.append(0)
@@ -279,7 +279,7 @@ class History:
         if isinstance(block, list):
             return False
         values = (*extent.run[:TRAITS], *extent.run[TRAITS], *extent[1:])
-        longer = columns.appended(block, values if extent.head_bytes else values[:-1])
+        longer = columns.with_record(block, values if extent.head_bytes else values[:-1])
         self._blocks[-1] = longer or block
         return longer is not None
 
@@ -288,7 +288,7 @@ class History:
         self._stays_packed = True
         last = self._blocks[-1] if self._blocks else None
         if isinstance(last, list) and self.end % _PACKED_EVERY < last[-1].run[COUNT]:
-            self._blocks[-OPEN_BLOCKS:] = map(_packed, self._blocks[-OPEN_BLOCKS:])
+            self._blocks[-OPEN_BLOCKS:] = map(_pack_extents, self._blocks[-OPEN_BLOCKS:])
 
     def share_newest(self, equal: dict[Any, Any]) -> None:
         """Replace the last extent by the one in `equal`, or add it to that."""
@@ -335,7 +335,7 @@ class History:
         self._count(parts, 1)
         self._put(number, number + 1, parts)
         for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
-            self._blocks[at] = _packed(self._blocks[at])
+            self._blocks[at] = _pack_extents(self._blocks[at])
 
     def drop_before(self, position: int) -> tuple[list[Run], list[bytes]]:
         """Remove the messages before a position. Returns their runs, and blocks with more of them."""
@@ -388,7 +388,7 @@ class History:
     def _open(self, number: int) -> list[Extent]:
         block = self._blocks[number]
         if isinstance(block, bytes):
-            block = self._blocks[number] = list(_unpacked(block))
+            block = self._blocks[number] = list(_unpack_extents(block))
         return block
 
     def _put(self, low: int, high: int, extents: list[Extent]) -> None:
@@ -410,7 +410,7 @@ class History:
 
     def pack(self) -> dict[int, bytes]:
         """Pack all blocks, and return them in the form of `saved`."""
-        blocks = [block if isinstance(block, bytes) else _packed(block) for block in self._blocks]
+        blocks = [block if isinstance(block, bytes) else _pack_extents(block) for block in self._blocks]
         self._blocks[:] = blocks
         return dict(zip(self._starts, blocks, strict=True))
 
@@ -433,7 +433,7 @@ def _last_ts(block: _Block) -> int:
     return block[-1].ts if isinstance(block, list) else columns.bounds(block, TS)[1]
 
 
-def _packed(block: _Block) -> bytes:
+def _pack_extents(block: _Block) -> bytes:
     if isinstance(block, bytes):
         return block
     runs, *more, heads = zip(*block, strict=True)
@@ -441,7 +441,7 @@ def _packed(block: _Block) -> bytes:
 
 
 @lru_cache(maxsize=OPEN_BLOCKS)  # the streams of a fanout open equal blocks, and share their extents
-def _unpacked(block: bytes) -> tuple[Extent, ...]:
+def _unpack_extents(block: bytes) -> tuple[Extent, ...]:
     more = [columns.column(block, field) for field in (START, TS, BYTES)]
     evens = map(bool, columns.column(block, IS_EVEN))
     heads = [columns.column(block, HEAD_BYTES)] if has_heads(block) else []

@@ -28,13 +28,13 @@ _SPAN_BYTES: Final = 24
 
 
 class KeyIndex:
-    """Invariant: it has exactly the parked messages from `_start` on, those in `_taken`, and maybe some before.
+    """Invariant: it has exactly the parked messages from `_start` on, those in `_taken_keys`, and maybe some before.
 
     The messages of a key lie between its `_firsts` and `_lasts`. The first is exact unless it is before `_start`.
     No segment is empty.
     """
 
-    __slots__ = ("_firsts", "_lasts", "_numbers", "_pruned", "_segments", "_start", "_taken")
+    __slots__ = ("_firsts", "_lasts", "_numbers", "_pruned", "_segments", "_start", "_taken_keys")
 
     def __init__(self) -> None:
         self._start = self._pruned = 0
@@ -42,7 +42,7 @@ class KeyIndex:
         self._lasts: dict[int, int] = {}  # in the same order
         self._segments: dict[int, bytes | tuple[array[int], array[int]]] = {}  # open if it has changed
         self._numbers: list[int] = []  # of the segments, ascending
-        self._taken: dict[int, dict[int, int]] = {}  # keys by segment and slot, each before its first
+        self._taken_keys: dict[int, dict[int, int]] = {}  # keys by segment and slot, each before its first
 
     def __iter__(self) -> Iterator[int]:
         """The keys, in no order. The messages of some may have left by `drop_before`."""
@@ -73,7 +73,9 @@ class KeyIndex:
     @property
     def memory_bytes(self) -> int:
         size_bytes = shallow_bytes(self) + 3 * NUMBER_BYTES * len(self._firsts)
-        size_bytes += sum([getsizeof(each) + 2 * NUMBER_BYTES * len(each) for each in self._taken.values()])
+        size_bytes += sum(
+            [getsizeof(each) + 2 * NUMBER_BYTES * len(each) for each in self._taken_keys.values()]
+        )
         for segment in self._segments.values():
             size_bytes += PAIR_BYTES + (
                 len(segment) if isinstance(segment, bytes) else sum(map(getsizeof, segment))
@@ -93,7 +95,7 @@ class KeyIndex:
         """The `count_of` each key. The index may change between the steps: a segment counts as it is at its first."""
         counts = Counter[int]()
         for number in self._numbers[:]:
-            if number in self._taken:
+            if number in self._taken_keys:
                 self._remove_taken([number])
             segment = self._segments.get(number, b"")
             keys, slots = _columns_of(segment if isinstance(segment, bytes) else b"".join(segment))
@@ -128,7 +130,7 @@ class KeyIndex:
             self.pop_firsts((key,))
         else:
             number, slot = divmod(position, SEGMENT_POSITIONS)
-            self._taken.setdefault(number, {})[slot] = key
+            self._taken_keys.setdefault(number, {})[slot] = key
             self._remove_taken([number])
 
     def pop_firsts(self, keys: Iterable[int]) -> list[int]:
@@ -140,7 +142,11 @@ class KeyIndex:
             positions.append(position := firsts[key])
             if not 0 <= (slot := position - base) < SEGMENT_POSITIONS:
                 number, slot = divmod(position, SEGMENT_POSITIONS)
-                base, taken, segment = position - slot, self._taken.setdefault(number, {}), self._open(number)
+                base, taken, segment = (
+                    position - slot,
+                    self._taken_keys.setdefault(number, {}),
+                    self._open(number),
+                )
                 numbers.add(number)
             taken[slot] = key
             if position == lasts[key]:
@@ -149,13 +155,13 @@ class KeyIndex:
                 firsts[key] = base + slot
             else:
                 self._seek(key, base + SEGMENT_POSITIONS)
-        self._remove_taken([number for number in numbers if len(self._taken[number]) >= TAKEN_MAX])
+        self._remove_taken([number for number in numbers if len(self._taken_keys[number]) >= TAKEN_MAX])
         return positions
 
     def _remove_taken(self, numbers: list[int]) -> None:
         for number in numbers:
             keys, slots = self._open(number)
-            loops.remove_records(keys, slots, self._taken.pop(number))
+            loops.remove_records(keys, slots, self._taken_keys.pop(number))
             if not keys:
                 del self._segments[number], self._numbers[bisect_left(self._numbers, number)]
 
@@ -163,7 +169,7 @@ class KeyIndex:
         """Remove all messages before a position, without looking at them."""
         self._start = position
         while self._numbers and self._numbers[0] < position // SEGMENT_POSITIONS:
-            self._taken.pop(self._numbers[0], None)
+            self._taken_keys.pop(self._numbers[0], None)
             del self._segments[self._numbers.pop(0)]
 
     def _seek(self, key: int, position: int) -> int:
@@ -209,7 +215,7 @@ class KeyIndex:
 
     def pack(self) -> tuple[bytes, dict[int, bytes]]:
         """Return the keys with their first and last positions, and the segments by number."""
-        self._remove_taken(list(self._taken))
+        self._remove_taken(list(self._taken_keys))
         segments = {
             number: segment if isinstance(segment, bytes) else b"".join(segment)
             for number, segment in self._segments.items()

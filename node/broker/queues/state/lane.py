@@ -26,7 +26,7 @@ from node.broker.queues.state.runs import (
     attempted,
     first_part,
     follows,
-    joined,
+    join_adjacent,
     last_part,
 )
 from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
@@ -236,7 +236,7 @@ class Lane:
 
     def find_returned(self, run: Run) -> int:
         """The index in `returned` of the oldest run that has a message of `run`. -1: none has."""
-        place = _place(self.returned, run[:COUNT])
+        place = _insertion_index(self.returned, run[:COUNT])
         for at in range(min(place, len(self.returned) - 1), max(place - 2, -1), -1):
             other = self.returned[at]
             if other[:FIRST] == run[:FIRST] and -other[COUNT] < other[FIRST] - run[FIRST] < run[COUNT]:
@@ -271,7 +271,10 @@ class Lane:
 
         All runs get new positions, as if they were taken out and put in again.
         """
-        low, high = _place(self.returned, (step.last + 1,)), _place(self.returned, (step.first,))
+        low, high = (
+            _insertion_index(self.returned, (step.last + 1,)),
+            _insertion_index(self.returned, (step.first,)),
+        )
         if low < high:
             self.returned[low:high] = [
                 part for run in self.returned[low:high] for part in reversed(step.change(run))
@@ -344,12 +347,12 @@ class Lane:
 
     def requeue(self, runs: list[Run]) -> None:
         """Make runs (ascending, not empty) ready again, in their old order."""
-        batch = joined(runs) if len(runs) > 1 else runs
+        batch = join_adjacent(runs) if len(runs) > 1 else runs
         if not self.returned:
             self.returned += batch[::-1]
             self.returned_kept = 0
             return
-        place = _place(self.returned, batch[-1])
+        place = _insertion_index(self.returned, batch[-1])
         if len(batch) == 1:
             place = _insert(self.returned, place, batch[0])
         else:
@@ -375,15 +378,15 @@ class Lane:
         if not self.packed:
             self.packed, self.tail = EMPTY_LIST, self.ready
 
-    def loose_runs(self) -> list[Run]:
+    def unpacked_runs(self) -> list[Run]:
         """Return all runs that are not packed, also those that came back."""
-        return [*self.loose_new_runs(), *self.returned]
+        return [*self.unpacked_new_runs(), *self.returned]
 
-    def loose_new_runs(self) -> Iterable[Run]:
+    def unpacked_new_runs(self) -> Iterable[Run]:
         return chain(self.ready, self.tail) if self.packed else self.ready
 
     @property
-    def loose_bytes(self) -> int:
+    def unpacked_bytes(self) -> int:
         """The memory of its runs that are not packed."""
         return RUN_BYTES * (len(self.ready) + (len(self.tail) if self.packed else 0) + len(self.returned))
 
@@ -429,7 +432,7 @@ class Lane:
             start: log index, command offset and record of the first message.
             count: a run that has only a part of its messages behind `start` comes in addition.
         """
-        place = _place(self.returned, start)
+        place = _insertion_index(self.returned, start)
         runs = self.returned[max(place - count, 0) : place]
         for run in self.returned[place : place + 1]:
             skipped = start[2] - run[FIRST]
@@ -458,7 +461,7 @@ def _part(runs: MutableSequence[Run], start: int, count: int) -> list[Run]:
     return part
 
 
-def _place(descending: list[Run], run: tuple[Any, ...]) -> int:
+def _insertion_index(descending: list[Run], run: tuple[Any, ...]) -> int:
     """Return the position of the first run that is older than `run`."""
     low, high = 0, len(descending)
     while low < high:

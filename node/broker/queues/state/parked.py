@@ -135,11 +135,11 @@ class ParkedRuns:
 
     # --- all messages ---
 
-    def loose_runs(self) -> list[Run]:
+    def unpacked_runs(self) -> list[Run]:
         return list(self._tail.values())
 
     @property
-    def loose_bytes(self) -> int:
+    def unpacked_bytes(self) -> int:
         """Its memory beside `blocks`."""
         tail_bytes = (RUN_BYTES + NUMBER_BYTES) * len(self._tail)
         slots_bytes = (BLOCK_POSITIONS + PAIR_BYTES) * len(self.packed)

@@ -242,17 +242,17 @@ class Queue(CountedByOwner):
         self.gone_blocks += blocks
         self.stored_bytes -= size_bytes
 
-    def book_deletion(self) -> None:
+    def count_deletion(self) -> None:
         """Call this when the queue ends with all that it has."""
         runs, blocks = self._queued_runs(), list(self._queued_blocks())
         if self.kind.HAS_COMPETING_CONSUMERS:
             runs += self._delivered_runs()
         elif (history := self.kind.history) is not None:
-            runs, blocks = runs + history.loose_runs(), blocks + history.blocks()
+            runs, blocks = runs + history.unpacked_runs(), blocks + history.blocks()
         self.book(Exit.DELETED, self.held_count, runs, blocks)
         outbox = self.outbox
         self.book(
-            Exit.ABANDONED, outbox.message_count, outbox.loose_runs(), [each for _, each in outbox.blocks]
+            Exit.ABANDONED, outbox.message_count, outbox.unpacked_runs(), [each for _, each in outbox.blocks]
         )
 
     # --- ready messages ---
@@ -337,7 +337,7 @@ class Queue(CountedByOwner):
         return run
 
     def drop_ready(self) -> None:
-        runs = [run for lane in self.fronts for run in lane.loose_runs()]
+        runs = [run for lane in self.fronts for run in lane.unpacked_runs()]
         blocks = [block for lane in self.fronts for block in lane.blocks()]
         self.book(Exit.PURGED, self.ready_count, runs, blocks)
         self.gone += runs
@@ -348,12 +348,12 @@ class Queue(CountedByOwner):
 
     # --- all messages ---
 
-    def loose_runs(self, *, with_dead_letters: bool = True) -> list[Run]:
+    def unpacked_runs(self, *, with_dead_letters: bool = True) -> list[Run]:
         """Return the runs that are not packed, wherever they wait or whoever holds them, in no order."""
         runs = self._queued_runs() + self._delivered_runs()
         if self.kind.history is not None:
-            runs += self.kind.history.loose_runs()
-        return runs + self.outbox.loose_runs() if with_dead_letters else runs
+            runs += self.kind.history.unpacked_runs()
+        return runs + self.outbox.unpacked_runs() if with_dead_letters else runs
 
     def blocks(self, *, with_dead_letters: bool = True) -> Iterator[bytes]:
         """Yield the blocks with all other runs."""
@@ -365,7 +365,7 @@ class Queue(CountedByOwner):
 
     def _queued_runs(self) -> list[Run]:
         """The ready and the delayed ones that are not packed."""
-        return [run for lane in self.fronts for run in lane.loose_runs()] + [
+        return [run for lane in self.fronts for run in lane.unpacked_runs()] + [
             run for _, run in self.delayed.fresh
         ]
 

@@ -72,25 +72,33 @@ class EntryRefCounts(Mapping[int, int]):
         dead: indexes whose count has dropped to 0, until `take_dead` returns them.
     """
 
-    __slots__ = ("_is_take_owed", "_pack_at", "_uncounted", "_unreleased", "dead", "is_counting", "recent")
+    __slots__ = (
+        "_has_more_dead",
+        "_pack_at",
+        "_uncounted_blocks",
+        "_unreleased_blocks",
+        "dead",
+        "is_counting",
+        "recent",
+    )
 
     def __init__(self, queues: Iterable[Queue] = ()) -> None:
         recent = self.recent = Recent()
         self.dead = array("Q")
         self._pack_at = PACK_ENTRIES_MIN
-        self._uncounted: deque[bytes] = deque()
-        self._unreleased: deque[bytes] = deque()
-        self._is_take_owed = False  # the last `take_dead` could not return all
+        self._uncounted_blocks: deque[bytes] = deque()
+        self._unreleased_blocks: deque[bytes] = deque()
+        self._has_more_dead = False  # the last `take_dead` could not return all
         for queue in queues:
             if queue.is_bare:
                 continue
-            self._uncounted += queue.blocks()
-            for run in queue.loose_runs():
+            self._uncounted_blocks += queue.blocks()
+            for run in queue.unpacked_runs():
                 recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
         recent.partial_until = max(
-            [columns.bounds(each, LOG_INDEX)[1] for each in self._uncounted], default=0
+            [columns.bounds(each, LOG_INDEX)[1] for each in self._uncounted_blocks], default=0
         )
-        self.is_counting = bool(self._uncounted)
+        self.is_counting = bool(self._uncounted_blocks)
 
     def __getitem__(self, index: int) -> int:
         self.count_all()
@@ -152,7 +160,10 @@ class EntryRefCounts(Mapping[int, int]):
             number: page[:] for number, page in self.recent.pages.items() if number >= first
         }
         other.recent.partial_until, other.is_counting = self.recent.partial_until, self.is_counting
-        other._uncounted, other._unreleased = self._uncounted.copy(), self._unreleased.copy()
+        other._uncounted_blocks, other._unreleased_blocks = (
+            self._uncounted_blocks.copy(),
+            self._unreleased_blocks.copy(),
+        )
         return other
 
     def add(self, runs: Iterable[Run], blocks: Iterable[bytes] = ()) -> None:
@@ -164,8 +175,8 @@ class EntryRefCounts(Mapping[int, int]):
         for run in runs:
             index = run[LOG_INDEX]
             recent[index] = (recent[index] if index in self else 0) + run[COUNT]
-        self._uncounted += blocks
-        self.is_counting |= bool(self._uncounted)
+        self._uncounted_blocks += blocks
+        self.is_counting |= bool(self._uncounted_blocks)
 
     def release(self, queue: Queue, runs: list[Run]) -> None:
         """Drop a queue's references to these messages, and their share of its `stored_bytes`."""
@@ -184,14 +195,14 @@ class EntryRefCounts(Mapping[int, int]):
 
     def release_block(self, block: bytes) -> None:
         """Drop the references of packed runs. Their entries stay live until `count_more` gets to them."""
-        self._unreleased.append(block)
+        self._unreleased_blocks.append(block)
         self.is_counting = True
 
     def count_more(self) -> None:
         """Count some of the blocks that wait. Not while an entry is applied."""
         recent, left = self.recent, COUNTED_RUNS_MAX
-        while left > 0 and (blocks := self._uncounted or self._unreleased):
-            sign, block = 1 if self._uncounted else -1, blocks.popleft()
+        while left > 0 and (blocks := self._uncounted_blocks or self._unreleased_blocks):
+            sign, block = 1 if self._uncounted_blocks else -1, blocks.popleft()
             copies = 1  # the queues of a fanout have equal blocks
             while copies < COUNTED_RUNS_MAX and blocks and blocks[0] == block:
                 blocks.popleft()
@@ -202,9 +213,9 @@ class EntryRefCounts(Mapping[int, int]):
                 if not recent[index]:
                     del recent[index]
                     self.dead.append(index)
-        if not self._uncounted:
+        if not self._uncounted_blocks:
             recent.partial_until = 0
-        self.is_counting = bool(self._uncounted or self._unreleased)
+        self.is_counting = bool(self._uncounted_blocks or self._unreleased_blocks)
         self.pack()
 
     def count_all(self) -> None:
@@ -215,17 +226,17 @@ class EntryRefCounts(Mapping[int, int]):
     def is_take_due(self) -> bool:
         """Whether `take_dead` should be called soon, even if no entry is applied."""
         if self.is_counting:
-            return len(self.dead) >= DEAD_MAX and not self._uncounted
-        return self._is_take_owed and bool(self.dead)
+            return len(self.dead) >= DEAD_MAX and not self._uncounted_blocks
+        return self._has_more_dead and bool(self.dead)
 
     def take_dead(self) -> list[int]:
         """Return up to `DEAD_MAX` indexes that have no live message any more, in the order of their release."""
-        count = 0 if self._uncounted else DEAD_MAX
+        count = 0 if self._uncounted_blocks else DEAD_MAX
         # An index may leave and come back: within its own entry (enqueue, purge, enqueue), or by being counted late.
         live = self if self.recent.pages else self.recent
         dead = [index for index in dict.fromkeys(self.dead[:count]) if index not in live]
         self.dead = self.dead[count:]
-        self._is_take_owed = self.is_counting or bool(self.dead)
+        self._has_more_dead = self.is_counting or bool(self.dead)
         return dead
 
     def pack(self) -> None:

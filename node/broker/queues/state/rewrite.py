@@ -70,5 +70,5 @@ class Rewrite(NamedTuple):
                 if run[TRAITS][trait] != before[at][TRAITS][trait]
             }
             if values:
-                block = columns.replaced(block, TRAITS + trait, values)
+                block = columns.with_values(block, TRAITS + trait, values)
         return block

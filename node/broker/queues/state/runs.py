@@ -84,7 +84,7 @@ def rank_of(run: Run, position: int) -> int:
     return stamp - _RANK_ZERO + run[FIRST] if stamp in RANKED else position
 
 
-def ranked(run: Run, position: int) -> Run:
+def with_rank(run: Run, position: int) -> Run:
     """Record the rank in a run that leaves this position of a history. It holds for each part of the run."""
     priority, _, size = run[TRAITS]
     return (*run[:TRAITS], (priority, _RANK_ZERO + rank_of(run, position) - run[FIRST], size))
@@ -134,7 +134,7 @@ def follows(run: Run, later: Run) -> bool:
     return run[:2] == later[:2] and run[FIRST] + run[COUNT] == later[FIRST] and run[4:] == later[4:]
 
 
-def joined(runs: list[Run]) -> list[Run]:
+def join_adjacent(runs: list[Run]) -> list[Run]:
     """Join neighbours in an ascending list of runs. So a run that came back in parts is one run again."""
     result = [runs[0]]
     for run in runs[1:]:

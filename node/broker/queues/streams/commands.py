@@ -67,7 +67,7 @@ def attach_reader(
     A reader with a `name` begins at its stored offset, and at `start` only if there is none.
 
     Args:
-        is_dated: it gets the effect `Dated` (`Behaviour.RELEASE_1_0`).
+        is_dated: it gets the effect `DeliveryTimes` (`Behaviour.RELEASE_1_0`).
         partition: it is a member of the group `name`; see `Member` (`Behaviour.RELEASE_1_0`).
     """
     whence = start.whence | is_dated * _IS_DATED | (partition is not None) * _IS_MEMBER
@@ -86,8 +86,8 @@ def decode_start(start: bytes) -> Start:
     return Start(decode_seek(whence % _IS_MEMBER, value), name, bool(whence & _IS_DATED), partition)
 
 
-def answer_turn(consumer: int, start: Seek) -> Parts:
-    """Answer the effect `TurnChanged`. A member that is to begin does so at `start` (`Behaviour.RELEASE_1_0`)."""
+def answer_activation(consumer: int, start: Seek) -> Parts:
+    """Answer `ActiveConsumerChanged`. A member that is to begin does so at `start` (`Behaviour.RELEASE_1_0`)."""
     return frame(CommandKind.ANSWER_TURN, ANSWER_TURN.pack(consumer, *start))
 
 

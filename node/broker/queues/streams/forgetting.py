@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from node.broker.queues.commands.forgetting import Remembered, Scan
+from node.broker.queues.commands.forgetting import RememberedState, Scan
 from node.broker.queues.engine import Engine
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams.stream import Stream
@@ -23,16 +23,18 @@ def note_names(engine: Engine, queue: Queue, stream: Stream) -> None:
         engine.with_many_names.pop(queue.uid, None)
 
 
-def last_uses(queue: Queue, stream: Stream, what: Remembered, after: bytes) -> tuple[dict[bytes, int], bytes]:
+def last_uses(
+    queue: Queue, stream: Stream, what: RememberedState, after: bytes
+) -> tuple[dict[bytes, int], bytes]:
     """The times of the next names that no reader has, and the name to go on behind. Empty: these were the last."""
     table = stream.names_of(what)
-    in_use = queue.consumers.by_name if what is Remembered.STORED_OFFSETS else {}
+    in_use = queue.consumers.by_name if what is RememberedState.STORED_OFFSETS else {}
     names = table.after(after, SCAN_NAMES)
     times = {name: table[name].ts for name in names if name not in in_use}
     return times, names[-1] if len(names) == SCAN_NAMES else b""
 
 
-def forget_unused(queue: Queue, stream: Stream, what: Remembered, before_ms: int, scan: Scan) -> Scan:
+def forget_unused(queue: Queue, stream: Stream, what: RememberedState, before_ms: int, scan: Scan) -> Scan:
     """Take one step. A publisher that still has a forgotten name is refused until it declares it again."""
     table, (times, after) = stream.names_of(what), last_uses(queue, stream, what, scan.after)
     return Scan(

@@ -32,7 +32,7 @@ def advance(incarnations: Sequence[Incarnation], start: int, count: int) -> int:
     return offset
 
 
-def trimmed(incarnations: Sequence[Incarnation], count_max: int) -> tuple[Incarnation, ...]:
+def trim_incarnations(incarnations: Sequence[Incarnation], count_max: int) -> tuple[Incarnation, ...]:
     """The newest ones, and the gaps before them. What lies between those gets the id 0, which means unknown."""
     cut = max(len(incarnations) - count_max, 0)
     kept: dict[int, int] = {}

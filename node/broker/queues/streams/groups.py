@@ -11,10 +11,10 @@ The groups share their log with the ends of sessions and nodes, so there is no c
 
 from typing import Final
 
-from node.broker.effects import TurnChanged
+from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues.commands.consuming import ALL_IDS
 from node.broker.queues.engine import Engine
-from node.broker.queues.state.consumer import Consumer, Member, Turn
+from node.broker.queues.state.consumer import ActivationState, Consumer, Member
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import readers
 from node.broker.queues.streams.commands import Seek
@@ -34,7 +34,7 @@ def join(queue: Queue, reader: Consumer, name: bytes, partition: int) -> None:
     named = queue.consumers.by_name.get(name, [])
     if named and named[0].member is None:
         for other in list(named):
-            readers.disown(queue, other)
+            readers.stop_offset_tracking(queue, other)
     reader.name, reader.member, reader.is_standby = name, Member(partition), True
 
 
@@ -56,26 +56,28 @@ def advance(queue: Queue, stream: Stream, engine: Engine) -> None:
 
 def _balance(queue: Queue, stream: Stream, engine: Engine, name: bytes) -> None:
     for reader in [each for each in queue.consumers.by_name[name] if not each.attached]:
-        readers.disown(queue, reader)
+        readers.stop_offset_tracking(queue, reader)
     if not (members := queue.consumers.by_name.get(name)):
         return
     chosen = members[max(_member(members[0]).partition, 0) % len(members)]
     holder = next((each for each in members if each.member and each.member.turn), None)
     if holder is None:
-        _ask(queue, engine, holder := chosen, Turn.STARTING)
-    elif holder is not chosen and _member(holder).turn is Turn.ACTIVE:
+        _request_activation_change(queue, engine, holder := chosen, ActivationState.STARTING)
+    elif holder is not chosen and _member(holder).turn is ActivationState.ACTIVE:
         queue.consumers.stand_by(holder)
         queue.gone += engine.release(holder, queue, (1, ALL_IDS))
-        _ask(queue, engine, holder, Turn.STOPPING)
+        _request_activation_change(queue, engine, holder, ActivationState.STOPPING)
     if due_ts := _member(holder).due_ts:
         stream.answers_due[name] = due_ts
 
 
-def _ask(queue: Queue, engine: Engine, reader: Consumer, turn: Turn) -> None:
+def _request_activation_change(queue: Queue, engine: Engine, reader: Consumer, turn: ActivationState) -> None:
     reader.member = Member(_member(reader).partition, turn, engine.now + ANSWER_MS)
     queue.consumers.dirty[reader.key] = engine.retimed[queue.uid] = None
     queue.is_timed = True
-    engine.effects.add(reader.key[0], TurnChanged(reader.key[1], is_active=turn is Turn.STARTING))
+    engine.effects.add(
+        reader.key[0], ActiveConsumerChanged(reader.key[1], is_active=turn is ActivationState.STARTING)
+    )
 
 
 def answer(queue: Queue, stream: Stream, reader: Consumer, start: Seek, now: int) -> None:
@@ -84,10 +86,12 @@ def answer(queue: Queue, stream: Stream, reader: Consumer, start: Seek, now: int
     An offset beyond the end means the next message, as in RabbitMQ: programs answer 1 for a stream that is still empty.
     """
     partition, turn, _ = _member(reader)
-    reader.member = Member(partition, Turn.ACTIVE if turn is Turn.STARTING else Turn.WAITING)
+    reader.member = Member(
+        partition, ActivationState.ACTIVE if turn is ActivationState.STARTING else ActivationState.WAITING
+    )
     queue.consumers.dirty[reader.key] = None
     queue.consumers.changed_names |= {reader.name: None}
-    if turn is Turn.STARTING:
+    if turn is ActivationState.STARTING:
         reader.set_back(min(readers.offset_of(stream.history, start, now), stream.history.end) + 1)
         reader.is_standby = False
         queue.consumers.serve(reader)

@@ -39,7 +39,7 @@ def attach_reader(engine: Engine, meta: Meta, data: bytes, body: int, end: int) 
     consuming.attach(engine, meta, data, body, body + ATTACH.size, start=start)
 
 
-def answer_turn(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def answer_activation(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     number, *seek = decode_exact(ANSWER_TURN, data, body, end)
     start = decode_seek(*seek)
     reader, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
@@ -169,5 +169,5 @@ def _free_name(engine: Engine, meta: Meta, request_id: int, uid: int, name: byte
         engine.effects.reply(meta, request_id, Rejection.IN_USE)
         return None
     for reader in list(named):
-        readers.disown(queue, reader)
+        readers.stop_offset_tracking(queue, reader)
     return stream

@@ -28,7 +28,7 @@ from node.broker.queues.streams.stream import LastPublished, StoredOffset, Strea
 from node.broker.version import Behaviour
 from node.sizes import PAIR_BYTES, Holder, Sizes
 
-_MERGING: Final = struct.Struct(">Qq?")
+_MERGE_STATE_LAYOUT: Final = struct.Struct(">Qq?")
 """In the head of the history: `merged_end`, `unweighed`, `is_merge_due`. The incarnations follow."""
 _OFFSET_VALUE: Final = struct.Struct(">QQ")
 _PUBLISHING_ID_VALUE: Final = struct.Struct(">?QQ")  # whether there is an id, and a `LastPublished`
@@ -60,7 +60,7 @@ class StreamKind(Kind[Queue, Engine]):
         rejected: list[Range] = []
         if options is not None and options.named is not None:
             if options.named.name in self.stream.publishing_ids:
-                new = publishers.take_new(queue, self.stream, run, options.named, engine.now)
+                new = publishers.drop_duplicates(queue, self.stream, run, options.named, engine.now)
             else:
                 new, rejected = None, [(run[FIRST], run[FIRST] + run[COUNT] - 1)]
                 queue.drop([run], Exit.REFUSED)
@@ -98,7 +98,7 @@ class StreamKind(Kind[Queue, Engine]):
         if queue.ready_count:
             appending.append_ready(queue, stream, engine)
         if (age_ms := queue.settings.retention_ms) and (
-            end := retention.aged_end(history, age_ms, history.end, now)
+            end := retention.expired_until(history, age_ms, history.end, now)
         ):
             retention.truncate(queue, history, end, Exit.RETENTION)
         if queue.consumers.changed_names or stream.answers_due:
@@ -187,13 +187,13 @@ class StreamKind(Kind[Queue, Engine]):
 
     def history_head(self) -> tuple[tuple[int, int], bytes]:
         stream = self.stream
-        rest = _MERGING.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
+        rest = _MERGE_STATE_LAYOUT.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
         return (stream.overtaken_end, stream.overtaken_ts), rest + incarnations.pack(stream.incarnations)
 
     def read_history_head(self, queue: Queue, extension: tuple[int, int], rest: bytes) -> None:
         stream = self.stream
-        stream.merged_end, stream.unweighed, stream.is_merge_due = _MERGING.unpack_from(rest)
-        stream.restore_incarnations(incarnations.unpack(rest[_MERGING.size :]))
+        stream.merged_end, stream.unweighed, stream.is_merge_due = _MERGE_STATE_LAYOUT.unpack_from(rest)
+        stream.restore_incarnations(incarnations.unpack(rest[_MERGE_STATE_LAYOUT.size :]))
         stream.overtaken_end, stream.overtaken_ts = extension
         queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
 

@@ -68,7 +68,7 @@ def replace(queue: Queue, stream: Stream, offsets: range, last_index: int, copy:
     bytes_max = uneven_bytes_max(queue.settings)
     merged: list[Extent] = []
     for extent in old:
-        if merged and (both := _joined(merged[-1], extent, bytes_max)) is not None:
+        if merged and (both := _join_extents(merged[-1], extent, bytes_max)) is not None:
             merged[-1] = both
         else:
             run = (*copy, extent.start - offsets.start, extent.run[COUNT], 0, 0, PLAIN)
@@ -77,7 +77,7 @@ def replace(queue: Queue, stream: Stream, offsets: range, last_index: int, copy:
     return stop - old[0].start
 
 
-def _joined(front: Extent, back: Extent, bytes_max: int) -> Extent | None:
+def _join_extents(front: Extent, back: Extent, bytes_max: int) -> Extent | None:
     front_count, back_count, size_bytes = (
         front.run[COUNT],
         back.run[COUNT],

@@ -40,9 +40,9 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         "_bounds",
         "_characters",
         "_dirty_characters",
-        "_least",
+        "_page_minimums",
         "_pages",
-        "_stale",
+        "_stale_pages",
         "changed",
         "dirty",
         "forgotten",
@@ -56,8 +56,8 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         self._characters = self._dirty_characters = self.total = 0
         self._pages: list[list[bytes]] = []  # none is empty
         self._bounds: list[bytes] = []  # where each page but the first begins
-        self._least: list[int] = []  # the lowest number of each page
-        self._stale: tuple[int, ...] = ()  # the pages in which that may have risen
+        self._page_minimums: list[int] = []  # the lowest number of each page
+        self._stale_pages: tuple[int, ...] = ()  # the pages in which that may have risen
 
     @property
     def size_bytes(self) -> int:
@@ -76,7 +76,7 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
     def least(self) -> int:
         """The lowest number of a table that is not empty."""
         self._refresh()
-        return min(self._least)
+        return min(self._page_minimums)
 
     def after(self, name: bytes, count: int) -> list[bytes]:
         """The next names in their order. No name is empty."""
@@ -100,12 +100,12 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
             at = bisect_right(self._bounds, name) if self._bounds else 0
             self[name] = value
             self.total += number - old
-            if number < self._least[at]:
-                self._least[at] = number
-            elif old == self._least[at] and at not in self._stale:
-                if len(self._stale) >= STALE_PAGES_MAX:
+            if number < self._page_minimums[at]:
+                self._page_minimums[at] = number
+            elif old == self._page_minimums[at] and at not in self._stale_pages:
+                if len(self._stale_pages) >= STALE_PAGES_MAX:
                     self._refresh()
-                self._stale += (at,)
+                self._stale_pages += (at,)
         else:
             self.restore(name, value)
         if name not in self.dirty:
@@ -120,10 +120,10 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         self._characters += len(name)
         self.total += value[0]
         if not self._pages:
-            self._pages, self._least = [[]], [value[0]]
+            self._pages, self._page_minimums = [[]], [value[0]]
         at = bisect_right(self._bounds, name)
         insort(page := self._pages[at], name)
-        self._least[at] = min(self._least[at], value[0])
+        self._page_minimums[at] = min(self._page_minimums[at], value[0])
         if len(page) > PAGE_NAMES_MAX:
             self._repage(at, at + 1)
 
@@ -142,7 +142,7 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         page = self._pages[at]
         del page[bisect_left(page, name)]
         if not self:
-            self._pages, self._least, self._stale = [], [], ()
+            self._pages, self._page_minimums, self._stale_pages = [], [], ()
         elif self._bounds and len(page) <= PAGE_NAMES_MAX // 4:
             self._repage(max(at, 1) - 1, max(at, 1) + 1)
         if getsizeof(self) > len(self) * _SLOT_BYTES_MAX:  # a dict does not shrink by itself
@@ -159,14 +159,14 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         pages = [names[:half], names[half:]] if len(names) > PAGE_NAMES_MAX else [names]
         self._pages[start:stop] = pages
         self._bounds[start : stop - 1] = [page[0] for page in pages[1:]]
-        self._least[start:stop] = map(self._least_of, pages)
+        self._page_minimums[start:stop] = map(self._page_minimum, pages)
 
     def _refresh(self) -> None:
-        for at in self._stale:
-            self._least[at] = self._least_of(self._pages[at])
-        self._stale = ()
+        for at in self._stale_pages:
+            self._page_minimums[at] = self._page_minimum(self._pages[at])
+        self._stale_pages = ()
 
-    def _least_of(self, page: list[bytes]) -> int:
+    def _page_minimum(self, page: list[bytes]) -> int:
         return min(map(self.__getitem__, page))[0]
 
     def dissolve(self) -> Iterator[bytes]:

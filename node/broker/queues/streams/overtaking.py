@@ -6,7 +6,7 @@ at the oldest message.
 """
 
 from node.broker.queues.effect_buffer import EffectBuffer
-from node.broker.queues.state.consumer import Consumer, Held
+from node.broker.queues.state.consumer import Consumer, HeldRun
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, PLAIN, first_part, last_part
 from node.broker.queues.streams.stream import Stream
@@ -47,8 +47,8 @@ def _release(queue: Queue, last_id: int, effects: EffectBuffer) -> bool:
     return True
 
 
-def _without_entries(queue: Queue, chunk: list[Held], last_id: int) -> list[Held]:
-    kept: list[Held] = []
+def _without_entries(queue: Queue, chunk: list[HeldRun], last_id: int) -> list[HeldRun]:
+    kept: list[HeldRun] = []
     for at, (first_id, run) in enumerate(chunk):
         if first_id > last_id:
             return kept + chunk[at:]

@@ -21,7 +21,7 @@ def declare(stream: Stream, name: bytes, now: int) -> None:
     )
 
 
-def take_new(queue: Queue, stream: Stream, run: Run, named: PublishingIds, now: int) -> Run | None:
+def drop_duplicates(queue: Queue, stream: Stream, run: Run, named: PublishingIds, now: int) -> Run | None:
     """Drop the duplicates at the front of a run, and raise the last id. Returns the rest, if there is any."""
 
     def id_of(record: int) -> int:

@@ -71,7 +71,7 @@ def promote(queue: Queue, stream: Stream) -> None:
         if oldest is not None and oldest.is_standby:
             promoted.append(oldest)
             if not named[0].is_standby:
-                disown(queue, named[0])
+                stop_offset_tracking(queue, named[0])
     consumers.changed_names = {}
     for reader in sorted(promoted, key=_number_of):
         reader.is_standby, reader.next_id = False, stream.offsets[reader.name].offset + 1
@@ -79,7 +79,7 @@ def promote(queue: Queue, stream: Stream) -> None:
         consumers.serve(reader)
 
 
-def disown(queue: Queue, reader: Consumer) -> None:
+def stop_offset_tracking(queue: Queue, reader: Consumer) -> None:
     """Keep the late acks of a cancelled reader from changing the stored offset."""
     queue.consumers.remove_name(reader)
     reader.name, reader.member, reader.returned_id, reader.is_standby = b"", None, 0, False

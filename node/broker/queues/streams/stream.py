@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from cluster.replication.incarnations import Incarnation
-from node.broker.queues.commands.forgetting import Remembered
+from node.broker.queues.commands.forgetting import RememberedState
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.streams import gaps
@@ -79,8 +79,8 @@ class Stream(CountedByOwner):
         """The memory that the names of publishers take."""
         return self.publishing_ids.size_bytes + len(self.publishers_by_age) * _AGE_BYTES
 
-    def names_of(self, what: Remembered) -> NameTable[Any]:
-        return self.offsets if what is Remembered.STORED_OFFSETS else self.publishing_ids
+    def names_of(self, what: RememberedState) -> NameTable[Any]:
+        return self.offsets if what is RememberedState.STORED_OFFSETS else self.publishing_ids
 
     def begin_incarnation(self, incarnation: int) -> None:
         self.history.end = self.next_offset
@@ -93,7 +93,7 @@ class Stream(CountedByOwner):
 
     def _add_incarnations(self, *added: Incarnation) -> None:
         earlier = [each for each in self.incarnations if each[0] < added[0][0]]
-        self.restore_incarnations(gaps.trimmed([*earlier, *added], INCARNATIONS_MAX))
+        self.restore_incarnations(gaps.trim_incarnations([*earlier, *added], INCARNATIONS_MAX))
 
     @property
     def next_offset(self) -> int:

@@ -11,7 +11,7 @@ from functools import partial
 from typing import Any, Final
 
 from node.limits import JSON_DEPTH_MAX
-from node.management.definitions.files import OnRepeated, make_object
+from node.management.definitions.files import OnRepeatedKey, make_object
 from node.message.nesting import is_deeper
 from node.system.cooperative import yield_if_due
 
@@ -21,14 +21,14 @@ VALUES_MAX: Final = 20_000
 """Each takes up to 230 bytes of memory, and some microseconds."""
 VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 """Definitions with 80,000 queues have fewer."""
-STEP: Final = 100
+VALUES_PER_STEP: Final = 100
 """Values parsed between two checks of the time slice."""
 RUN_SIZE_MAX: Final = 4096
 """Characters of the objects that are parsed at once."""
 
 _run = re.compile(r"[^][]*\}(?=\s*,\s*\{)")
 """Probably some whole objects of a list. If they parse, they are."""
-_blank = re.compile(r"[ \t\n\r]*")
+_whitespace = re.compile(r"[ \t\n\r]*")
 _value = json.JSONDecoder().scan_once  # type: ignore[attr-defined]  # typeshed does not know it
 
 
@@ -44,7 +44,7 @@ class TooDeep(ValueError):
 
 
 async def read_json(
-    raw: bytes | bytearray, values_max: int = VALUES_MAX, on_repeated: OnRepeated = None
+    raw: bytes | bytearray, values_max: int = VALUES_MAX, on_repeated: OnRepeatedKey = None
 ) -> Any:
     """Parse JSON.
 
@@ -78,7 +78,7 @@ class _Container:
 
     __slots__ = ("_key", "_on_repeated", "_value", "end")
 
-    def __init__(self, value: Any, end: str, on_repeated: OnRepeated) -> None:
+    def __init__(self, value: Any, end: str, on_repeated: OnRepeatedKey) -> None:
         self._on_repeated = on_repeated
         self._value = value
         self._key = ""
@@ -107,14 +107,14 @@ class _Container:
             self._value[self._key] = value
 
 
-def _read(text: str, values_max: int, on_repeated: OnRepeated) -> Generator[None, None, Any]:
-    """Parse the text, yielding every `STEP` values."""
+def _read(text: str, values_max: int, on_repeated: OnRepeatedKey) -> Generator[None, None, Any]:
+    """Parse the text, yielding every `VALUES_PER_STEP` values."""
     root: list[Any] = []
     stack = [_Container(root, "", on_repeated)]
     at = _skip(text, 0)
     count = tried = 0  # no run is looked for before `tried`
     while count < values_max:
-        if count % STEP == 0:
+        if count % VALUES_PER_STEP == 0:
             yield
         sign = text[at : at + 1]
         if sign == "{" and at >= tried and stack[-1].end == "]":
@@ -184,6 +184,6 @@ def _read_value(text: str, at: int) -> tuple[Any, int]:
 
 
 def _skip(text: str, at: int) -> int:
-    match = _blank.match(text, at)
+    match = _whitespace.match(text, at)
     assert match is not None, "it also matches the empty string"
     return match.end()

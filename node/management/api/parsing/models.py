@@ -26,7 +26,7 @@ from node.management.api.parsing.json_reader import VALUES_MAX
 from node.message.properties import BasicProperties
 
 LONG_DIGITS_MAX: Final = 18
-_EXPECTED: Final = {"string_type": "a string", "int_type": "an integer"}
+_EXPECTED_BY_ERROR_TYPE: Final = {"string_type": "a string", "int_type": "an integer"}
 """By pydantic's error type."""
 _STRINGS: Final = {"type": "array", "items": {"type": "string"}}
 
@@ -52,7 +52,11 @@ class Model(BaseModel):
             raise errors.bad_request(f"[{','.join(missing)}]")
         first = problems[0]
         context = first.get("ctx", {})
-        expected = context.get("error") or context.get("expected") or _EXPECTED.get(first["type"], "valid")
+        expected = (
+            context.get("error")
+            or context.get("expected")
+            or _EXPECTED_BY_ERROR_TYPE.get(first["type"], "valid")
+        )
         raise errors.bad_request(f"{first['loc'][0]} must be {expected}")
 
 

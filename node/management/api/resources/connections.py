@@ -14,7 +14,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.responses.json_writer import Encoded, dump
+from node.management.api.responses.json_writer import EncodedRow, dump
 from node.management.api.responses.pagination import (
     Listing,
     column_value,
@@ -26,7 +26,7 @@ from node.management.api.responses.pagination import (
 )
 from node.management.queries import read_row
 from node.management.stats.deliveries import Choice, names_of
-from node.management.stats.local import CLOSED, CONNECTION_NAMES, Clients, SessionsOf
+from node.management.stats.local import CONNECTION_NAMES, DEFAULT_CLOSE_REASON, Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import ShardCursors
@@ -108,7 +108,7 @@ class ChannelsOfConnection(Resource, path="connections/{connection}/channels"):
         rows = await client_rows(
             request, "channels", lambda row: row["connection_details"]["name"] == name, connection=name
         )
-        return Listing(rows, _shown)
+        return Listing(rows, _render_row)
 
 
 class SessionsOfConnection(Resource, path="connections/{connection}/sessions"):
@@ -340,14 +340,14 @@ def _vhost_of(consumer: Row) -> str:
     return vhost
 
 
-class _Packed(NamedTuple):
+class _PackedRow(NamedTuple):
     """A row as it is sent, and what sorts and finds it. It takes a quarter of the memory of a dict."""
 
     vhost: str
     name: str
     value: Any
     names: Sequence[str | None]
-    encoded: Encoded
+    encoded: EncodedRow
 
 
 async def _list_clients(
@@ -357,7 +357,7 @@ async def _list_clients(
     vhost: str | None = None,
     user: str | None = None,
     searched: Sequence[str] = (),
-) -> Listing[_Packed]:
+) -> Listing[_PackedRow]:
     """Connections or channels. The nodes send only what the answer needs, unless they run an older release."""
     query, omitted = request.query, 0
     if not request.has_tag(Tag.MONITORING):
@@ -367,14 +367,14 @@ async def _list_clients(
     searched = searched if search_text(query) else ()
     sort, columns, fields = query.get("sort", ""), query.get("columns", ""), fields_needed(query)
 
-    def pack(row: Row | int) -> _Packed | None:
+    def pack(row: Row | int) -> _PackedRow | None:
         nonlocal omitted
         if isinstance(row, int):
             omitted += row
         elif vhost in (None, row["vhost"]) and user in (None, row["user"]) and _may_access(request, row):
-            shown = _shown(row)
-            encoded = Encoded(dump(columns_of(shown, columns)))
-            return _Packed(
+            shown = _render_row(row)
+            encoded = EncodedRow(dump(columns_of(shown, columns)))
+            return _PackedRow(
                 row["vhost"], row["name"], column_value(shown, sort), tuple(map(row.get, searched)), encoded
             )
         return None
@@ -432,7 +432,7 @@ async def _find(
         if row["name"] == name:
             if not _may_access(request, row, tag):
                 raise errors.not_allowed(NO_ACCESS)
-            return _shown(row)
+            return _render_row(row)
     raise errors.not_found()
 
 
@@ -441,7 +441,7 @@ def _may_access(request: ApiRequest, row: Row, tag: Tag = Tag.MONITORING) -> boo
     return request.may_act_for(row["user"] if "user" in row else row["channel_details"]["user"], tag)
 
 
-def _shown(row: Row) -> Row:
+def _render_row(row: Row) -> Row:
     if "traffic" not in row:
         return row
     fields = {name: value for name, value in row.items() if name != "traffic"}
@@ -456,5 +456,5 @@ async def close_connection(request: ApiRequest, name: str) -> bool:
 
 
 async def _record(request: ApiRequest, name: str, text: str) -> None:
-    text = f"{text}: {request.headers.get('X-Reason') or CLOSED}"
+    text = f"{text}: {request.headers.get('X-Reason') or DEFAULT_CLOSE_REASON}"
     await request.node.changes.record(request.caller, Detail("connection", "closed", name=name, text=text))

@@ -8,7 +8,15 @@ from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 import node
 from node.management.api.parsing.models import INPUTS, Inputs, Model
 from node.management.api.request import ApiRequest, Tag
-from node.management.api.resource import METHODS, Created, EventStream, Failed, LargeRows, Payload, Resource
+from node.management.api.resource import (
+    METHODS,
+    Created,
+    EventStream,
+    HealthCheckFailed,
+    LargeRows,
+    Payload,
+    Resource,
+)
 from node.management.api.resources.monitoring.health import UNIT_DAYS
 from node.management.api.responses.byte_stream import ByteStream
 from node.management.api.responses.pagination import FORMATS, PAGE_SIZE_MAX, Listing
@@ -184,8 +192,12 @@ def _return_types(function: Any) -> list[Any]:
 
 def _responses(kinds: list[Any]) -> dict[str, Any]:
     errors = {status: {"$ref": f"#/components/responses/{status}"} for status in ("401", *ERRORS)}
-    succeeded = dict(_SUCCESSES[kind] for kind in kinds if kind is not Failed)
-    return succeeded | errors | ({"503": _json("The check failed.", OBJECT)} if Failed in kinds else {})
+    succeeded = dict(_SUCCESSES[kind] for kind in kinds if kind is not HealthCheckFailed)
+    return (
+        succeeded
+        | errors
+        | ({"503": _json("The check failed.", OBJECT)} if HealthCheckFailed in kinds else {})
+    )
 
 
 def _json(text: str, schema: Schema) -> dict[str, Any]:

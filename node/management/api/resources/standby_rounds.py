@@ -6,7 +6,7 @@ from typing import TypeVar
 from pydantic import Field
 
 from cluster.backup.manager import ROUND_STALLED_MS_MAX
-from cluster.backup.rounds import PartialCopy, Received, RoundRequest, Since
+from cluster.backup.rounds import BaseCut, PartialCopy, Received, RoundRequest
 from node.broker.metadata.ancestors import ancestors_of
 from node.broker.version import Behaviour
 from node.management.api import errors
@@ -16,7 +16,7 @@ from node.management.api.resource import Resource
 from node.management.api.responses.byte_stream import ByteStream
 from node.management.held_answers import Reader
 
-T = TypeVar("T", Since, Received)
+T = TypeVar("T", BaseCut, Received)
 
 
 class PartialBody(Model):
@@ -46,7 +46,7 @@ class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serv
     async def post(self, request: ApiRequest) -> ByteStream:
         """Take a consistent cut over all groups, and stream what the standby lacks of it. The format is internal."""
         body = request.body(RoundBody)
-        held = RoundRequest(body.lineage, _parse(Since, body.groups, "an index, an incarnation and a mark"))
+        held = RoundRequest(body.lineage, _parse(BaseCut, body.groups, "an index, an incarnation and a mark"))
         if (partial := body.partial) is not None:
             received = _parse(Received, partial.groups, "two indexes and an incarnation")
             held = held._replace(partial=PartialCopy(partial.lineage, partial.is_full, received))

@@ -24,7 +24,7 @@ LONG_BYTES: Final = 1 << 20
 CHUNK_BYTES: Final = 256 << 10
 
 
-class Encoded(bytes):
+class EncodedRow(bytes):
     """A row that is JSON already. Either all rows of a list are, or none."""
 
     __slots__ = ()
@@ -117,7 +117,7 @@ async def _list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryvi
 
 
 def _dump_rows(rows: list[Any]) -> bytes:
-    return b",".join(rows) if isinstance(rows[0], Encoded) else dump(rows)[1:-1]
+    return b",".join(rows) if isinstance(rows[0], EncodedRow) else dump(rows)[1:-1]
 
 
 def dump(value: Any) -> bytes:
@@ -125,7 +125,7 @@ def dump(value: Any) -> bytes:
     try:
         return _encode(value).encode()
     except ValueError:
-        return json.dumps(_finite(value), separators=(",", ":"), default=_plain).encode()
+        return json.dumps(_finite(value), separators=(",", ":"), default=_encode_bytes).encode()
 
 
 def _finite(value: Any) -> Any:
@@ -137,7 +137,7 @@ def _finite(value: Any) -> Any:
     return str(value) if isinstance(value, float) and not math.isfinite(value) else value
 
 
-def _plain(value: object) -> object:
+def _encode_bytes(value: object) -> object:
     """Bytes, which tables of AMQP may hold and JSON may not."""
     if isinstance(value, bytes):
         return shown_bytes(value)
@@ -145,5 +145,5 @@ def _plain(value: object) -> object:
 
 
 _encode: Final = json.JSONEncoder(
-    separators=(",", ":"), default=_plain, allow_nan=False, check_circular=False
+    separators=(",", ":"), default=_encode_bytes, allow_nan=False, check_circular=False
 ).encode

@@ -13,7 +13,7 @@ from typing import Any, Generic, TypeVar
 from node.broker.metadata.accounts.permissions import read_pattern
 from node.errors import PreconditionFailed
 from node.management.api import errors
-from node.management.api.responses.json_writer import Encoded
+from node.management.api.responses.json_writer import EncodedRow
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.management.name_search import is_found
 from node.system.cooperative import (
@@ -31,7 +31,7 @@ FORMATS = ("csv", "json")
 
 _NUMBER = re.compile("[1-9][0-9]{0,8}")
 Row = TypeVar("Row")
-Shown = dict[str, Any]
+JsonRow = dict[str, Any]
 
 
 def _vhost_and_name(row: Any) -> tuple[str, str]:
@@ -58,13 +58,13 @@ class Listing(Generic[Row]):
     def __init__(
         self,
         rows: Iterable[Row],
-        show: Callable[[Row], Shown] = lambda row: row,  # type: ignore[assignment, return-value]  # rows of JSON
+        show: Callable[[Row], JsonRow] = lambda row: row,  # type: ignore[assignment, return-value]  # rows of JSON
         identify: Callable[[Row], tuple[str, str]] = _vhost_and_name,
         value_in: Callable[[str], Callable[[Row], Any] | None] = lambda _column: None,
         prepare: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
         *,
         load: Callable[[Sequence[Row]], Awaitable[None]] | None = None,
-        encode: Callable[[Row], Encoded] | None = None,
+        encode: Callable[[Row], EncodedRow] | None = None,
         prepare_sort: Callable[[Sequence[Row], str], Awaitable[None]] | None = None,
         names: Callable[[Row], Iterable[str | None]] = lambda _row: (),
         select: Callable[[list[Row]], Awaitable[list[Row]]] | None = None,
@@ -82,30 +82,30 @@ class Listing(Generic[Row]):
         self._prepare = prepare
         self._prepare_sort = prepare_sort
 
-    async def answer(self, query: Mapping[str, str]) -> Iterator[Shown | Encoded] | dict[str, Any]:
+    async def answer(self, query: Mapping[str, str]) -> Iterator[JsonRow | EncodedRow] | dict[str, Any]:
         """All rows, one page with its counts, or for an export all rows that match the filter."""
         page = None if _is_export(query) else _read_page(query)
         if page is None:
-            return await self._shown(await self._whole(query), query)
+            return await self._render_rows(await self._all_rows(query), query)
         rows = await self._take_rows()
         answer = await self._page(rows, query, *page)
         await clear_cooperatively(rows)
         return answer
 
-    async def batches(self, query: Mapping[str, str]) -> AsyncIterator[Iterator[Shown | Encoded]]:
+    async def batches(self, query: Mapping[str, str]) -> AsyncIterator[Iterator[JsonRow | EncodedRow]]:
         """Like `answer` if the query `is_whole`. Each batch must be consumed before the next is taken."""
-        rows = await self._whole(query)
+        rows = await self._all_rows(query)
         while batch := rows[:LOADED_ROWS_MAX]:
             del rows[:LOADED_ROWS_MAX]
-            yield await self._shown(batch, query)
+            yield await self._render_rows(batch, query)
 
     async def _take_rows(self) -> list[Row]:
         rows, self._rows = self._rows, ()
         return await list_cooperatively(rows)
 
-    async def _whole(self, query: Mapping[str, str]) -> list[Row]:
+    async def _all_rows(self, query: Mapping[str, str]) -> list[Row]:
         rows = await self._take_rows()
-        ordered = await self._ordered(await self._filter(rows, query if _is_export(query) else {}), query)
+        ordered = await self._sort_rows(await self._filter(rows, query if _is_export(query) else {}), query)
         await clear_cooperatively(rows)
         return ordered
 
@@ -121,8 +121,8 @@ class Listing(Generic[Row]):
         return {
             "filtered_count": count,
             "item_count": min(size, count - start),
-            "items": await self._shown(
-                await self._ordered(matching, query, slice(start, start + size)), query
+            "items": await self._render_rows(
+                await self._sort_rows(matching, query, slice(start, start + size)), query
             ),
             "page": number,
             "page_count": -(-count // size),
@@ -153,7 +153,7 @@ class Listing(Generic[Row]):
         text = name.lower()
         return await filter_cooperatively(lambda row: text in identify(row)[1].lower(), rows)
 
-    async def _ordered(
+    async def _sort_rows(
         self, rows: list[Row], query: Mapping[str, str], window: slice = slice(None)
     ) -> list[Row]:
         """Sort by the column `sort`, and prepare the rows in `window`."""
@@ -166,7 +166,7 @@ class Listing(Generic[Row]):
             await self._prepare(rows)
         return rows
 
-    async def _shown(self, rows: list[Row], query: Mapping[str, str]) -> Iterator[Shown | Encoded]:
+    async def _render_rows(self, rows: list[Row], query: Mapping[str, str]) -> Iterator[JsonRow | EncodedRow]:
         if self._load is not None:
             await self._load(rows)
         if self._encode is not None and query.get("format") != "csv":
@@ -176,7 +176,7 @@ class Listing(Generic[Row]):
 
     def _key(self, column: str, *, is_reverse: bool) -> Callable[[Row], Any]:
         """The sort key. Ties are ordered by ascending vhost and name, also in a descending sort."""
-        identify, rank = self._identify, _descending if is_reverse else _ascending
+        identify, rank = self._identify, _descending_key if is_reverse else _ascending_key
         if column in ("", "vhost"):
             return (lambda row: tuple(map(rank, identify(row)))) if is_reverse else identify
         if column == "name" and not is_reverse:
@@ -200,7 +200,7 @@ class _Mirror(dict[int, int]):
 _mirror = _Mirror()
 
 
-def columns_as_names(*columns: str) -> Callable[[Shown], list[str | None]]:
+def columns_as_names(*columns: str) -> Callable[[JsonRow], list[str | None]]:
     """The `names` of a listing whose rows are JSON."""
     return lambda row: [column_value(row, column) for column in columns]
 
@@ -219,25 +219,25 @@ def column_value(item: Any, column: str) -> Any:
     return item
 
 
-def _ascending(value: Any) -> tuple[int, Any]:
+def _ascending_key(value: Any) -> tuple[int, Any]:
     """A total order over JSON values: missing ones first, then numbers, then strings."""
     if value is None:
         return 0, 0
     return (1, value) if isinstance(value, (int, float)) else (2, str(value))
 
 
-def _descending(value: Any) -> tuple[int, Any]:
-    """The reverse of `_ascending`."""
-    kind, value = _ascending(value)
+def _descending_key(value: Any) -> tuple[int, Any]:
+    """The reverse of `_ascending_key`."""
+    kind, value = _ascending_key(value)
     # A text comes after the longer ones that begin with it.
     return -kind, value.translate(_mirror) + chr(sys.maxunicode) if kind == 2 else -value
 
 
-def columns_of(item: Shown, columns: str) -> Shown:
+def columns_of(item: JsonRow, columns: str) -> JsonRow:
     """Only these columns of an item, separated by commas; all if there are none."""
     if not columns:
         return item
-    selected: Shown = {}
+    selected: JsonRow = {}
     for column in columns.split(","):
         if "." not in column:
             if (value := item.get(column)) is not None:

@@ -39,7 +39,7 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, HEADER, METHOD, PUBLISH, Item
-from node.protocols.unacked import UnackedWindow, merged, unknown_tag
+from node.protocols.unacked import UnackedWindow, merge_adjacent, unknown_tag
 
 _TICKET_BYTES: Final = 2
 _OPEN: Final = ChannelState.OPEN  # enum attribute access is slow
@@ -215,7 +215,7 @@ class Channel:
         count, size_bytes, flags = totals(runs)
         error = None
         if size_bytes > self._shared.budget.unchecked_bytes_max or flags & IMMEDIATE:
-            runs, error = self._until_refused(runs)
+            runs, error = self._split_at_refusal(runs)
             count = totals(runs)[0]
         if runs:
             confirms, first_seq = self.confirms, 0
@@ -226,7 +226,7 @@ class Channel:
         if error is not None:
             raise _with_method(error, states.BASIC_PUBLISH)
 
-    def _until_refused(self, runs: list[PublishedRun]) -> tuple[list[PublishedRun], AmqpError | None]:
+    def _split_at_refusal(self, runs: list[PublishedRun]) -> tuple[list[PublishedRun], AmqpError | None]:
         budget = self._shared.budget
         for at, (args, count, packed) in enumerate(runs):
             try:
@@ -267,7 +267,7 @@ class Channel:
             deliveries = self.unacked.take_through(first_tag)
             if first_tag < last_tag:  # nothing is left before these tags, so each settles itself alone
                 following, unknown = self.unacked.take(first_tag + 1, last_tag)
-                deliveries = merged(deliveries + following)
+                deliveries = merge_adjacent(deliveries + following)
         else:
             deliveries, unknown = self.unacked.take(first_tag, last_tag)
         if deliveries:

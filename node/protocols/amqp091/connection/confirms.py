@@ -23,13 +23,13 @@ publisher. But RabbitMQ sends true there, and clients are used to it."""
 class Confirms:
     """The confirm sequence of one channel. `next_seq` is the number of the next published message, from 1."""
 
-    __slots__ = ("_firsts", "_lasts", "_pending", "_settled", "channel", "next_seq")
+    __slots__ = ("_confirmed_up_to", "_firsts", "_lasts", "_pending", "channel", "next_seq")
 
     def __init__(self, channel: int) -> None:
         self.channel = channel
         self.next_seq = 1
-        self._settled = 0  # every number up to this one is confirmed
-        # The confirmed ranges above `_settled`, never adjacent: each end by the other.
+        self._confirmed_up_to = 0  # every number up to this one is confirmed
+        # The confirmed ranges above `_confirmed_up_to`, never adjacent: each end by the other.
         self._lasts: dict[int, int] = {}
         self._firsts: dict[int, int] = {}
         self._pending: list[tuple[int, int, bool]] = []
@@ -37,7 +37,10 @@ class Confirms:
     @property
     def open_count(self) -> int:
         return (
-            self.next_seq - 1 - self._settled - sum([last - first + 1 for first, last in self._lasts.items()])
+            self.next_seq
+            - 1
+            - self._confirmed_up_to
+            - sum([last - first + 1 for first, last in self._lasts.items()])
         )
 
     def gather(self, ranges: list[tuple[int, int]], *, ok: bool) -> bool:
@@ -45,7 +48,7 @@ class Confirms:
         pending = self._pending
         is_first = not pending
         for first_seq, last_seq in ranges:
-            assert self._settled < first_seq, "confirmed before"
+            assert self._confirmed_up_to < first_seq, "confirmed before"
             assert last_seq < self.next_seq, "not yet published"
             pending.append((first_seq, last_seq, ok))
         return is_first
@@ -59,16 +62,18 @@ class Confirms:
         self._pending = []
         parts: list[bytes] = []
         at, end = 0, len(pending)
-        while at < end and pending[at][0] == self._settled + 1:  # one frame for neighbours with one outcome
+        while (
+            at < end and pending[at][0] == self._confirmed_up_to + 1
+        ):  # one frame for neighbours with one outcome
             ok = pending[at][2]
             open_count = last_open = 0
-            while at < end and pending[at][0] == self._settled + 1 and pending[at][2] is ok:
+            while at < end and pending[at][0] == self._confirmed_up_to + 1 and pending[at][2] is ok:
                 first, last_open, _ = pending[at]
                 open_count += last_open - first + 1
-                self._settled = last_open
+                self._confirmed_up_to = last_open
                 if last_open + 1 in self._lasts:  # the gap has closed
-                    self._settled = self._lasts.pop(last_open + 1)
-                    del self._firsts[self._settled]
+                    self._confirmed_up_to = self._lasts.pop(last_open + 1)
+                    del self._firsts[self._confirmed_up_to]
                 at += 1
             method_id, bits = _BY_OUTCOME[ok]
             bits |= open_count > 1  # multiple

@@ -10,8 +10,8 @@ from typing import Final
 from node.connection.lifecycle import (
     CLOSED,
     CLOSING,
-    ENDED,
-    ENDING,
+    ENDED_STATES,
+    ENDING_STATES,
     HANDSHAKE,
     LOGGING_IN,
     OPEN,
@@ -42,7 +42,7 @@ from node.protocols.amqp091.connection import handshake, states
 from node.protocols.amqp091.connection.channel import Channel, ChannelsShared
 from node.protocols.amqp091.connection.events import ChannelOpened, Event, Events, NewSecret, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.states import EXPECTED, ChannelState, Step
+from node.protocols.amqp091.connection.states import EXPECTED_METHODS, ChannelState, HandshakeState
 from node.protocols.amqp091.wire.codec import scan
 from node.protocols.amqp091.wire.link_methods import ORIGINALS_CAPABILITY
 from node.protocols.amqp091.wire.methods import (
@@ -88,7 +88,7 @@ class Connection(ProtocolConnection[Event]):
 
     def __init__(self, options: AmqpOptions, now_ms: int, certified_user: str | None = None) -> None:
         super().__init__(now_ms)
-        self.step = Step.HANDSHAKE
+        self.step = HandshakeState.HANDSHAKE
         self.frame_max = INITIAL_FRAME_MAX_BYTES
         self.channel_max = options.channel_max
         self.heartbeat_s = self.original_bytes = 0
@@ -140,29 +140,29 @@ class Connection(ProtocolConnection[Event]):
         """Accept a Login. To reject it, call `fail` with AccessRefused."""
         if self.state is LOGGING_IN:
             self._write(handshake.tune(self._options))
-            self.step = Step.TUNING
+            self.step = HandshakeState.TUNING
             self._enter(HANDSHAKE)
 
     def open_accepted(self) -> None:
         """Accept an Open. To reject it, call `fail`."""
         if self.state is LOGGING_IN:
             self._write(ConnectionOpenOk())
-            self.step, self._heartbeats.received_ms = Step.RUNNING, self.now_ms
+            self.step, self._heartbeats.received_ms = HandshakeState.RUNNING, self.now_ms
             self._enter(OPEN)
 
     def send(self, channel: int, method: Method) -> None:
         """Send a method, unless its channel or the connection has ended."""
         if channel == 0:
-            if self.state not in ENDED:
+            if self.state not in ENDED_STATES:
                 self._write(method)
         elif channel in self.channels:
             self.channels[channel].send(method)
 
     # Reading
 
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         """One frame at a time: the next may be larger than is allowed yet."""
-        if self.step is Step.HANDSHAKE:
+        if self.step is HandshakeState.HANDSHAKE:
             return self._read_header(data, events)
         items, size_bytes = scan(data[offset : frame_end(data, offset)], self.frame_max, self._run_bytes_max)
         for item in items:
@@ -185,7 +185,7 @@ class Connection(ProtocolConnection[Event]):
             self._buffer.keep(header)
         else:
             self._shared.write(handshake.start_frame(self._options, is_certified=bool(self._certified_user)))
-            self.step = Step.STARTING
+            self.step = HandshakeState.STARTING
         return len(header)
 
     def _read(self, data: bytes, events: Events) -> None:
@@ -205,9 +205,9 @@ class Connection(ProtocolConnection[Event]):
             self._buffer.keep(rest, needed_bytes(rest))
 
     def _refuse_early_bytes(self, events: Events) -> None:
-        self._leave(self._out_of_turn(), events)
+        self._leave(self._unexpected_method_error(), events)
 
-    def _out_of_turn(self, *ids: int) -> ChannelError:
+    def _unexpected_method_error(self, *ids: int) -> ChannelError:
         return ChannelError(f"unexpected method in connection state {self.step.value}", *ids)
 
     def _receive_own(self, item: Item, events: Events) -> None:
@@ -218,7 +218,7 @@ class Connection(ProtocolConnection[Event]):
             self._receive_control(item, events)
         elif self.state is OPEN and item[0] != HEARTBEAT:
             self._open_channel(item, events)
-        elif self.state not in ENDING:
+        elif self.state not in ENDING_STATES:
             raise unexpected(item)
 
     def _refuse(self, item: Item, error: AmqpError, events: Events) -> None:
@@ -259,7 +259,7 @@ class Connection(ProtocolConnection[Event]):
         if item[0] == METHOD and item[2] == states.CLOSE and self.state is not CLOSED:
             decode_method(item[2], item[3])
             self._closed_by_client(events)
-        elif self.state in ENDING:
+        elif self.state in ENDING_STATES:
             if item[0] == METHOD and item[2] == states.CLOSE_OK and self.state is CLOSING:
                 self.lose()
         elif item[0] == HEARTBEAT:
@@ -267,10 +267,10 @@ class Connection(ProtocolConnection[Event]):
                 raise FrameError(frame_fault(FRAME_TYPES[HEARTBEAT], item[2], "unknown_frame"))
         elif item[0] in (HEADER, BODY):
             raise unexpected(item)
-        elif item[0] == METHOD and item[2] == EXPECTED[self.step]:
+        elif item[0] == METHOD and item[2] == EXPECTED_METHODS[self.step]:
             self._take_step(decode_method(item[2], item[3]), events)
         else:
-            raise self._out_of_turn(*method_of(item))
+            raise self._unexpected_method_error(*method_of(item))
 
     def _take_step(self, method: Method, events: Events) -> None:
         if isinstance(method, ConnectionStartOk):
@@ -279,7 +279,7 @@ class Connection(ProtocolConnection[Event]):
             self._tune_ok(method)
         elif isinstance(method, ConnectionOpen):
             events.append(Open(method.virtual_host))
-            self.step = Step.OPENED
+            self.step = HandshakeState.OPENED
             self._enter(LOGGING_IN)
         elif isinstance(method, ConnectionUpdateSecret):
             events.append(NewSecret(method.new_secret))
@@ -295,7 +295,7 @@ class Connection(ProtocolConnection[Event]):
         if ORIGINALS_CAPABILITY in self.capabilities and self._options.frame_max:
             self._widen_frames(self._options.frame_max)
         events.append(Login(start_ok.mechanism, user, password))
-        self.step = Step.SECURING
+        self.step = HandshakeState.SECURING
         self._enter(LOGGING_IN)
 
     def _widen_frames(self, frame_max: int) -> None:
@@ -309,7 +309,7 @@ class Connection(ProtocolConnection[Event]):
         self.frame_max = tune_ok.frame_max
         self.channel_max, self.heartbeat_s = tune_ok.channel_max, tune_ok.heartbeat
         self._heartbeats.begin(tune_ok.heartbeat * 1000, self.now_ms, send_ms=tune_ok.heartbeat * 1000)
-        self.step = Step.OPENING
+        self.step = HandshakeState.OPENING
 
     # Ending
 
@@ -322,11 +322,11 @@ class Connection(ProtocolConnection[Event]):
         else:
             self._leave(None, events)
 
-    def _say_farewell(self, error: AmqpError | None) -> int:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
         """A refused login gets no reason, and a 403 only if the client has the capability for that."""
-        if self.step is Step.HANDSHAKE:  # no method may go before connection.start
+        if self.step is HandshakeState.HANDSHAKE:  # no method may go before connection.start
             return 0
-        if self.step is Step.SECURING and isinstance(error, AccessRefused):
+        if self.step is HandshakeState.SECURING and isinstance(error, AccessRefused):
             if self.capabilities.get("authentication_failure_close") is not True:
                 self._discard_input()
                 return SILENT_CLOSE_MS

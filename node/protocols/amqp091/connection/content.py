@@ -114,7 +114,7 @@ class Assembly:
             raise UnexpectedFrame(msg)
         body_bytes = check_header(payload)
         self._budget.check_size(body_bytes)
-        self._take(len(payload))
+        self._reserve_bytes(len(payload))
         self._header = payload
         self._body_bytes = body_bytes
         self._budget.partial_bytes += body_bytes
@@ -127,7 +127,7 @@ class Assembly:
         if self._received_bytes + len(payload) > self._body_bytes:
             msg = "content body frame exceeds remaining content size"
             raise FrameError(msg)
-        self._take(len(payload))
+        self._reserve_bytes(len(payload))
         self._received_bytes += len(payload)
         if len(payload) >= PIECE_BYTES_MIN:
             self._pieces.append(payload)
@@ -157,6 +157,6 @@ class Assembly:
         self._budget.partial_bytes -= self._body_bytes
         self._reserved_bytes = self._body_bytes = 0
 
-    def _take(self, count: int) -> None:
+    def _reserve_bytes(self, count: int) -> None:
         self._budget.take(count)
         self._reserved_bytes += count

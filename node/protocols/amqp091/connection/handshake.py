@@ -189,7 +189,7 @@ def _check_negotiated(field: str, value: int, value_min: int, value_max: int) ->
         raise NotAllowed(msg, *_TUNE_IDS)
 
 
-def _plain(response: bytes) -> tuple[str, str]:
+def _parse_sasl_plain(response: bytes) -> tuple[str, str]:
     """RFC 4616: authorization identity, user, password, separated by NUL."""
     parts = response.split(b"\0")
     if len(parts) != 3:
@@ -218,5 +218,5 @@ def _invalid_response(response: bytes) -> AmqpSyntaxError:
 
 
 Mechanism: TypeAlias = Callable[[bytes], tuple[str, str]]
-MECHANISMS: Final[dict[str, Mechanism]] = {"PLAIN": _plain, "AMQPLAIN": _amqplain}
+MECHANISMS: Final[dict[str, Mechanism]] = {"PLAIN": _parse_sasl_plain, "AMQPLAIN": _amqplain}
 """How the response of a mechanism with a password is read. To add one, add it to `AmqpOptions.mechanisms`, too."""

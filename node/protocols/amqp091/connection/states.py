@@ -43,7 +43,7 @@ TX_COMMIT: Final = 90 << 16 | 20
 TX_ROLLBACK: Final = 90 << 16 | 30
 
 
-class Step(Enum):
+class HandshakeState(Enum):
     """How far the handshake has come. The values are RabbitMQ's, because error texts show them."""
 
     HANDSHAKE = "handshake"  # the client must send the protocol header
@@ -64,11 +64,11 @@ class ChannelState(Enum):
     CLOSED = "closed"
 
 
-EXPECTED: Final = {
-    Step.STARTING: START_OK,
-    Step.TUNING: TUNE_OK,
-    Step.OPENING: OPEN,
-    Step.RUNNING: UPDATE_SECRET,
+EXPECTED_METHODS: Final = {
+    HandshakeState.STARTING: START_OK,
+    HandshakeState.TUNING: TUNE_OK,
+    HandshakeState.OPENING: OPEN,
+    HandshakeState.RUNNING: UPDATE_SECRET,
 }
 """The method that the client may send on channel 0, beside close. Any other gets 504 (AMQP 2.2.4, 4.2.2)."""
 

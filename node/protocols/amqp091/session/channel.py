@@ -30,8 +30,8 @@ from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
 
 _RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
-_NEW = b"\x00"
-_REDELIVERED = (_NEW, b"\x01")  # the flag on the wire, by `Slice.redelivered`
+_NOT_REDELIVERED = b"\x00"
+_REDELIVERED = (_NOT_REDELIVERED, b"\x01")  # the flag on the wire, by `Slice.redelivered`
 
 
 class AmqpChannel(ClientChannel):
@@ -163,7 +163,9 @@ class AmqpChannel(ClientChannel):
 
     def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         number, tag, frame_max = self.wire.number, self.wire.unacked.skip(count), self._connection.frame_max
-        frames, _ = codec.content_frames(packed, 0, count, number, consumer.head, tag, _NEW, b"", frame_max)
+        frames, _ = codec.content_frames(
+            packed, 0, count, number, consumer.head, tag, _NOT_REDELIVERED, b"", frame_max
+        )
         self.wire.send_content(frames)
         self.count_output(len(frames))
         for traffic in self.holders[consumer.id].traffic:

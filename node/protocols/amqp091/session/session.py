@@ -12,7 +12,7 @@ from node.limits import NAME_BYTES_MAX
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open, OwnEvent
 from node.protocols.amqp091.connection.handshake import AmqpOptions
-from node.protocols.amqp091.connection.states import Step
+from node.protocols.amqp091.connection.states import HandshakeState
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.session.dispatch import start
 from node.protocols.amqp091.wire.methods import (
@@ -37,7 +37,7 @@ from node.session.pending_requests import Script, Task
 class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
     """The `ClientSession` of AMQP 0-9-1. `options` are passed to its `Connection`."""
 
-    __slots__ = ("_options", "_starting", "keeps_original")
+    __slots__ = ("_options", "_starting_channels", "keeps_original")
 
     core: Connection
     renews_tokens = True
@@ -50,7 +50,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
         self._options = _of_cluster(options or AmqpOptions(), cluster_name, context.options.cluster_id)
         core = Connection(self._options, context.node.now_ms(), client.get("certified_user"))
         super().__init__(context, conn, core=core, **client)
-        self._starting: deque[AmqpChannel] = deque()
+        self._starting_channels: deque[AmqpChannel] = deque()
         self.keeps_original = False  # until it shows itself to be a link
 
     @property
@@ -122,7 +122,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
                 assert_never(event)
 
     def _word_refusal(self, error: AmqpError) -> AmqpError:
-        if self.core.step is Step.OPENED:
+        if self.core.step is HandshakeState.OPENED:
             error.class_id, error.method_id = ConnectionOpen.class_id, ConnectionOpen.method_id
         return error
 
@@ -159,11 +159,11 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
 
         It may end at once, and so let the next channel begin. The loop keeps such calls from nesting.
         """
-        self._starting.append(channel)
-        if len(self._starting) == 1:
-            while self._starting:
-                self._starting[0].answered(None)
-                self._starting.popleft()
+        self._starting_channels.append(channel)
+        if len(self._starting_channels) == 1:
+            while self._starting_channels:
+                self._starting_channels[0].answered(None)
+                self._starting_channels.popleft()
 
     def _refuse(self, error: AmqpError, method: type[Method]) -> None:
         error.drop_traceback()

@@ -246,7 +246,7 @@ def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[
     """The offset after the content that follows a basic.publish, its header and its body. Or _WAIT or _SINGLE."""
     header = _frame_at(data, pos, frame_max)
     if header is None:
-        return _unfinished(data, pos, channel, _FRAME_HEADER, WAIT_HEADER_BYTES_MAX)
+        return _classify_partial_frame(data, pos, channel, _FRAME_HEADER, WAIT_HEADER_BYTES_MAX)
     if isinstance(header, str) or header[:2] != (_FRAME_HEADER, channel):
         return _SINGLE
     payload = data[header[2] : header[3]]
@@ -261,7 +261,7 @@ def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[
             is_small = body_size <= WAIT_BODY_BYTES_MAX and len(payload) <= WAIT_HEADER_BYTES_MAX
             if not is_small or len(body) > WAIT_BODY_FRAMES_MAX:
                 return _SINGLE
-            return _unfinished(data, pos, channel, _FRAME_BODY, missing)
+            return _classify_partial_frame(data, pos, channel, _FRAME_BODY, missing)
         if isinstance(frame, str) or frame[:2] != (_FRAME_BODY, channel) or frame[3] - frame[2] > missing:
             return _SINGLE
         body.append(data[frame[2] : frame[3]])
@@ -272,7 +272,7 @@ def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[
     return pos, payload, b"".join(body)
 
 
-def _unfinished(data: bytes, pos: int, channel: int, frame_type: int, bytes_max: int) -> int:
+def _classify_partial_frame(data: bytes, pos: int, channel: int, frame_type: int, bytes_max: int) -> int:
     """Return _WAIT if the incomplete frame at `pos` may become the frame that must come next, else _SINGLE."""
     if len(data) - pos < 7:
         return _WAIT

@@ -28,7 +28,7 @@ from node.protocols.amqp10.connection import handshake
 from node.protocols.amqp10.connection.events import Event, Events, Opened
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.connection.session import END_RECEIVED, MAPPED, Session
-from node.protocols.amqp10.connection.shared import Shared
+from node.protocols.amqp10.connection.shared import SharedOutput
 from node.protocols.amqp10.wire import frames
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.codec import scan
@@ -38,7 +38,7 @@ from node.protocols.amqp10.wire.frames import AMQP_HEADER, HEADER_BYTES, SASL_HE
 from node.protocols.amqp10.wire.scan_items import ERROR, FRAME, TRANSFERS, Item
 
 
-class Step(Enum):
+class HandshakeState(Enum):
     """What the handshake waits for. It only moves down this list."""
 
     FIRST_HEADER = auto()
@@ -50,7 +50,7 @@ class Step(Enum):
     OPEN = auto()  # the client's, and then the answer to `Opened`
 
 
-_IN_SASL = (Step.SASL_INIT, Step.SASL_RESPONSE, Step.SASL_LOGIN)
+_IN_SASL = (HandshakeState.SASL_INIT, HandshakeState.SASL_RESPONSE, HandshakeState.SASL_LOGIN)
 
 
 class Connection(ProtocolConnection[Event]):
@@ -76,10 +76,10 @@ class Connection(ProtocolConnection[Event]):
         self.peer_open = p.Open("")
         self.channel_max = (options.channel_max - 1) & 0xFFFF
         self.sessions: dict[int, Session] = {}
-        self._step = Step.FIRST_HEADER
+        self._step = HandshakeState.FIRST_HEADER
         self._options = options
         self._certified_user = certified_user if options.takes_certificates else None
-        self._shared = Shared(self._chunks, options.message_size_bytes_max)
+        self._shared = SharedOutput(self._chunks, options.message_size_bytes_max)
         self._gathered = self._shared.outcomes
 
     @property
@@ -125,9 +125,11 @@ class Connection(ProtocolConnection[Event]):
         """Accept a Login. To reject it, call `fail`."""
         if self.state is not LOGGING_IN:
             return
-        if self._step is Step.SASL_LOGIN:
+        if self._step is HandshakeState.SASL_LOGIN:
             self._write(p.SaslOutcome(p.SASL_OK))
-        self._step = Step.SECOND_HEADER if self._step is Step.SASL_LOGIN else Step.OPEN
+        self._step = (
+            HandshakeState.SECOND_HEADER if self._step is HandshakeState.SASL_LOGIN else HandshakeState.OPEN
+        )
         self._enter(HANDSHAKE)
 
     @property
@@ -153,9 +155,12 @@ class Connection(ProtocolConnection[Event]):
             )
         )
 
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         """One header or frame at a time: what follows may be of another layer."""
-        is_header, end = self._step in (Step.FIRST_HEADER, Step.SECOND_HEADER), offset + HEADER_BYTES
+        is_header, end = (
+            self._step in (HandshakeState.FIRST_HEADER, HandshakeState.SECOND_HEADER),
+            offset + HEADER_BYTES,
+        )
         if not is_header and end <= len(data):
             end = offset + frames.frame_size(data, offset, INITIAL_FRAME_MAX_BYTES)
         if end > len(data):
@@ -168,16 +173,16 @@ class Connection(ProtocolConnection[Event]):
         return end
 
     def _receive_header(self, header: bytes, events: Events) -> None:
-        is_first = self._step is Step.FIRST_HEADER
+        is_first = self._step is HandshakeState.FIRST_HEADER
         if is_first and header == SASL_HEADER:
             self._chunks.append(SASL_HEADER)
             self._write(p.SaslMechanisms(handshake.mechanisms(self._options, self._certified_user)))
-            self._step = Step.SASL_INIT
+            self._step = HandshakeState.SASL_INIT
         elif header == AMQP_HEADER and (not is_first or self._options.anonymous_user):
             self._chunks.append(AMQP_HEADER)
-            self._step = Step.OPEN
+            self._step = HandshakeState.OPEN
             if is_first:
-                self._log_in(handshake.ANONYMOUS, b"", Step.BARE_LOGIN, events)
+                self._log_in(handshake.ANONYMOUS, b"", HandshakeState.BARE_LOGIN, events)
         else:
             self._chunks.append(SASL_HEADER if is_first else AMQP_HEADER)
             self.lose()
@@ -189,25 +194,25 @@ class Connection(ProtocolConnection[Event]):
 
     def _receive_early(self, body: Any, events: Events) -> None:
         match self._step, body:
-            case Step.SASL_INIT, p.SaslInit(handshake.PLAIN, None):
+            case HandshakeState.SASL_INIT, p.SaslInit(handshake.PLAIN, None):
                 self._write(p.SaslChallenge(b""))
-                self._step = Step.SASL_RESPONSE
-            case Step.SASL_INIT, p.SaslInit(mechanism, response):
-                self._log_in(mechanism, response or b"", Step.SASL_LOGIN, events)
-            case Step.SASL_RESPONSE, p.SaslResponse(response):
-                self._log_in(handshake.PLAIN, response, Step.SASL_LOGIN, events)
-            case Step.OPEN, p.Open():
+                self._step = HandshakeState.SASL_RESPONSE
+            case HandshakeState.SASL_INIT, p.SaslInit(mechanism, response):
+                self._log_in(mechanism, response or b"", HandshakeState.SASL_LOGIN, events)
+            case HandshakeState.SASL_RESPONSE, p.SaslResponse(response):
+                self._log_in(handshake.PLAIN, response, HandshakeState.SASL_LOGIN, events)
+            case HandshakeState.OPEN, p.Open():
                 handshake.check_open(body)
                 self._enter(LOGGING_IN)
                 self.peer_open, self.channel_max = body, min(self.channel_max, body.channel_max)
                 self._shared.frame_max = min(self._options.frame_bytes_max, body.max_frame_size)
                 events.append(Opened(handshake.vhost_of(body)))
-            case Step.OPEN, None:
+            case HandshakeState.OPEN, None:
                 pass
             case _:
                 raise UnexpectedFrame(f"unexpected {body.NAME if body else 'empty frame'} in the handshake")
 
-    def _log_in(self, mechanism: str, response: bytes, step: Step, events: Events) -> None:
+    def _log_in(self, mechanism: str, response: bytes, step: HandshakeState, events: Events) -> None:
         events.append(handshake.login_of(self._options, self._certified_user, mechanism, response))
         self._step, self.mechanism = step, mechanism
         self._enter(LOGGING_IN)
@@ -306,8 +311,8 @@ class Connection(ProtocolConnection[Event]):
         else:
             super()._time_out(reason, events)
 
-    def _say_farewell(self, error: AmqpError | None) -> int:
-        if self._step is Step.FIRST_HEADER:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
+        if self._step is HandshakeState.FIRST_HEADER:
             return 0
         if self._step in _IN_SASL:
             # The node's own trouble gets no outcome: even after "sys-temp", Proton and rhea try no other node.
@@ -315,7 +320,7 @@ class Connection(ProtocolConnection[Event]):
                 self._write(p.SaslOutcome(p.SASL_AUTH))
             return 0
         if self.state not in (OPEN, LEAVING):
-            if self._step is Step.SECOND_HEADER:
+            if self._step is HandshakeState.SECOND_HEADER:
                 self._chunks.append(AMQP_HEADER)
             self._write_open(is_refusal=True)  # no `close` may come without it
             self._discard_input()

@@ -35,7 +35,7 @@ class CoordinatorLink(IncomingLink):
             self.credit -= 1
             self.delivery_count += 1
             try:
-                control = self._receive_control(seq, _decoded(message))
+                control = self._receive_control(seq, _decode_request(message))
             except (SoftError, ResourceError) as error:
                 if isinstance(error, Amqp10Error) and error.condition is Condition.ROLLBACK:
                     raise
@@ -89,7 +89,7 @@ class CoordinatorLink(IncomingLink):
             self._end(txn, is_commit=False)
 
 
-def _decoded(message: bytes) -> Declare | Discharge:
+def _decode_request(message: bytes) -> Declare | Discharge:
     if len(message) > CONTROL_BYTES_MAX:
         raise ContentTooLarge(f"a message to the coordinator has more than {CONTROL_BYTES_MAX} bytes")
     body: Declare | Discharge | None = from_described(decode_message(message).value, (Declare, Discharge))

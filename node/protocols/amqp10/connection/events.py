@@ -48,7 +48,7 @@ class Transfers(Generic[L]):
 
 
 @dataclass(slots=True)
-class Retired(Generic[L]):
+class TransactionalOutcomes(Generic[L]):
     """A transaction has outcomes for deliveries of a link. `settle` is None as long as they are provisional."""
 
     link: L
@@ -81,6 +81,6 @@ class CreditChange(Enum):
     WINDOW = auto()  # the session can send again
 
 
-OwnEvent = Login | Opened | Grown | Attached[Any] | Retired[Any] | Control[Any]
+OwnEvent = Login | Opened | Grown | Attached[Any] | TransactionalOutcomes[Any] | Control[Any]
 Event = OwnEvent | Transfers[Any] | ChannelEvent
 Events = EventsOf[Event]

@@ -8,7 +8,7 @@ from node.errors import ContentTooLarge
 from node.message.channel_events import Request
 from node.protocols.amqp10.connection.events import CreditChange
 from node.protocols.amqp10.connection.link import ACTIVE, ENDED, Link
-from node.protocols.amqp10.connection.serial import MASK, remaining
+from node.protocols.amqp10.connection.serial import MASK, remaining_credit
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.codec import transfer_frames
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
@@ -153,7 +153,9 @@ class OutgoingLink(Link):
             self.leave(Amqp10Error(Condition.NOT_IMPLEMENTED, text))
             return
         if flow.link_credit is not None:
-            self.credit = remaining(flow.link_credit, seen=flow.delivery_count or 0, sent=self.delivery_count)
+            self.credit = remaining_credit(
+                flow.link_credit, seen=flow.delivery_count or 0, sent=self.delivery_count
+            )
         self.is_draining = self._wants_drain = flow.drain
         self.windows.shared.events.append(Request(self, CreditChange.FLOW))
         self._has_had_flow = True

@@ -9,7 +9,7 @@ def unwrap(number: int, *, near: int) -> int:
     return near + ((number - near + HALF) & MASK) - HALF
 
 
-def remaining(granted: int, *, seen: int, sent: int) -> int:
+def remaining_credit(granted: int, *, seen: int, sent: int) -> int:
     """What is left of a credit or window that the peer granted when it had `seen` so many of all that are `sent`.
 
     A peer that claims more than was sent gains nothing by it.

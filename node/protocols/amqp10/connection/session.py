@@ -10,12 +10,12 @@ from node.errors import AmqpError, FrameError, SoftError
 from node.limits import AMQP10_LINKS_MAX, AMQP10_WINDOW_FRAMES
 from node.message.channel_events import ACKED, Deliveries, Disposition, Request, Settle
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
-from node.protocols.amqp10.connection.events import Attached, CreditChange, Retired
+from node.protocols.amqp10.connection.events import Attached, CreditChange, TransactionalOutcomes
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import ACTIVE, LEAVING, Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.serial import HALF, MASK
-from node.protocols.amqp10.connection.shared import Shared
+from node.protocols.amqp10.connection.shared import SharedOutput
 from node.protocols.amqp10.connection.transactions import Provisional, Txn, unknown_id
 from node.protocols.amqp10.connection.windows import OUTGOING_WINDOW, Windows
 from node.protocols.amqp10.wire import performatives as p
@@ -27,7 +27,7 @@ HANDLE_BYTES = 512
 _REFUSAL_BYTES = 64
 """The most that an `attach` without termini has, besides its name."""
 _DELIVERY_TIME = "x-opt-delivery-time"
-REQUEUED = "a link has ended, and the deliveries that the transaction has taken from it are requeued"
+REQUEUED_TEXT = "a link has ended, and the deliveries that the transaction has taken from it are requeued"
 
 
 class SessionState(Enum):
@@ -44,14 +44,16 @@ MAPPED, END_RECEIVED, FAILING, DISCARDING, UNMAPPED = SessionState
 class Session:
     """It answers `begin` at once, on the client's channel number. `on_end` gets that number when it is free."""
 
-    __slots__ = ("_detached", "_error", "_on_end", "handle_max", "links", "state", "windows")
+    __slots__ = ("_detached_handles", "_error", "_on_end", "handle_max", "links", "state", "windows")
 
-    def __init__(self, shared: Shared, channel: int, begin: p.Begin, on_end: Callable[[int], object]) -> None:
+    def __init__(
+        self, shared: SharedOutput, channel: int, begin: p.Begin, on_end: Callable[[int], object]
+    ) -> None:
         self.state = MAPPED
         self.windows = Windows(shared, channel, begin)
         self.links: dict[int, Link] = {}
         # The handles that the server has detached. Frames for them are ignored until the client's detach.
-        self._detached: set[int] = set()
+        self._detached_handles: set[int] = set()
         self.handle_max = min(begin.handle_max, AMQP10_LINKS_MAX - 1)
         self._error: p.Error | None = None
         self._on_end = on_end
@@ -71,7 +73,7 @@ class Session:
             case p.End():
                 self._receive_end()
             case p.Transfer() | p.Disposition() if self.state is not MAPPED:
-                self._doom(body.state, "a session has ended")
+                self._fail_transaction(body.state, "a session has ended")
             case _ if self.state is not MAPPED:
                 pass
             case p.Flow():
@@ -95,7 +97,7 @@ class Session:
             raise Amqp10Error(Condition.FRAME_SIZE_TOO_SMALL, "the name of a link does not fit into a frame")
         if shared.leaving:
             self._finish_predecessors(attach)
-        if handle in self.links or handle in self._detached:
+        if handle in self.links or handle in self._detached_handles:
             raise Amqp10Error(Condition.HANDLE_IN_USE, f"handle {handle} is in use")
         shared.keep(HANDLE_BYTES)
         incoming = CoordinatorLink if type(attach.target) is p.Coordinator else IncomingLink
@@ -118,7 +120,7 @@ class Session:
     def _receive_detach(self, detach: p.Detach) -> None:
         link = self._link(detach.handle)
         if link is None:
-            self._detached.remove(detach.handle)
+            self._detached_handles.remove(detach.handle)
             self.windows.shared.keep(-HANDLE_BYTES)
         else:
             link.peer_detach = detach
@@ -126,14 +128,14 @@ class Session:
 
     def _link(self, handle: int) -> Link | None:
         link = self.links.get(handle)
-        if link is None and handle not in self._detached:
+        if link is None and handle not in self._detached_handles:
             raise Amqp10Error(Condition.UNATTACHED_HANDLE, f"no link has the handle {handle}")
         return link
 
     def _link_ended(self, link: Link) -> None:
         del self.links[link.handle]
         if link.peer_detach is None:
-            self._detached.add(link.handle)
+            self._detached_handles.add(link.handle)
         else:
             self.windows.shared.keep(-HANDLE_BYTES)
         self._end_when_done()
@@ -173,19 +175,19 @@ class Session:
         try:
             link = self._receiver(transfer.handle, 1)
         except SoftError as error:
-            self._doom(transfer.state, error.text)
+            self._fail_transaction(transfer.state, error.text)
             raise
         if link is None:
-            self._doom(transfer.state, "a message was sent on a link that had ended")
+            self._fail_transaction(transfer.state, "a message was sent on a link that had ended")
             return
         try:
             link.receive_transfer(transfer, payload)
         except SoftError as error:
             error.drop_traceback()
-            self._doom(transfer.state, error.text)
+            self._fail_transaction(transfer.state, error.text)
             link.leave(error)
 
-    def _doom(self, state: p.DeliveryState | None, fault: str) -> None:
+    def _fail_transaction(self, state: p.DeliveryState | None, fault: str) -> None:
         """A frame with this state has no effect."""
         if isinstance(state, p.TransactionalState) and (
             txn := self.windows.shared.transactions.open.get(state.txn_id)
@@ -221,7 +223,7 @@ class Session:
         """Settle the deliveries in a range that are unsettled. The work does not depend on its width."""
         windows, width = self.windows, (last - first) & MASK
         if width >= HALF:
-            raise _reversed(first, last)
+            raise _reversed_range_error(first, last)
         if windows.provisional.runs:
             self._supersede(*windows.sent_tags(first, width), outcome, txn)
         by_handle: dict[int, Deliveries] = {}
@@ -235,7 +237,9 @@ class Session:
             link.unsettled_count -= sum([last_id - first_id + 1 for _, first_id, last_id in deliveries])
             if link.state is ACTIVE:
                 event = Settle(link, effect_of(outcome or link.default_outcome), deliveries, due_ms)
-                windows.shared.events.append(event if txn is None else Retired(link, txn, event))
+                windows.shared.events.append(
+                    event if txn is None else TransactionalOutcomes(link, txn, event)
+                )
 
     # Dispositions in transactions (section 4.4.2)
 
@@ -245,8 +249,8 @@ class Session:
         if not windows.shared.transactions.was_declared(state.txn_id):
             raise unknown_id(state.txn_id)
         if width >= HALF:
-            self._doom(state, "a disposition is reversed")
-            raise _reversed(first, last)
+            self._fail_transaction(state, "a disposition is reversed")
+            raise _reversed_range_error(first, last)
         txn = windows.shared.transactions.open.get(state.txn_id)
         if txn is None or state.outcome is None:
             if is_settled:
@@ -261,7 +265,7 @@ class Session:
         txn.provisional[windows.provisional] = self._finalize
         for run in runs:
             if windows.provisional.add(run):
-                windows.shared.events.append(Retired(run.link, txn, None))
+                windows.shared.events.append(TransactionalOutcomes(run.link, txn, None))
 
     def _runs_to_retire(
         self, first_tag: int, last_tag: int, txn: Txn, outcome: p.Outcome
@@ -280,10 +284,10 @@ class Session:
             if holder in windows.handles and (link := self.links[windows.handles[holder]]).state is ACTIVE:
                 runs.append(Provisional(max(first, first_tag), min(last, last_tag), link, txn, outcome))
             else:
-                txn.set_rollback_only(REQUEUED)
+                txn.set_rollback_only(REQUEUED_TEXT)
         count = sum([run.last_tag - run.first_tag + 1 for run in runs])
         if count <= last_tag - first_tag and first_tag < windows.lost_tag:
-            txn.set_rollback_only(REQUEUED)
+            txn.set_rollback_only(REQUEUED_TEXT)
         return runs
 
     def _supersede(self, first_tag: int, last_tag: int, outcome: p.Outcome | None, txn: Txn | None) -> None:
@@ -298,7 +302,7 @@ class Session:
         """The commit settles them before it is decided. So if it fails, they get their default outcome."""
         assert isinstance(run.link, Link)
         if run.link.state is not ACTIVE:
-            run.txn.set_rollback_only(REQUEUED)
+            run.txn.set_rollback_only(REQUEUED_TEXT)
             return
         first, last, state = (
             run.first_tag & MASK,
@@ -312,15 +316,15 @@ class Session:
 
     def fail(self, error: AmqpError) -> None:
         self._error = p.error_of(error)
-        self._leave(FAILING)
+        self._begin_ending(FAILING)
 
     def _receive_end(self) -> None:
         if self.state is DISCARDING:
             self._unmap()
         elif self.state is not END_RECEIVED:
-            self._leave(END_RECEIVED)
+            self._begin_ending(END_RECEIVED)
 
-    def _leave(self, state: SessionState) -> None:
+    def _begin_ending(self, state: SessionState) -> None:
         self.state = state
         for link in self.links.values():
             link.leave(None)
@@ -343,7 +347,7 @@ class Session:
 
     def _unmap(self) -> None:
         self.state = UNMAPPED
-        self.windows.shared.keep(-SESSION_BYTES - HANDLE_BYTES * len(self._detached))
+        self.windows.shared.keep(-SESSION_BYTES - HANDLE_BYTES * len(self._detached_handles))
         self._on_end(self.windows.channel)
 
     def lose(self) -> None:
@@ -366,7 +370,7 @@ def _refusal_of(attach: p.Attach) -> Amqp10Error | None:
     return None
 
 
-def _reversed(first: int, last: int) -> Amqp10Error:
+def _reversed_range_error(first: int, last: int) -> Amqp10Error:
     return Amqp10Error(Condition.INVALID_FIELD, f"a disposition ends at {last}, before its first id {first}")
 
 

@@ -10,11 +10,15 @@ from node.protocols.amqp10.wire.frames import FRAME_BYTES_MIN, encode_frame
 from node.protocols.amqp10.wire.performatives import ACCEPTED, RECEIVER, DeliveryState, Disposition
 
 _ACCEPTANCE = struct.Struct(">IBBH8sIBI5s")
-_BEFORE_FIRST, _UINT, _AFTER_LAST = b"\x00\x53\x15\xc0\x11\x05\x41\x70", 0x70, b"\x41\x00\x53\x24\x45"
+_DISPOSITION_PREFIX, _UINT, _DISPOSITION_SUFFIX = (
+    b"\x00\x53\x15\xc0\x11\x05\x41\x70",
+    0x70,
+    b"\x41\x00\x53\x24\x45",
+)
 _POSITION = itemgetter(0, 1)
 
 
-class Shared:
+class SharedOutput:
     """The part of a `Connection` that its sessions and links write to.
 
     Attributes:
@@ -69,6 +73,6 @@ class Shared:
 def disposition_frame(channel: int, first: int, last: int, outcome: DeliveryState) -> bytes:
     if outcome is ACCEPTED:
         return _ACCEPTANCE.pack(
-            _ACCEPTANCE.size, 2, 0, channel, _BEFORE_FIRST, first, _UINT, last, _AFTER_LAST
+            _ACCEPTANCE.size, 2, 0, channel, _DISPOSITION_PREFIX, first, _UINT, last, _DISPOSITION_SUFFIX
         )
     return encode_frame(channel, Disposition(RECEIVER, first, last, settled=True, state=outcome))

@@ -10,8 +10,8 @@ from typing import Any
 
 from node.limits import AMQP10_WINDOW_FRAMES
 from node.message.channel_events import Deliveries
-from node.protocols.amqp10.connection.serial import HALF, MASK, remaining, unwrap
-from node.protocols.amqp10.connection.shared import Shared
+from node.protocols.amqp10.connection.serial import HALF, MASK, remaining_credit, unwrap
+from node.protocols.amqp10.connection.shared import SharedOutput
 from node.protocols.amqp10.connection.transactions import ProvisionalOutcomes
 from node.protocols.amqp10.wire.composites import Composite
 from node.protocols.amqp10.wire.frames import decode_frame, encode_frame
@@ -36,7 +36,7 @@ class Windows:
 
     __slots__ = (
         "_announced_id",
-        "_held",
+        "_held_frames",
         "_orphans", "_unsent_tag",
         "channel",
         "handles",
@@ -51,7 +51,7 @@ class Windows:
         "unsettled",
     )  # fmt: skip
 
-    def __init__(self, shared: Shared, channel: int, begin: Begin) -> None:
+    def __init__(self, shared: SharedOutput, channel: int, begin: Begin) -> None:
         self.shared = shared
         self.channel = channel
         self.room = begin.incoming_window
@@ -63,7 +63,7 @@ class Windows:
         self.provisional = ProvisionalOutcomes()
         self.lost_tag = 0
         self.next_incoming_id = self._announced_id = begin.next_outgoing_id
-        self._held: deque[bytes] = deque()
+        self._held_frames: deque[bytes] = deque()
         self._orphans = 0  # at most so many deliveries in `unsettled` are of links that have ended
         self._unsent_tag = 0  # while frames are held: the first delivery of which none has gone
 
@@ -90,10 +90,10 @@ class Windows:
 
     def update(self, flow: Flow) -> None:
         self.remote_outgoing_window = flow.outgoing_window
-        self.room = remaining(
+        self.room = remaining_credit(
             flow.incoming_window, seen=flow.next_incoming_id or 0, sent=self.next_outgoing_id
         )
-        if self._held:
+        if self._held_frames:
             self._release()
 
     def send(self, handle: int, frames: bytes, frame_count: int) -> None:
@@ -110,16 +110,16 @@ class Windows:
         end = 0
         while end < len(frames):
             start, end = end, end + int.from_bytes(frames[end : end + 4])
-            self._held.append(frames[start:end])
+            self._held_frames.append(frames[start:end])
         self._release()
 
     def _release(self) -> None:
-        frames = [self._held.popleft() for _ in range(min(self.room, len(self._held)))]
+        frames = [self._held_frames.popleft() for _ in range(min(self.room, len(self._held_frames)))]
         self.room -= len(frames)
         self.next_outgoing_id += len(frames)
         self.shared.held_bytes -= sum(map(len, frames))
         self.shared.chunks += frames
-        if not self._held:
+        if not self._held_frames:
             self.held_handle = None
         elif frames:
             self._unsent_tag = unwrap(decode_frame(frames[-1]).body.delivery_id, near=self._unsent_tag) + 1
@@ -155,6 +155,6 @@ class Windows:
 
     def _drop_held(self) -> None:
         self.unsettled.take_within(self._unsent_tag, self.unsettled.next_tag)
-        self.shared.held_bytes -= sum(map(len, self._held))
-        self._held.clear()
+        self.shared.held_bytes -= sum(map(len, self._held_frames))
+        self._held_frames.clear()
         self.held_handle, self.unsettled.next_tag = None, self._unsent_tag

@@ -40,10 +40,10 @@ class ConsumingLink(LinkChannel):
     """`on_held` is called when its frames have to wait for the session window.
 
     A link that outlasts a consumer timeout has no consumer until the client has settled all that it held. Then it
-    starts a new one. `_cancelled` is the old one meanwhile.
+    starts a new one. `_cancelled_consumer` is the old one meanwhile.
     """
 
-    __slots__ = ("_cancelled", "_credit", "_on_held")
+    __slots__ = ("_cancelled_consumer", "_credit", "_on_held")
 
     wire: OutgoingLink
 
@@ -53,7 +53,7 @@ class ConsumingLink(LinkChannel):
         super().__init__(session, wire, on_end)
         self.limit = self._credit = ClientCredit(session, wire)
         self._on_held = on_held
-        self._cancelled: ClientConsumer | None = None
+        self._cancelled_consumer: ClientConsumer | None = None
 
     def _attach(self, terminus: Terminus, /) -> Script:
         attach, is_settled = self.wire.attach, self.wire.is_presettled
@@ -98,14 +98,14 @@ class ConsumingLink(LinkChannel):
     def execute(self, method: CreditChange | ClientConsumer | _Retire | Work, /) -> None:
         if method is _FLOW:
             self._credit.update()
-            if self._cancelled is not None:
+            if self._cancelled_consumer is not None:
                 self._end_idle_drain()
         elif isinstance(method, CreditChange):
             self._credit.resume()
         elif isinstance(method, _Retire):
             method.work.retire(self, method.event)
-            if self._cancelled is not None:
-                self._lose_deliveries(self._cancelled)
+            if self._cancelled_consumer is not None:
+                self._lose_deliveries(self._cancelled_consumer)
         elif isinstance(method, Work):
             self.run(method.attend(self))
         else:
@@ -121,7 +121,7 @@ class ConsumingLink(LinkChannel):
         super().settle(event)
         if event.outcome in RETURNS:
             self._credit.returned()
-        if (cancelled := self._cancelled) is not None:
+        if (cancelled := self._cancelled_consumer) is not None:
             cancelled.unacked -= sum([last - first + 1 for _, first, last in event.deliveries])
             if not cancelled.unacked:
                 self.handle(Request(self.wire, cancelled))
@@ -180,14 +180,14 @@ class ConsumingLink(LinkChannel):
         super().cancelled(consumer)
         is_asked = consumer.settings.timeout_action == "release" or self._own_timeout_ms is not None
         if is_asked and not (consumer.reads_stream or self.transactions):
-            self._cancelled = consumer
+            self._cancelled_consumer = consumer
             self.handle(Request(self.wire, consumer))
         else:
             self._lose_deliveries(consumer)
 
     def _lose_deliveries(self, consumer: ClientConsumer) -> None:
         """The link must end, because that is how its transactions learn of the loss."""
-        self._cancelled = None
+        self._cancelled_consumer = None
         for work in self.transactions:
             work.lose_deliveries(self)
         self.handle(Request(self.wire, consumer))
@@ -200,7 +200,7 @@ class ConsumingLink(LinkChannel):
         if (yield from query_state(self, consumer.group, consumer.uid)) is None:
             raise Amqp10Error(Condition.RESOURCE_DELETED, f"{queue} is deleted")
         wire = self.wire
-        if self._cancelled is None or wire.windows.held_handle == wire.handle:
+        if self._cancelled_consumer is None or wire.windows.held_handle == wire.handle:
             raise Amqp10Error(
                 Condition.DETACH_FORCED,
                 f"{queue} has cancelled the consumer, as it does after the consumer timeout",
@@ -221,7 +221,7 @@ class ConsumingLink(LinkChannel):
         self.session.touch()
 
     def _consume_again(self, cancelled: ClientConsumer) -> Script:
-        self._cancelled, options = None, self.holders.pop(cancelled.id).options
+        self._cancelled_consumer, options = None, self.holders.pop(cancelled.id).options
         self.wire.forget_holders()
         self.limit = self._credit = ClientCredit(self.session, self.wire)
         yield from consume(self, self.queue, cancelled.tag, options)

@@ -11,7 +11,7 @@ from node.protocols.amqp10.session.termini import Terminus
 from node.protocols.amqp10.session.work import Work
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, condition_of
-from node.session.channels.commit import TakenBack, commit
+from node.session.channels.commit import DeliveryTakenBack, commit
 from node.session.clients.client import ClientSession
 from node.session.pending_requests import Script
 
@@ -78,7 +78,7 @@ class CoordinatingLink(LinkChannel):
         if is_commit and error is None:
             try:
                 yield from commit(self, work)
-            except TakenBack as failure:
+            except DeliveryTakenBack as failure:
                 if failure.is_partial:
                     raise Amqp10Error(Condition.PRECONDITION_FAILED, failure.text) from None
                 error = Amqp10Error(Condition.ROLLBACK, failure.text)

@@ -16,13 +16,13 @@ from node.protocols.amqp10.session.termini import Terminus
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.session.clients.client import ClientSession
 from node.session.flow_control.accounting import EVENT_BYTES
-from node.session.flow_control.charges import Charge, Need
+from node.session.flow_control.charges import AlarmPolicy, Charge
 from node.session.pending_requests import Script
 
 REQUEST_CREDIT: Final = 32
 WAITING_REPLIES_MAX: Final = 256
 """So many may wait for the client's credit. The next request is not executed, and ends its link."""
-_WAITING_REPLY: Final = Charge("reply", Need.OPTIONAL, 2 * EVENT_BYTES, is_shared=False)
+_WAITING_REPLY: Final = Charge("reply", AlarmPolicy.OPTIONAL, 2 * EVENT_BYTES, is_shared=False)
 
 
 class _Call(NamedTuple):

@@ -47,7 +47,7 @@ class _Declare(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Posting:
+class _TransactionalPublish:
     """Messages of a transaction. As a `Request`, it comes before and after their events.
 
     Those from `next_seq` up to `end_seq` have no outcome yet. Both are 0 if the client has settled them.
@@ -59,7 +59,7 @@ class _Posting:
 
 
 class _Malformed(NamedTuple):
-    """A message of a `_Posting`, whose outcomes must be found in their order."""
+    """A message of a `_TransactionalPublish`, whose outcomes must be found in their order."""
 
     seq: int
     outcome: Rejected
@@ -71,7 +71,7 @@ _UNROUTABLE: Final = "a message has reached no queue"
 class PublishingLink(LinkChannel, ExplainingPublisher):
     """It is its own `Outcomes`. `unconfirmed` counts the messages that wait for one."""
 
-    __slots__ = ("_inbound", "_is_doomed", "_posting", "_unroutable", "unconfirmed")
+    __slots__ = ("_inbound", "_is_detach_pending", "_transactional_publish", "_unroutable", "unconfirmed")
 
     wire: IncomingLink
 
@@ -80,8 +80,8 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         self.outcomes = self
         self.unconfirmed = 0
         self._inbound: Inbound | None = None
-        self._posting: _Posting | None = None
-        self._is_doomed = False  # its target is gone, and its detach waits for earlier events
+        self._transactional_publish: _TransactionalPublish | None = None
+        self._is_detach_pending = False  # its target is gone, and its detach waits for earlier events
         self._unroutable: tuple[int, Outcome] = 0, RELEASED  # up to this number, the outcome without a queue
 
     def _attach(self, terminus: Terminus, /) -> Script:
@@ -122,7 +122,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
 
     def events_in(self, work: Work, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
         work.expect(self)
-        posting = _Posting(work, first_seq, first_seq and first_seq + len(messages))
+        posting = _TransactionalPublish(work, first_seq, first_seq and first_seq + len(messages))
         yield Request(self.wire, posting)
         yield from self.events_of(messages, first_seq, is_posted=True)
         yield Request(self.wire, posting)
@@ -138,13 +138,13 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
             yield Publish(self.wire, burst, first_seq)
             first_seq = next_seq
 
-    def execute(self, method: AmqpError | _Declare | _Posting | _Malformed | Work, /) -> None:
+    def execute(self, method: AmqpError | _Declare | _TransactionalPublish | _Malformed | Work, /) -> None:
         match method:
-            case _Posting() if method is not self._posting:
-                self._posting, self.transaction = method, method.work
-            case _Posting(work, _, end_seq):
+            case _TransactionalPublish() if method is not self._transactional_publish:
+                self._transactional_publish, self.transaction = method, method.work
+            case _TransactionalPublish(work, _, end_seq):
                 self._answer_posted(method, end_seq)
-                self._posting = self.transaction = None
+                self._transactional_publish = self.transaction = None
                 work.executed(self)
             case _Malformed(seq, outcome):
                 self._refuse(seq, seq, outcome)
@@ -175,7 +175,10 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
     # Outcomes
 
     def confirm(self, ranges: list[tuple[int, int]], *, ok: bool = True) -> None:
-        if self._posting is not None and self._posting.next_seq <= ranges[0][0] < self._posting.end_seq:
+        if (
+            self._transactional_publish is not None
+            and self._transactional_publish.next_seq <= ranges[0][0] < self._transactional_publish.end_seq
+        ):
             return  # to a topic without subscribers: they are answered with their neighbours
         super().confirm(ranges, ok=ok)
         for first_seq, last_seq in ranges:
@@ -203,8 +206,8 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
 
     def return_unroutable(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override
         """The client has settled these messages."""
-        if self._posting is not None:
-            self._posting.work.set_rollback_only(_UNROUTABLE)
+        if self._transactional_publish is not None:
+            self._transactional_publish.work.set_rollback_only(_UNROUTABLE)
         self._detach_from_queue()
 
     def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
@@ -214,7 +217,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
 
     def _refuse(self, first_seq: int, last_seq: int, outcome: Outcome) -> None:
         """For messages of the running event."""
-        posting = self._posting
+        posting = self._transactional_publish
         if posting is None:
             self._settle(first_seq, last_seq, outcome)
             return
@@ -226,7 +229,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
             _UNROUTABLE if error is None else f"a message was rejected: {error.description}"
         )
 
-    def _answer_posted(self, posting: _Posting, end_seq: int) -> None:
+    def _answer_posted(self, posting: _TransactionalPublish, end_seq: int) -> None:
         """The messages before `end_seq` are accepted, unless their transaction can only roll back."""
         if (count := end_seq - posting.next_seq) > 0:
             error = posting.work.error
@@ -249,17 +252,18 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
 
     def _detach(self, error: AmqpError) -> None:
         assert self.is_busy, "only a script that has awaited the metadata finds that a target is gone"
-        if not self._is_doomed:
-            self._is_doomed = True
+        if not self._is_detach_pending:
+            self._is_detach_pending = True
             self.handle(Request(self.wire, error))
 
     def fail(self, error: AmqpError) -> None:
-        if self._posting is not None:
-            self._posting.work.set_rollback_only(error.text)
+        if self._transactional_publish is not None:
+            self._transactional_publish.work.set_rollback_only(error.text)
         super().fail(error)
 
     def end(self) -> None:
-        self._posting = self.transaction = None  # the transaction is not its own, and outlives it
+        # The transaction is not its own, and outlives it.
+        self._transactional_publish = self.transaction = None
         self._inbound = None  # that of an anonymous link refers to the link, which would stay in memory
         super().end()
 

@@ -18,7 +18,7 @@ from node.protocols.amqp10.connection.events import (
     Grown,
     Opened,
     OwnEvent,
-    Retired,
+    TransactionalOutcomes,
     Transfers,
     Verb,
 )
@@ -26,7 +26,7 @@ from node.protocols.amqp10.connection.handshake import Amqp10Options, closes_exi
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
-from node.protocols.amqp10.connection.session import REQUEUED
+from node.protocols.amqp10.connection.session import REQUEUED_TEXT
 from node.protocols.amqp10.connection.transactions import Txn
 from node.protocols.amqp10.session import sole_connection
 from node.protocols.amqp10.session.addresses import MANAGEMENT
@@ -96,14 +96,14 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     def handle(self, received: Iterable[Any]) -> None:
         if self.held_bytes:
             self._count_held()
-        super().handle(self._translated(received))
+        super().handle(self._translate_events(received))
 
-    def _translated(self, received: Iterable[Any]) -> Iterator[object]:
+    def _translate_events(self, received: Iterable[Any]) -> Iterator[object]:
         for event in received:
             if type(event) is not Transfers:
                 yield event
             elif event.txn is not None:
-                yield from self._posted(event, event.txn)
+                yield from self._transactional_events(event, event.txn)
             elif event.link.session is not None:
                 yield from event.link.session.events_of(event.messages, event.first_seq)
 
@@ -111,17 +111,17 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
         match event:
             case Attached(link):
                 self._attach(link)
-            case Retired(link, txn, settle) if link.session is not None:
+            case TransactionalOutcomes(link, txn, settle) if link.session is not None:
                 link.session.retire(self._work_of(txn), settle)
-            case Retired(_, txn):
-                txn.set_rollback_only(REQUEUED)
+            case TransactionalOutcomes(_, txn):
+                txn.set_rollback_only(REQUEUED_TEXT)
             case Control(link, _, verb, txn):
                 if link.session is not None:  # otherwise the end of the link has answered it
                     if verb is Verb.DECLARE and txn is not None:
                         txn.work = Work(self, txn, self._wakeups)
                     link.session.receive(event)
             case Grown(size_bytes):
-                self._take(_LINK._replace(size_bytes=size_bytes))
+                self._try_charge_memory(_LINK._replace(size_bytes=size_bytes))
             case Login():
                 check = partial(login.authenticate, session=self, credentials=event, charge=charges.LOGIN)
                 self.log_in(check, self.core.login_accepted)
@@ -131,7 +131,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
             case _:
                 assert_never(event)
 
-    def _take(self, charge: charges.Charge) -> bool:
+    def _try_charge_memory(self, charge: charges.Charge) -> bool:
         """False: memory is short, and the connection is closed."""
         if refusal := self.context.memory.take(self, charge):
             self.fail(ResourceError(refusal))
@@ -151,7 +151,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
 
     # Transactions
 
-    def _posted(self, event: Transfers[IncomingLink], txn: Txn) -> Iterator[ChannelEvent]:
+    def _transactional_events(self, event: Transfers[IncomingLink], txn: Txn) -> Iterator[ChannelEvent]:
         link = event.link.session
         if isinstance(link, PublishingLink):
             yield from link.events_in(self._work_of(txn), event.messages, event.first_seq)
@@ -173,7 +173,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     # Links
 
     def _attach(self, wire: IncomingLink | OutgoingLink) -> None:
-        if not self._take(_LINK):
+        if not self._try_charge_memory(_LINK):
             return
         group = self._link_groups.get(wire.number)
         if group is None:

@@ -62,7 +62,7 @@ def _outgoing_row(link: OutgoingLink) -> Row:
         "send_settled": link.is_presettled,
         "max_message_size": link.attach.max_message_size or "unlimited",
         "filter": [
-            {"name": _shown(name), "descriptor": _shown(each.descriptor), "value": _shown(each.value)}
+            {"name": _to_json(name), "descriptor": _to_json(each.descriptor), "value": _to_json(each.value)}
             for name, each in filters.items()
             if isinstance(each, Described)
         ],
@@ -78,7 +78,7 @@ def _link_row(link: Link) -> Row:
     }
 
 
-def _shown(value: Any) -> Any:
+def _to_json(value: Any) -> Any:
     """None if JSON has no form for it."""
     with suppress(AmqpError):
         return shown(to_table({"value": value})["value"])

@@ -12,7 +12,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection
 from node.broker.metadata import changes
-from node.broker.metadata.audit.commands import Detail, detailed
+from node.broker.metadata.audit.commands import Detail, detail_prefix
 from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.broker.queues import commands
 from node.broker.topics.names import TEMPORARY_KEY_PREFIX
@@ -50,7 +50,7 @@ _DELETE_ON_CLOSE: Final = Described(Ulong(0x2B), [])
 _PLAIN_TO: Final = re.compile(rb"/exchanges/(?!amq\.default/)([^/%]{1,255})/([^/%]{0,255})")
 """An address that needs no decoding. Keys often have an id, so no cache would spare the parsing of each."""
 
-End = TypeVar("End", Source, Target)
+TerminusT = TypeVar("TerminusT", Source, Target)
 
 
 class Inbound(NamedTuple):
@@ -86,23 +86,23 @@ class Terminus:
         subscription: the durable or shared one that the source means.
     """
 
-    __slots__ = ("_channel", "_owned", "missing", "subscription")
+    __slots__ = ("_channel", "_owned_queue", "missing", "subscription")
 
     def __init__(self, channel: ClientChannel) -> None:
         self._channel = channel
-        self._owned: QueueRecord | None = None
+        self._owned_queue: QueueRecord | None = None
         self.missing: dict[bytes, Path] = {}
         self.subscription: Subscription | None = None
 
     def close(self) -> None:
         """Call this however the link ends. It needs no permission: the user's may have been withdrawn."""
-        record, self._owned = self._owned, None
+        record, self._owned_queue = self._owned_queue, None
         if record is not None:
             submit = self._channel.session.node.submit
             submit(record.group, commands.delete_queue(0, record.uid, if_unused=False, if_empty=False))
             submit(
                 METADATA_GROUP,
-                detailed(Detail(cause="its link has ended")) + changes.delete_queue(0, record.uid),
+                detail_prefix(Detail(cause="its link has ended")) + changes.delete_queue(0, record.uid),
             )
 
     # Targets
@@ -216,7 +216,7 @@ class Terminus:
 
     # Nodes that are made for a link
 
-    def _with_node(self, end: End) -> Generator[None, Any, End]:
+    def _with_node(self, end: TerminusT) -> Generator[None, Any, TerminusT]:
         """The terminus with the capabilities that are known here, and with a new node if it asks for one."""
         end = replace(end, capabilities=tuple(each for each in end.capabilities if each in CAPABILITIES))
         if not end.dynamic:
@@ -233,11 +233,11 @@ class Terminus:
         """Not auto-delete: the consumers of a temporary queue of JMS come and go."""
         options = QueueOptions({"x-name-prefix": prefix}, durable=False, exclusive=True)
         name = yield from declare_with(self._channel, "", options)
-        self._owned = yield from find_queue(self._channel, name)
-        return self._owned
+        self._owned_queue = yield from find_queue(self._channel, name)
+        return self._owned_queue
 
 
-def _as_dynamic(end: End, address: str | None) -> End:
+def _as_dynamic(end: TerminusT, address: str | None) -> TerminusT:
     """Whatever lifetime the client has asked for, the answer tells the one that the node has."""
     return replace(
         end,

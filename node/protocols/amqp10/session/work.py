@@ -11,7 +11,7 @@ from typing import Final
 from node.errors import AmqpError, ContentTooLarge
 from node.message.channel_events import Deliveries, Request, Settle
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
-from node.protocols.amqp10.connection.session import REQUEUED, effect_of
+from node.protocols.amqp10.connection.session import REQUEUED_TEXT, effect_of
 from node.protocols.amqp10.connection.transactions import Txn
 from node.protocols.amqp10.session.link import LinkChannel
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
@@ -95,7 +95,7 @@ class Work(Transaction):
             self._links[link] -= 1
 
     def retire(self, link: LinkChannel, event: Settle | None) -> None:
-        """Execute `Retired`. Clients settle one by one, so neighbours are joined."""
+        """Execute `TransactionalOutcomes`. Clients settle one by one, so neighbours are joined."""
         self.executed(link)
         if self._is_over:
             if event is not None:
@@ -112,7 +112,7 @@ class Work(Transaction):
         """The queue has taken back what a link held."""
         if link in self._receivers:
             self.settled.pop(link, None)
-            self.set_rollback_only(REQUEUED)
+            self.set_rollback_only(REQUEUED_TEXT)
 
     def remove(self, link: LinkChannel) -> None:
         """A link ends, and has lost its deliveries. The messages that it has posted stay."""

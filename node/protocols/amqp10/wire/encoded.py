@@ -160,7 +160,7 @@ def sized_head(code: int, size: int) -> bytes:
     return bytes((code, size)) if size <= 0xFF else bytes((code | 0x10,)) + size.to_bytes(4)
 
 
-def sized(code: int, data: bytes) -> bytes:
+def encode_sized(code: int, data: bytes) -> bytes:
     return sized_head(code, len(data)) + data
 
 

@@ -93,7 +93,7 @@ def from_field(tagged: bytes) -> bytes | None:
     """The value of AMQP 1.0 for a valid tagged value."""
     tag, rest = tagged[:1], tagged[1:]
     if tag in b"Sx":
-        return string_or_binary(rest[4:]) if tag == b"S" else encoded.sized(BINARY, rest[4:])
+        return string_or_binary(rest[4:]) if tag == b"S" else encoded.encode_sized(BINARY, rest[4:])
     if tag in b"AF":
         return _from_nested(tagged)
     if tag == b"t":
@@ -128,15 +128,15 @@ def _field_end(data: bytes, pos: int) -> int:
 
 
 def string_or_binary(data: bytes) -> bytes:
-    return encoded.sized(STRING if b"\0" not in data and encoded.is_utf8(data) else BINARY, data)
+    return encoded.encode_sized(STRING if b"\0" not in data and encoded.is_utf8(data) else BINARY, data)
 
 
 def symbol_of(name: bytes | None) -> bytes | None:
-    return encoded.sized(SYMBOL, name) if name is not None and name.isascii() else None
+    return encoded.encode_sized(SYMBOL, name) if name is not None and name.isascii() else None
 
 
 def string_of(text: bytes | None) -> bytes | None:
-    return encoded.sized(STRING, text) if text is not None and encoded.is_utf8(text) else None
+    return encoded.encode_sized(STRING, text) if text is not None and encoded.is_utf8(text) else None
 
 
 def timestamp_of(seconds: int | None) -> bytes | None:

@@ -12,7 +12,7 @@ from node.message.field_types import Reader
 from node.message.properties import BasicProperties, decode_header
 from node.message.reference import address_end, record_at
 from node.protocols.amqp10.wire import encoded, layout
-from node.protocols.amqp10.wire.encoded import BINARY, FALSE, NULL, SYMBOL, TRUE, described, sized
+from node.protocols.amqp10.wire.encoded import BINARY, FALSE, NULL, SYMBOL, TRUE, described, encode_sized
 from node.protocols.amqp10.wire.errors import DecodeError
 from node.protocols.amqp10.wire.field_values import (
     from_field,
@@ -33,10 +33,10 @@ _BROKER_HEADER: Final = re.compile(
 """What the broker or a link writes after a publish. It counts more than the original."""
 _ROUTE: Final = (b"x-exchange", b"x-routing-key")
 _REPLY_TO_TOPIC: Final = b"x-reply-to-topic"
-_HIDDEN: Final = frozenset((ORIGINAL, _REPLY_TO_TOPIC, *_ROUTE))
+_HIDDEN_HEADERS: Final = frozenset((ORIGINAL, _REPLY_TO_TOPIC, *_ROUTE))
 
 
-class Stored(NamedTuple):
+class StoredRecord(NamedTuple):
     """A record in its parts. `headers` has tagged values, and `end` is the offset of the next record."""
 
     route: tuple[bytes, bytes]
@@ -47,23 +47,27 @@ class Stored(NamedTuple):
     end: int
 
 
-def stored_at(data: bytes, offset: int) -> Stored:
+def stored_at(data: bytes, offset: int) -> StoredRecord:
     start, body_at, end = record_at(data, offset)
     header_at = address_end(data, start, body_at)
     key_at, header = start + 1 + data[start], data[header_at:body_at]
     route = data[start + 1 : key_at], data[key_at + 1 : header_at]
-    return Stored(
+    return StoredRecord(
         route, header, decode_header(header)[1], dict(header_fields(header)), data[body_at:end], end
     )
 
 
 def from_record(
-    stored: Stored, *, redelivered: bool, attempts: int, find_sections: SectionFinder = layout.find_sections
+    stored: StoredRecord,
+    *,
+    redelivered: bool,
+    attempts: int,
+    find_sections: SectionFinder = layout.find_sections,
 ) -> bytes:
     """A message with a new header section, whose delivery-count is `attempts`."""
     headers, kept = stored.headers, []
     added = dict(zip(_ROUTE, map(string_or_binary, stored.route), strict=True))
-    if restored := _restored(stored, find_sections):
+    if restored := _original_sections(stored, find_sections):
         annotations, bare = restored
         added |= _annotations({name: headers[name] for name in headers if _BROKER_HEADER.match(name)})
         for key, value in encoded.pairs(annotations):
@@ -75,12 +79,12 @@ def from_record(
         added |= _annotations(headers)
         if (kind := _bytes(stored.properties.type)) is not None:
             added[b"x-basic-type"] = string_or_binary(kind)
-    entries = [(sized(SYMBOL, name), value) for name, value in added.items()] + kept
+    entries = [(encode_sized(SYMBOL, name), value) for name, value in added.items()] + kept
     header = _header(stored, attempts, is_first=not (redelivered or attempts or b"x-death" in headers))
     return header + described(layout.ANNOTATIONS, encoded.map_of(entries)) + bare
 
 
-def _restored(stored: Stored, find_sections: SectionFinder) -> tuple[bytes, bytes] | None:
+def _original_sections(stored: StoredRecord, find_sections: SectionFinder) -> tuple[bytes, bytes] | None:
     """The annotations of the original, and all sections after them. None: there is none that can be trusted.
 
     Links and release 0.4 let a client write the header. So it is checked, and its user-id must be the verified one.
@@ -100,7 +104,7 @@ def _restored(stored: Stored, find_sections: SectionFinder) -> tuple[bytes, byte
     return layout.value_of(message, sections, layout.ANNOTATIONS), message[bare_at:]
 
 
-def _header(stored: Stored, attempts: int, *, is_first: bool) -> bytes:
+def _header(stored: StoredRecord, attempts: int, *, is_first: bool) -> bytes:
     priority, ttl_ms = priority_and_ttl(stored.header)
     values = (
         TRUE if stored.properties.delivery_mode == 2 else FALSE,
@@ -120,7 +124,7 @@ def _annotations(headers: dict[bytes, bytes]) -> dict[bytes, bytes]:
             found[b"x-opt-deaths"] = deaths
         elif name == b"CC" and tagged.startswith(b"A"):
             found[b"x-cc"] = from_field(tagged) or NULL
-        elif is_shown and name not in _HIDDEN and (value := from_field(tagged)):
+        elif is_shown and name not in _HIDDEN_HEADERS and (value := from_field(tagged)):
             found.setdefault(name, value)
     return found
 
@@ -139,25 +143,25 @@ def _death(table: Any) -> bytes:
     time = timestamp_of(table["time"]) or NULL
     keys = [_readable(key) for key in table["routing-keys"]]
     entries = {
-        b"queue": sized(encoded.STRING, _readable(table["queue"])),
-        b"reason": sized(SYMBOL, table["reason"].encode("ascii")),
+        b"queue": encode_sized(encoded.STRING, _readable(table["queue"])),
+        b"reason": encode_sized(SYMBOL, table["reason"].encode("ascii")),
         b"count": b"\x80" + table["count"].to_bytes(8),
         b"first-time": time,
         b"last-time": time,
-        b"exchange": sized(encoded.STRING, _readable(table["exchange"])),
+        b"exchange": encode_sized(encoded.STRING, _readable(table["exchange"])),
         b"routing-keys": encoded.array_of(b"\xb1", [len(key).to_bytes(4) + key for key in keys]),
     }
     if "original-expiration" in table:
         entries = {b"ttl": encoded.uint(min(int(table["original-expiration"]), _UINT_MAX)), **entries}
-    return encoded.map_of((sized(SYMBOL, name), value) for name, value in entries.items())
+    return encoded.map_of((encode_sized(SYMBOL, name), value) for name, value in entries.items())
 
 
-def _properties(stored: Stored) -> bytes:
+def _properties(stored: StoredRecord) -> bytes:
     properties = stored.properties
     user = _bytes(properties.user_id)
     values = (
         _id(_bytes(properties.message_id)),
-        None if user is None else sized(BINARY, user),
+        None if user is None else encode_sized(BINARY, user),
         None,  # to
         None,  # subject
         string_of(_reply_address(stored)),
@@ -181,20 +185,20 @@ def _id(text: bytes | None) -> bytes | None:
     return None if text is None else string_or_binary(text)
 
 
-def _correlation_id(stored: Stored) -> bytes | None:
+def _correlation_id(stored: StoredRecord) -> bytes | None:
     """That of an MQTT request is binary. So is one that had to go into a header; short text there is no such id."""
     text, tagged = _bytes(stored.properties.correlation_id), stored.headers.get(b"x-correlation-id", b"")
     if text is not None:
         return (
-            sized(BINARY, text)
+            encode_sized(BINARY, text)
             if _REPLY_TO_TOPIC in stored.headers and not _URN.fullmatch(text)
             else _id(text)
         )
     is_binary = tagged.startswith(b"S") and string_or_binary(tagged[5:])[0] != encoded.STRING
-    return sized(BINARY, tagged[5:]) if is_binary or tagged.startswith(b"x") else None
+    return encode_sized(BINARY, tagged[5:]) if is_binary or tagged.startswith(b"x") else None
 
 
-def _reply_address(stored: Stored) -> bytes | None:
+def _reply_address(stored: StoredRecord) -> bytes | None:
     queue, topic = _bytes(stored.properties.reply_to), stored.headers.get(_REPLY_TO_TOPIC, b"")
     if queue is not None:
         return QUEUES + quote_from_bytes(queue, "").encode()
@@ -216,7 +220,7 @@ def _application_properties(headers: dict[bytes, bytes]) -> bytes:
     return described(layout.APPLICATION_PROPERTIES, encoded.map_of(entries)) if entries else b""
 
 
-def _body(stored: Stored, find_sections: SectionFinder) -> bytes:
+def _body(stored: StoredRecord, find_sections: SectionFinder) -> bytes:
     """A body that only claims to be encoded sections is data."""
     body = stored.body
     sections = find_sections(body) if _bytes(stored.properties.type) == ENCODED_TYPE else []

@@ -196,7 +196,7 @@ def message_frames(  # noqa: PLR0917 - as `transfer_frames`
     values = (
         encoded.uint(handle),
         number,
-        encoded.sized(encoded.BINARY, number[1:]),
+        encoded.encode_sized(encoded.BINARY, number[1:]),
         b"\x43",
         TRUE if settled else FALSE,
     )

@@ -83,9 +83,9 @@ def encode_message(message: Message) -> bytes:
     """Empty sections are left out."""
     return b"".join(
         (
-            _section(layout.HEADER, _trimmed(message.header)),
+            _section(layout.HEADER, _trim_trailing_nulls(message.header)),
             _section(layout.ANNOTATIONS, message.annotations),
-            _section(layout.PROPERTIES, _trimmed(message.properties)),
+            _section(layout.PROPERTIES, _trim_trailing_nulls(message.properties)),
             _section(layout.APPLICATION_PROPERTIES, message.application_properties),
             *map(encode, message.body),
             _section(layout.FOOTER, message.footer),
@@ -103,12 +103,12 @@ def filter_view(data: bytes, offset: int) -> tuple[Properties, dict[Any, Any], i
         TRANSFER_HEAD_BYTES:
     ]
     sections = find_sections(message)
-    properties = _decoded(layout.value_of(message, sections, layout.PROPERTIES)) or ()
-    application = _decoded(layout.value_of(message, sections, layout.APPLICATION_PROPERTIES)) or {}
+    properties = _try_decode(layout.value_of(message, sections, layout.PROPERTIES)) or ()
+    application = _try_decode(layout.value_of(message, sections, layout.APPLICATION_PROPERTIES)) or {}
     return Properties(*properties[: len(Properties._fields)]), application, skip(data, offset, 1)
 
 
-def _decoded(value: bytes) -> Any:
+def _try_decode(value: bytes) -> Any:
     try:
         return decode(value)[0]
     except DecodeError:
@@ -119,7 +119,7 @@ def _section(code: int, value: Any) -> bytes:
     return encode(Described(Ulong(code), value)) if value else b""
 
 
-def _trimmed(fields: tuple[Any, ...]) -> list[Any]:
+def _trim_trailing_nulls(fields: tuple[Any, ...]) -> list[Any]:
     values = list(fields)
     while values and values[-1] is None:
         values.pop()

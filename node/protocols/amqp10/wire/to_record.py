@@ -30,7 +30,7 @@ _UNMAPPED_ANNOTATIONS: Final = frozenset(
 )
 
 
-class Converted(NamedTuple):
+class ConvertedMessage(NamedTuple):
     """A record without its destination. `properties` is its content header, from the flags on.
 
     `jms_kind` is the number in `JMS_DESTINATION`, if that is an integer.
@@ -44,7 +44,7 @@ class Converted(NamedTuple):
     is_special: bool
 
 
-def to_record(message: bytes, find_sections: SectionFinder = layout.find_sections) -> Converted:
+def to_record(message: bytes, find_sections: SectionFinder = layout.find_sections) -> ConvertedMessage:
     """Raises the error with which a message is rejected: it is malformed, or too large outside its body."""
     sections = checked_sections(message, find_sections)
     original, body = layout.cut_body(message, sections)
@@ -79,7 +79,7 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
     flags = sum(0x8000 >> number for number, value in enumerate(values) if value)
     is_special = bool(user) or reply_queue == REPLY_TO or not _DIRECTIVES.isdisjoint(headers)
     properties = b"".join((flags.to_bytes(2), *filter(None, values)))
-    return Converted(_str(to), _str(subject), _jms_kind(annotations), properties, body, is_special)
+    return ConvertedMessage(_str(to), _str(subject), _jms_kind(annotations), properties, body, is_special)
 
 
 def checked_sections(message: bytes, find_sections: SectionFinder) -> Sections:

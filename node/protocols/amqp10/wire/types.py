@@ -96,9 +96,9 @@ class Array(list[Any]):
         self.descriptors = descriptors
 
 
-_DESCRIBED, _EMPTY_LIST, _WIDE = 0x00, 0x45, 0x10
+_DESCRIBED, _EMPTY_LIST, _WIDE_SIZE_BIT = 0x00, 0x45, 0x10
 _CONSTANTS: dict[int, Any] = {0x40: None, 0x41: True, 0x42: False, 0x43: Uint(0), 0x44: Ulong(0)}
-_FIXED: dict[int, tuple[type, struct.Struct]] = {
+_FIXED_WIDTH_TYPES: dict[int, tuple[type, struct.Struct]] = {
     code: (kind, struct.Struct(">" + layout))
     for code, kind, layout in (
         (0x50, Ubyte, "B"), (0x51, Byte, "b"), (0x52, Uint, "B"), (0x53, Ulong, "B"), (0x54, Int, "b"),
@@ -108,14 +108,23 @@ _FIXED: dict[int, tuple[type, struct.Struct]] = {
         (0x94, Decimal128, "16s"), (0x98, Uuid, "16s"),
     )
 }  # fmt: skip
-_NARROW: dict[type, int] = {bytes: 0xA0, str: 0xA1, Symbol: 0xA3, list: 0xC0, dict: 0xC1, Array: 0xE0}
-"""The codes with a size of one byte. With `_WIDE`, the size has four."""
-_SIZED = {code | wide: kind for kind, code in _NARROW.items() for wide in (0, _WIDE)}
+_NARROW_SIZE_CODES: dict[type, int] = {
+    bytes: 0xA0,
+    str: 0xA1,
+    Symbol: 0xA3,
+    list: 0xC0,
+    dict: 0xC1,
+    Array: 0xE0,
+}
+"""The codes with a size of one byte. With `_WIDE_SIZE_BIT`, the size has four."""
+_VARIABLE_WIDTH_TYPES = {
+    code | wide: kind for kind, code in _NARROW_SIZE_CODES.items() for wide in (0, _WIDE_SIZE_BIT)
+}
 _KINDS: dict[int, type] = {
     **{code: type(value) for code, value in _CONSTANTS.items()},
     _EMPTY_LIST: list,
-    **{code: kind for code, (kind, _) in _FIXED.items()},
-    **_SIZED,
+    **{code: kind for code, (kind, _) in _FIXED_WIDTH_TYPES.items()},
+    **_VARIABLE_WIDTH_TYPES,
 }
 _WIDEST = {kind: code for code, kind in sorted(_KINDS.items())}
 _SMALL: dict[type, tuple[int, range]] = {
@@ -150,7 +159,7 @@ class _Reader:
         code = self._code(end)
         if code != _DESCRIBED:
             return self._content(code, end, levels)
-        levels = _nested(levels)
+        levels = _descend_level(levels)
         return Described(self.value(end, levels), self.value(end, levels))
 
     def _code(self, end: int) -> int:
@@ -168,13 +177,13 @@ class _Reader:
         return self._data[start:stop]
 
     def _size(self, code: int, end: int) -> int:
-        return int.from_bytes(self._take(4, end)) if code & _WIDE else self._code(end)
+        return int.from_bytes(self._take(4, end)) if code & _WIDE_SIZE_BIT else self._code(end)
 
     def _content(self, code: int, end: int, levels: int) -> Any:
         if code in _CONSTANTS:
             return _CONSTANTS[code]
-        if code in _FIXED:
-            kind, layout = _FIXED[code]
+        if code in _FIXED_WIDTH_TYPES:
+            kind, layout = _FIXED_WIDTH_TYPES[code]
             (raw,) = layout.unpack(self._take(layout.size, end))
             if kind is bool and raw > 1:
                 raise DecodeError(f"{raw} is no boolean")
@@ -189,10 +198,10 @@ class _Reader:
             return kind(_text(self._take(size, end), "utf-8"))
         if self.offset + size > end:
             raise DecodeError(_CUT_SHORT)
-        return self._compound(code, self.offset + size, _nested(levels))
+        return self._compound(code, self.offset + size, _descend_level(levels))
 
     def _compound(self, code: int, end: int, levels: int) -> Any:
-        kind, count = _SIZED[code], self._size(code, end)
+        kind, count = _VARIABLE_WIDTH_TYPES[code], self._size(code, end)
         elements = (
             self._array(count, end, levels)
             if kind is Array
@@ -207,7 +216,7 @@ class _Reader:
             return Array(NoneType)
         descriptors = []
         while (code := self._code(end)) == _DESCRIBED:
-            levels = _nested(levels)
+            levels = _descend_level(levels)
             descriptors.append(self.value(end, levels))
         kind = _kind(code)
         if code <= _EMPTY_LIST:
@@ -223,7 +232,7 @@ def _kind(code: int) -> type:
     return _KINDS[code]
 
 
-def _nested(levels: int) -> int:
+def _descend_level(levels: int) -> int:
     if not levels:
         raise DecodeError(f"a value has more than {DEPTH_MAX} levels")
     return levels - 1
@@ -266,14 +275,14 @@ def encode(value: Any) -> bytes:
         code, small = _SMALL[kind]
         if small.start <= value < small.stop:
             return bytes((code, value & 0xFF))
-    if kind not in _NARROW:
+    if kind not in _NARROW_SIZE_CODES:
         return bytes((_WIDEST[kind],)) + _widest(kind, value)
     if kind is list and not value:
         return b"\x45"
     count, content = _CONTENTS[kind](value)
     head = (len(content),) if count is None else (len(content) + 1, count)
     if max(head) <= 0xFF:
-        return bytes((_NARROW[kind], *head)) + content
+        return bytes((_NARROW_SIZE_CODES[kind], *head)) + content
     return bytes((_WIDEST[kind],)) + _with_wide_size(count, content)
 
 
@@ -281,9 +290,9 @@ def _widest(kind: type, value: Any) -> bytes:
     """A value without its constructor, in the encoding that holds every value of the type."""
     if kind is NoneType:
         return b""
-    if kind in _NARROW:
+    if kind in _NARROW_SIZE_CODES:
         return _with_wide_size(*_CONTENTS[kind](value))
-    return _FIXED[_WIDEST[kind]][1].pack(value.encode("utf-32-be") if kind is Char else value)
+    return _FIXED_WIDTH_TYPES[_WIDEST[kind]][1].pack(value.encode("utf-32-be") if kind is Char else value)
 
 
 def _with_wide_size(count: int | None, content: bytes) -> bytes:

@@ -237,7 +237,7 @@ class Connection(ProtocolConnection[Event]):
             return False
         return length < 0 or len(data) <= start + length
 
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         if len(data) >= 2:
             handshake.check_start(data[:2])
         start, end = self._frame(data, offset, MQTT_CONNECT_BYTES_MAX)
@@ -378,7 +378,7 @@ class Connection(ProtocolConnection[Event]):
         self.lose()
         events.append(Closed(error.reason, error.text))
 
-    def _say_farewell(self, error: AmqpError | None) -> int:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
         assert isinstance(error, PacketError), error
         if self.state is LOGGING_IN:
             self._write_last(partial(packets.refusal, self.version, error.reason), error.text)

@@ -18,7 +18,7 @@ _BRIDGE: Final = 0x80
 _RESERVED, _CLEAN, _WILL, _WILL_QOS, _WILL_RETAIN, _PASSWORD, _USER = 0x01, 0x02, 0x04, 0x18, 0x20, 0x40, 0x80
 
 _HTTP = "the client speaks HTTP at a port for plain MQTT; WebSocket and the HTTP API have ports of their own"
-_STRANGERS: Final = {
+_OTHER_PROTOCOLS: Final = {
     b"AM": "the client speaks AMQP at a port for MQTT; connect it to the port for AMQP",
     b"\x16\x03": "the client speaks TLS at a port without it; connect it to the port for MQTT over TLS",
     **dict.fromkeys(
@@ -46,8 +46,8 @@ class Terms(NamedTuple):
 
 def check_start(start: bytes) -> None:
     """Raise unless a CONNECT may begin with these two bytes. Its flags are left to the caller."""
-    if start in _STRANGERS:
-        raise protocol_error(_STRANGERS[start])
+    if start in _OTHER_PROTOCOLS:
+        raise protocol_error(_OTHER_PROTOCOLS[start])
     if start[0] >> 4 != PacketType.CONNECT:
         raise protocol_error(f"the first packet is no CONNECT: it begins with 0x{start.hex()}")
 

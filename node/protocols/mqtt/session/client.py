@@ -4,7 +4,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Generator, Mapping
 from typing import Any, Final, TypeVar
 
-from node.broker.effects import AskedToLeave, Rejection
+from node.broker.effects import Rejection, TakeoverRequested
 from node.broker.topics.subscriptions import Subscription
 from node.errors import AmqpError, InternalError, ResourceError
 from node.protocols.mqtt.connection.connection import Connection
@@ -106,7 +106,7 @@ class MqttClient(ClientSession):
         """Send what waits: the client may have credit again."""
 
     @abstractmethod
-    def asked_to_leave(self, asked: AskedToLeave) -> None:
+    def on_takeover_requested(self, asked: TakeoverRequested) -> None:
         """Another connection waits for its session; see takeover.py."""
 
     def decided(self, check: Callable[[], T]) -> Generator[None, Any, T]:

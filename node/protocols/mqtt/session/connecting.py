@@ -77,7 +77,7 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
         and packet.will.delay_s
         and size_bytes > charges.SMALL_BYTES_MAX
     ):
-        session.context.memory.leave_behind(session, charge, key)
+        session.context.memory.keep_reserved(session, charge, key)
     return opened
 
 

@@ -13,7 +13,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from cluster.types import METADATA_GROUP, transient_group_of
-from node.broker.effects import Announced
+from node.broker.effects import PeerAnnouncement
 from node.broker.queues import commands
 from node.broker.queues.commands.internal import announce
 from node.broker.version import Behaviour
@@ -41,9 +41,9 @@ class RoutingBarrier:
         self._node = context.node
         self._requests = context.requests
         self._next_turn = next_turn
-        self._unsent: dict[tuple[str, int], _Question] = {}
-        self._sent: dict[int, _Question] = {}  # by number
-        self._routing: dict[Signal, str] = {}  # the batches that repeat a topic, with their vhosts
+        self._unsent_questions: dict[tuple[str, int], _Question] = {}
+        self._sent_questions: dict[int, _Question] = {}  # by number
+        self._batches_in_routing: dict[Signal, str] = {}  # the batches that repeat a topic, with their vhosts
         self._routed_count = 0
         self._synced: dict[int, int] = {}  # by shard, the `_routed_count` up to which it has the messages
 
@@ -53,8 +53,8 @@ class RoutingBarrier:
         """Wait until `group`, a shard or this node's own, has the predecessors of all values that are stored by now."""
         if not self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
             return
-        if (question := self._unsent.get((vhost, group))) is None:
-            question = self._unsent[vhost, group] = _Question()
+        if (question := self._unsent_questions.get((vhost, group))) is None:
+            question = self._unsent_questions[vhost, group] = _Question()
             self._requests.run(self._ask, vhost, group)
         yield from script.wait(question.answered, WAIT_MS_MAX)
 
@@ -62,25 +62,25 @@ class RoutingBarrier:
         try:
             yield from task.wait(self._next_turn)
         finally:
-            question = self._unsent.pop((vhost, group))
+            question = self._unsent_questions.pop((vhost, group))
         number = self._node.next_id()
-        question.awaited, self._sent[number] = self._nodes_in_reach(), question
+        question.awaited, self._sent_questions[number] = self._nodes_in_reach(), question
         try:
             for node in sorted(question.awaited):
                 self._send(node, number=number, vhost=vhost, group=group)
             yield from task.wait(question.answered, WAIT_MS_MAX)
         finally:
-            del self._sent[number]
+            del self._sent_questions[number]
 
     def follow_peers(self) -> None:
         """Wait no longer for those that are out of reach."""
-        for question in list(self._sent.values()):
-            self._strike(question, question.awaited - self._nodes_in_reach())
+        for question in list(self._sent_questions.values()):
+            self._stop_awaiting(question, question.awaited - self._nodes_in_reach())
 
     def _nodes_in_reach(self) -> set[int]:
         return {self._node.node_id, *self._node.reachable_peers()}
 
-    def _strike(self, question: _Question, nodes: set[int]) -> None:
+    def _stop_awaiting(self, question: _Question, nodes: set[int]) -> None:
         question.awaited -= nodes
         if not question.awaited:
             question.answered.fire()
@@ -92,21 +92,21 @@ class RoutingBarrier:
         """Encloses a batch with retained messages, from before it is stored until it is submitted to its groups."""
         routed = Signal()
         if repeats_topic:
-            self._routing[routed] = vhost
+            self._batches_in_routing[routed] = vhost
         try:
             yield
         finally:
             self._routed_count += 1
-            self._routing.pop(routed, None)
+            self._batches_in_routing.pop(routed, None)
             routed.fire()
 
     def _answer(self, task: Task, asker: int, number: int, vhost: str, group: int) -> Script:
         """A group applies a node's commands in order. So in the asker's own, the answer itself follows the messages."""
         node = self._node
-        for routed in [each for each, its_vhost in self._routing.items() if its_vhost == vhost]:
-            if routed in self._routing:
+        for routed in [each for each, its_vhost in self._batches_in_routing.items() if its_vhost == vhost]:
+            if routed in self._batches_in_routing:
                 yield from task.wait(routed, WAIT_MS_MAX)
-            if routed in self._routing:
+            if routed in self._batches_in_routing:
                 return  # nobody waits any more
         count = self._routed_count
         if (
@@ -121,14 +121,14 @@ class RoutingBarrier:
 
     # Between the nodes
 
-    def receive(self, effect: Announced) -> None:
+    def receive(self, effect: PeerAnnouncement) -> None:
         fields = json.loads(effect.payload)
         if "group" in fields:
             self._requests.run(
                 self._answer, effect.origin, fields["number"], fields["vhost"], fields["group"]
             )
-        elif (question := self._sent.get(fields["number"])) is not None:
-            self._strike(question, {effect.origin})
+        elif (question := self._sent_questions.get(fields["number"])) is not None:
+            self._stop_awaiting(question, {effect.origin})
 
     def _send(self, node: int, **fields: object) -> None:
         if self._node.has_group(group := transient_group_of(node)):

@@ -6,7 +6,7 @@ from collections.abc import Callable, Generator, Mapping
 from typing import Any, Final, Protocol
 
 from cluster.types import METADATA_GROUP, owner_of
-from node.broker.effects import Announced, AskedToLeave, Inbound, TakenOver
+from node.broker.effects import Inbound, PeerAnnouncement, TakenOver, TakeoverRequested
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.topics.subscriptions import Subscription
@@ -23,7 +23,7 @@ from node.session.context import SessionContext
 from node.session.frontend import Frontend
 from node.session.pending_requests import Script, Signal, Task
 from node.session.service import Service
-from node.session.topology.cohorts import Cohorts
+from node.session.topology.cohorts import RequestBatcher
 from node.session.worker import Worker
 
 SESSION_DELETED: Final = "an operator has deleted the session"
@@ -50,14 +50,14 @@ class SessionOwner(Protocol):
 
     def leave(self, refusal: Refusal) -> None: ...
 
-    def asked_to_leave(self, asked: AskedToLeave) -> None: ...
+    def on_takeover_requested(self, asked: TakeoverRequested) -> None: ...
 
 
 class RetainedReads:
     """Lets the reads of retained messages take turns, when very many clients subscribe at once."""
 
-    def __init__(self, cohorts: Cohorts) -> None:
-        self._cohorts = cohorts
+    def __init__(self, cohorts: RequestBatcher) -> None:
+        self._request_batcher = cohorts
         self._in_flight = 0
         self._answered = Signal()
 
@@ -70,7 +70,7 @@ class RetainedReads:
         """A read counts until its reply, also if its client has gone."""
         self._in_flight += 1
         try:
-            page = yield from self._cohorts.ask(task, shard, command)
+            page = yield from self._request_batcher.ask(task, shard, command)
         except Exception:
             self._end_read()
             raise
@@ -143,8 +143,8 @@ class MqttService(Service):
         self.routing_barrier = RoutingBarrier(context, self.next_turn)
         self._unready: defaultdict[int, Signal] = defaultdict(Signal)  # by group
         frontend.effect_handlers |= {
-            Announced: self._on_announced,
-            AskedToLeave: self._on_asked_to_leave,
+            PeerAnnouncement: self._on_announced,
+            TakeoverRequested: self._on_takeover_requested,
             Inbound: self.fan_out.receive,
             TakenOver: self._on_taken_over,
         }
@@ -204,13 +204,13 @@ class MqttService(Service):
     def on_proxy_restarted(self, group: int) -> None:
         self.interest.forget(owner_of(group))
 
-    def _on_announced(self, effect: Announced) -> None:
+    def _on_announced(self, effect: PeerAnnouncement) -> None:
         (self.routing_barrier if effect.payload.startswith(PAYLOAD_PREFIX) else self.interest).receive(effect)
 
-    def _on_asked_to_leave(self, effect: AskedToLeave) -> None:
+    def _on_takeover_requested(self, effect: TakeoverRequested) -> None:
         """If the connection is not here, its end is on the way to the shard."""
         if (session := self.sessions.get(effect.connection)) is not None:
-            session.asked_to_leave(effect)
+            session.on_takeover_requested(effect)
 
     def _on_taken_over(self, effect: TakenOver) -> None:
         if (session := self.sessions.get(effect.connection)) is not None:

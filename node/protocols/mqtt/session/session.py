@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, assert_never
 
 from cluster.types import METADATA_GROUP
-from node.broker.effects import AskedToLeave, SessionOpened
+from node.broker.effects import SessionOpened, TakeoverRequested
 from node.broker.queues import commands
 from node.broker.topics.subscriptions import Subscription
 from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing
@@ -218,7 +218,7 @@ class MqttSession(MqttClient):
                         self._submit(batch)
                         batch = None
             elif type(event) is Acks and event.kind is not PacketType.PUBREL:
-                self._acknowledged(event)
+                self._on_acks(event)
             elif not (type(event) is Acks and self.publishing.release_at_once(event.packet_ids)):
                 self._submit(batch)
                 batch = None
@@ -240,7 +240,7 @@ class MqttSession(MqttClient):
         self.charge(work.size_bytes)
         self.script.handle(work)
 
-    def _acknowledged(self, acks: Acks) -> None:
+    def _on_acks(self, acks: Acks) -> None:
         outbound = self.outbound
         credit = outbound.credit
         try:
@@ -343,8 +343,8 @@ class MqttSession(MqttClient):
 
     # The end
 
-    def asked_to_leave(self, asked: AskedToLeave) -> None:
-        if takeover.stays_for(self, asked):
+    def on_takeover_requested(self, asked: TakeoverRequested) -> None:
+        if takeover.refuses_takeover(self, asked):
             self.node.submit(self.home, commands.vouch(asked.origin, asked.newcomer))
         elif not self._is_asked_to_leave:
             self._is_asked_to_leave = True
@@ -353,7 +353,7 @@ class MqttSession(MqttClient):
     def _give_up(self) -> None:
         self.end()
         self._drop_requests()
-        self._free()
+        self._release_resources()
 
     def close(self, error: AmqpError, timeout_ms: int) -> None:
         is_stopping = timeout_ms == SHUTDOWN_RELEASE_TIMEOUT_MS
@@ -398,7 +398,7 @@ class MqttSession(MqttClient):
         if groups:
             self.requests.run(self._free_when_stored, groups, owner=self)
         else:
-            self._free()
+            self._release_resources()
 
     def _free_when_stored(self, task: Task, groups: list[int]) -> Script:
         for group in groups:
@@ -406,9 +406,9 @@ class MqttSession(MqttClient):
         with suppress(NoReply):
             for _ in groups:
                 yield
-        self._free()
+        self._release_resources()
 
-    def _free(self) -> None:
+    def _release_resources(self) -> None:
         """Give up all that the groups and this node hold for the connection."""
         subscriptions, self._subscriptions = self._subscriptions, None
         connecting.end_connection(self, subscriptions.first_unsent if subscriptions else 0)

@@ -9,7 +9,7 @@ session too, and at a deadline the newcomer takes it by force.
 from collections.abc import Callable, Generator
 from typing import Any, Final
 
-from node.broker.effects import AskedToLeave, Rejection
+from node.broker.effects import Rejection, TakeoverRequested
 from node.limits import RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import taken_over
@@ -19,7 +19,7 @@ QUICK_ATTEMPTS: Final = 3
 """Without a pause. An owner whose client has said DISCONNECT needs no more rounds than that."""
 QUIET_MS: Final = 50
 """An owner whose client has sent nothing for so long has read it all."""
-TALK_MS_MAX: Final = 500
+READ_OLD_OWNER_MS_MAX: Final = 500
 """An owner whose client goes on sending is read for so long."""
 BLOCKED_MS_MAX: Final = 3_000
 """One that back-pressure keeps from being read gets so long. Some devices wait only 4 s for CONNACK."""
@@ -33,7 +33,7 @@ Attempt = Callable[[bool], Generator[None, Any, object]]
 
 
 def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator[None, Any, object]:
-    """Returns the reply to the last `attempt(in_turn)`. It is `PRECEDED` only if the owner stays; see `stays_for`.
+    """Returns the reply to the last `attempt(in_turn)`. It is `PRECEDED` only if the owner `refuses_takeover`.
 
     A device that connects anew for each message may have several connections waiting. Those of a node keep their order.
     """
@@ -58,7 +58,7 @@ def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, objec
     successions, attempts = session.context.successions, 0
     with successions.arriving(session.id) as newcomer:
         while True:
-            if newcomer.is_vouched_for and session.has_hung_up:
+            if newcomer.is_predecessor_alive and session.has_hung_up:
                 return Rejection.PRECEDED
             reply = yield from attempt(successions.must_wait(newcomer, session.home))
             if reply is not Rejection.PRECEDED:
@@ -84,7 +84,7 @@ def accepted_ms(session: MqttClient) -> int:
 # The owner
 
 
-def stays_for(session: MqttClient, asked: AskedToLeave) -> bool:
+def refuses_takeover(session: MqttClient, asked: TakeoverRequested) -> bool:
     """A client that has hung up during a slow login must not throw out its own next connection."""
     is_leaving = session.has_hung_up or session.mqtt.closing
     return not is_leaving and 0 < asked.hung_up_accepted_ms < accepted_ms(session)
@@ -104,7 +104,7 @@ def step_down(task: Task, session: MqttClient, give_up: Callable[[], None]) -> S
         is_blocked |= session.read_count == read_count and session.context.timers.has_unread(session.conn)
         read_ms = now_ms if is_blocked else read_ms
         is_quiet = session.read_count == read_count and not is_blocked
-        if is_quiet or now_ms - read_ms >= TALK_MS_MAX or now_ms - asked_ms >= BLOCKED_MS_MAX:
+        if is_quiet or now_ms - read_ms >= READ_OLD_OWNER_MS_MAX or now_ms - asked_ms >= BLOCKED_MS_MAX:
             session.leave(taken_over())
     session.changed = session.changed or Signal()
     while session.uid and (left_ms := asked_ms + RELEASE_TIMEOUT_MS - node.now_ms()) > 0:

@@ -11,9 +11,9 @@ STRING_BYTES_MAX: Final = 0xFFFF
 VARINT_MAX: Final = (1 << 28) - 1
 
 _NONCHARACTERS = "".join(chr(plane << 16 | last) for plane in range(17) for last in (0xFFFE, 0xFFFF))
-_DISALLOWED = re.compile(f"[\x01-\x1f\x7f-\x9f\ufdd0-\ufdef{_NONCHARACTERS}]")
+_DISALLOWED_CHARACTERS = re.compile(f"[\x01-\x1f\x7f-\x9f\ufdd0-\ufdef{_NONCHARACTERS}]")
 """What a receiver may refuse (1.5.4). Some clients do, so a string with one of these would disconnect subscribers."""
-_ESCAPED = re.compile(f"{_DISALLOWED.pattern}|\ufeff")
+_ESCAPED_CHARACTERS = re.compile(f"{_DISALLOWED_CHARACTERS.pattern}|\ufeff")
 """The byte order mark is allowed, but paho-mqtt refuses it in a property."""
 
 
@@ -113,14 +113,14 @@ def decode_string(encoded: bytes, what: str) -> str:
 def decode_name(encoded: bytes, what: str) -> str:
     """A string without control characters and noncharacters: a topic, a filter, a client id or a user name."""
     text = decode_string(encoded, what)
-    if not text.isprintable() and (found := _DISALLOWED.search(text)):
+    if not text.isprintable() and (found := _DISALLOWED_CHARACTERS.search(text)):
         raise malformed(f"{what} contains U+{ord(found[0]):04X}")
     return text
 
 
 def escape_string(encoded: bytes) -> bytes:
     """Percent-encode what a client may refuse. A string that grows too long by it is cut at a character."""
-    escaped = _ESCAPED.sub(lambda found: quote(found[0]), encoded.decode()).encode()
+    escaped = _ESCAPED_CHARACTERS.sub(lambda found: quote(found[0]), encoded.decode()).encode()
     return escaped[:STRING_BYTES_MAX].decode(errors="ignore").encode()
 
 

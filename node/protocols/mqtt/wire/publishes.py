@@ -22,13 +22,13 @@ _EXPIRY, _SUBSCRIPTION_ID, _ALIAS = (
     bytes((each,)) for each in (MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS)
 )
 
-_latest: list[tuple[object, object, dict[Variant, Template]]] = [(None, None, {})]
+_template_cache: list[tuple[object, object, dict[Variant, Template]]] = [(None, None, {})]
 """The payloads and the header of the latest call of `shared_template`, with their templates."""
 
 
 def shared_template(header: Header, payloads: Sequence[bytes], variant: Variant) -> Template:
     """The same as `template`, but encoded only once while the calls name the same `payloads` object."""
-    latest_payloads, latest_header, templates = _latest[0]
+    latest_payloads, latest_header, templates = _template_cache[0]
     if latest_payloads is payloads and (latest_header is header or latest_header == header):
         found = templates.get(variant)
         if found is None:
@@ -37,7 +37,7 @@ def shared_template(header: Header, payloads: Sequence[bytes], variant: Variant)
                 templates[variant] = found
         return found
     found = template(header, payloads, variant)
-    _latest[0] = (payloads, header, {variant: found})
+    _template_cache[0] = (payloads, header, {variant: found})
     return found
 
 

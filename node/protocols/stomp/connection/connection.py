@@ -58,7 +58,7 @@ class Connection(ProtocolConnection[Event]):
     def is_bare_handshake(self, data: bytes) -> bool:
         return not data.partition(b"\0")[2].strip(b"\r\n")
 
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         frame = self._read_frame(data, skip_gap(data, offset), None, STOMP_HEAD_BYTES_MAX)
         if frame is None:
             return len(data)
@@ -183,7 +183,7 @@ class Connection(ProtocolConnection[Event]):
             self.send([error_frame(self._error, receipt, self.agreement.version)])
         self.lose()
 
-    def _say_farewell(self, error: AmqpError | None) -> int:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
         assert error is not None, "`finish` answers a DISCONNECT"
         self.send([error_frame(error, None, self.agreement.version)])
         return 0

@@ -68,7 +68,7 @@ Action = (
 """An error is an action too, so that the frames before it take effect first."""
 
 
-class Step(NamedTuple):
+class FrameAction(NamedTuple):
     """The method of a `Request`. When it is done, its numbers are confirmed. The last is that of its own frame."""
 
     action: Action

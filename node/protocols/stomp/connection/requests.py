@@ -21,9 +21,9 @@ from node.protocols.stomp.connection.events import (
     Commit,
     Events,
     Extend,
+    FrameAction,
     OpenTempQueue,
     SendDetails,
-    Step,
     Subscribe,
     Unsubscribe,
 )
@@ -76,7 +76,7 @@ class Requests:
         """Returns the number of the last receipt."""
         first_seq = self._receipts.add(list(receipts))
         last_seq = first_seq + len(receipts) - 1
-        self.events.append(Request(self._channel, Step(action, first_seq, last_seq)))
+        self.events.append(Request(self._channel, FrameAction(action, first_seq, last_seq)))
         return last_seq
 
     def publish(self, sends: Sends) -> None:

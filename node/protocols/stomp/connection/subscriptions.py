@@ -37,18 +37,18 @@ class Subscription:
 class Subscriptions:
     """One that has ended stays in `by_prefix` until its messages are settled."""
 
-    __slots__ = ("_opened", "_session_id", "_version", "by_prefix")
+    __slots__ = ("_opened_count", "_session_id", "_version", "by_prefix")
 
     def __init__(self, session_id: str, version: str) -> None:
         self._session_id = session_id.encode()
         self._version = version
-        self._opened = 0
+        self._opened_count = 0
         self.by_prefix: dict[bytes, Subscription] = {}
 
     def open(self, tag: str, subscription_id: bytes | None, mode: AckMode) -> bytes:
         """Returns its prefix."""
-        self._opened += 1
-        unique = b"%b-%d" % (self._session_id, self._opened)
+        self._opened_count += 1
+        unique = b"%b-%d" % (self._session_id, self._opened_count)
         prefix = ID_SEPARATOR.join((tag.encode(), unique, b""))
         template = template_of(self._version, subscription_id, prefix, needs_ack=mode is not AckMode.AUTO)
         self.by_prefix[prefix] = Subscription(subscription_id, mode, template)

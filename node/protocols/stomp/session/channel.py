@@ -14,9 +14,9 @@ from node.protocols.stomp.connection.events import (
     Abort,
     Commit,
     Extend,
+    FrameAction,
     OpenTempQueue,
     SendDetails,
-    Step,
     Subscribe,
     Unsubscribe,
 )
@@ -51,7 +51,7 @@ class StompChannel(ClientChannel):
     """
 
     __slots__ = (
-        "_declared", "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "subscriptions",
+        "_declared_destinations", "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "subscriptions",
         "transactions",
     )  # fmt: skip
 
@@ -64,7 +64,7 @@ class StompChannel(ClientChannel):
         subscriptions: Subscriptions,
         *,
         prefetch: int,
-        start: Callable[["StompChannel", Step], None],
+        start: Callable[["StompChannel", FrameAction], None],
         leave: Callable[[], None],
         on_end: Callable[[ClientChannel], None],
     ) -> None:
@@ -76,7 +76,7 @@ class StompChannel(ClientChannel):
         self.transactions: dict[bytes, Transaction] = {}
         self._seq = 0  # of the running event, for `Connection.blame`
         self._receipt_bytes = 0
-        self._declared: set[bytes] = set()  # the destinations of its SENDs that name a queue
+        self._declared_destinations: set[bytes] = set()  # the destinations of its SENDs that name a queue
 
     # Events
 
@@ -99,7 +99,7 @@ class StompChannel(ClientChannel):
             args
             for args in burst.details.queues
             if (record := find(vhost, args[2:-1].decode())) is None
-            or (args not in self._declared and self._needs_renewal(args, record))
+            or (args not in self._declared_destinations and self._needs_renewal(args, record))
         }
         return next((at for at, run in enumerate(burst.runs) if run[0] in missing), None) if missing else None
 
@@ -110,9 +110,9 @@ class StompChannel(ClientChannel):
         return bool(record.settings.expires_ms)
 
     def _remember(self, args: bytes) -> None:
-        if len(self._declared) >= DECLARED_MAX:
-            self._declared.clear()
-        self._declared.add(args)
+        if len(self._declared_destinations) >= DECLARED_MAX:
+            self._declared_destinations.clear()
+        self._declared_destinations.add(args)
 
     def _declare_within(self, burst: Publish, at: int) -> Script:
         """Publish the runs before `at`, and declare the queue of that one. The rest is the next event."""
@@ -133,15 +133,15 @@ class StompChannel(ClientChannel):
         match event:
             case Publish(details=SendDetails(queues, name)):
                 return EVENT_BYTES + sum(map(_size_of, queues.values())) + len(name or b"")
-            case Request(method=Step(Subscribe(frame) | Unsubscribe(frame))):
+            case Request(method=FrameAction(Subscribe(frame) | Unsubscribe(frame))):
                 return EVENT_BYTES + _size_of(frame.headers)
-            case Request(method=Step(Extend(text) | Commit(text) | Abort(text) | OpenTempQueue(text))):
+            case Request(method=FrameAction(Extend(text) | Commit(text) | Abort(text) | OpenTempQueue(text))):
                 return EVENT_BYTES + len(text)
         return EVENT_BYTES
 
     # Answers
 
-    def done(self, step: Step) -> None:
+    def done(self, step: FrameAction) -> None:
         self.wire.confirm([(step.first_seq, step.last_seq)])
         self.session.touch()
         self.charge_receipts()
@@ -190,7 +190,7 @@ class StompChannel(ClientChannel):
             holders |= subscription.unacked.consumers()
         for event in self._waiting:
             match event:
-                case Request(method=Step(Commit(_, settled))):
+                case Request(method=FrameAction(Commit(_, settled))):
                     holders.update(holder for each in settled for holder, _, _ in each.deliveries)
         return holders
 

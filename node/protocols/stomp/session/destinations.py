@@ -101,14 +101,14 @@ def _arguments(headers: Headers) -> Table:
         text_of(name): value.strip() for name, value in headers.items() if text_of(name) in QUEUE_ARGUMENTS
     }
     return {
-        name: typed(text)
+        name: parse_field_value(text)
         if name == UNIQUE or QUEUE_ARGUMENTS[name].check(text_of(text), texts)
         else text_of(text)
         for name, text in texts.items()
     }
 
 
-def typed(text: bytes) -> FieldValue:
+def parse_field_value(text: bytes) -> FieldValue:
     if (number := natural(text.removeprefix(b"-"))) is not None:
         return Long(-number if text.startswith(b"-") else number)
     return text.lower() == b"true" if text.lower() in (b"true", b"false") else text.decode(errors="replace")

@@ -10,8 +10,8 @@ from node.protocols.stomp.connection.events import (
     Commit,
     Disconnect,
     Extend,
+    FrameAction,
     OpenTempQueue,
-    Step,
     Subscribe,
     Unsubscribe,
 )
@@ -22,7 +22,7 @@ from node.session.channels.transaction import Transaction
 from node.session.pending_requests import Script, Task
 
 
-def start(channel: StompChannel, step: Step) -> None:
+def start(channel: StompChannel, step: FrameAction) -> None:
     match step.action:
         case AmqpError() as error:
             channel.fail(error)
@@ -37,7 +37,7 @@ def start(channel: StompChannel, step: Step) -> None:
 
 def _execute(
     channel: StompChannel,
-    step: Step,
+    step: FrameAction,
     action: Subscribe | Unsubscribe | OpenTempQueue | Extend | Commit | Abort,
 ) -> Script:
     transactions = channel.transactions
@@ -64,7 +64,7 @@ def _execute(
     channel.done(step)
 
 
-def _await_settled(task: Task, channel: StompChannel, step: Step, group: int) -> Script:
+def _await_settled(task: Task, channel: StompChannel, step: FrameAction, group: int) -> Script:
     """It runs beside the later frames, so a receipt on each ACK does not cost a round each."""
     channel.in_flight += 1
     channel.session.context.consumers.submit_settlements(group)

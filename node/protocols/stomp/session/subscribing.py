@@ -14,10 +14,10 @@ from node.protocols.stomp.session.destinations import (
     check_declarable,
     durable_queue_name,
     is_durable,
+    parse_field_value,
     path_of,
     shared_queue,
     subscription_queue,
-    typed,
 )
 from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted
 from node.protocols.stomp.wire.frames import Frame, Headers, natural, number_in
@@ -153,7 +153,7 @@ def _consumer_arguments(headers: Headers) -> Table:
     for name, value in headers.items():
         match name:
             case b"x-priority" | b"x-consumer-timeout" | b"x-stream-match-unfiltered":
-                arguments[name.decode()] = typed(value)
+                arguments[name.decode()] = parse_field_value(value)
             case b"x-stream-offset":
                 arguments[name.decode()] = _offset(value)
             case b"x-stream-consumer":

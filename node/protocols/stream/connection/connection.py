@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from node.connection.lifecycle import (
     CLOSING,
-    ENDED,
+    ENDED_STATES,
     HANDSHAKE,
     LOGGING_IN,
     OPEN,
@@ -28,8 +28,8 @@ from node.limits import INITIAL_FRAME_MAX_BYTES, NAME_BYTES_MAX, SILENT_CLOSE_MS
 from node.message.channel_events import ChannelEvent
 from node.protocols.stream.connection import handshake
 from node.protocols.stream.connection.events import RenewLogin
-from node.protocols.stream.connection.handle import Shared
-from node.protocols.stream.connection.handshake import TRANSITIONS, Step
+from node.protocols.stream.connection.handle import SharedConnectionState
+from node.protocols.stream.connection.handshake import TRANSITIONS, HandshakeState
 from node.protocols.stream.connection.publisher import Publisher
 from node.protocols.stream.connection.subscription import IDS, Subscription
 from node.protocols.stream.connection.unpacking import Steps, Unpacker
@@ -57,7 +57,7 @@ class Connection(ProtocolConnection[Event]):
     """The session sets `certified_user` at once, and `user` at the login."""
 
     __slots__ = (
-        "_options", "_owed", "_shared", "_step", "_steps", "_steps_bytes", "_unpacker", "certified_user",
+        "_options", "_pending_request", "_shared", "_step", "_steps", "_steps_bytes", "_unpacker", "certified_user",
         "client_properties", "heartbeat_s", "mechanism", "publishers", "subscriptions", "user",
     )  # fmt: skip
 
@@ -68,10 +68,10 @@ class Connection(ProtocolConnection[Event]):
         self._options = options
         self.publishers: dict[int, Publisher] = {}
         self.subscriptions: dict[int, Subscription] = {}
-        self._shared: Shared[OwnEvent] = Shared(self._chunks, options.frame_max)
+        self._shared: SharedConnectionState[OwnEvent] = SharedConnectionState(self._chunks, options.frame_max)
         self._gathered = self._shared.gathered
-        self._step = Step.PROPERTIES
-        self._owed: Any = None  # the step of the login or the Close that the farewell answers
+        self._step = HandshakeState.PROPERTIES
+        self._pending_request: Any = None  # the step of the login or the Close that the farewell answers
         self._unpacker = Unpacker()
         self._steps: Steps | None = None  # of the frame that is being unpacked
         self._steps_bytes = 0  # of that frame
@@ -106,14 +106,14 @@ class Connection(ProtocolConnection[Event]):
 
     # The handshake
 
-    def _shake_hands(self, data: bytes, offset: int, events: Events) -> int:
+    def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         end = self._frame_end(data, offset, INITIAL_FRAME_MAX_BYTES)
         if not end:
             return len(data)
         _, key, version = HEAD.unpack_from(data, offset)
         request, _ = requests.parse(key, version, data[offset + HEAD.size : end])
         if isinstance(request, requests.Close):
-            self._owed, self.client_closes_first = request, True
+            self._pending_request, self.client_closes_first = request, True
             self._leave(None, events)
         elif type(request) in TRANSITIONS[self._step]:
             self._step = TRANSITIONS[self._step][type(request)]
@@ -130,7 +130,7 @@ class Connection(ProtocolConnection[Event]):
             case requests.SaslHandshake():
                 self.answer(request, Code.OK, handshake.mechanisms(self._options, self.certified_user))
             case requests.SaslAuthenticate():
-                self._owed = request._replace(response=b"")
+                self._pending_request = request._replace(response=b"")
                 login = handshake.login_of(request, self._options, self.certified_user)
                 self.mechanism = login.mechanism
                 self._enter(LOGGING_IN)
@@ -140,22 +140,22 @@ class Connection(ProtocolConnection[Event]):
                 self.heartbeat_s = request.heartbeat_s
                 self._heartbeats.begin(1000 * self.heartbeat_s, self.now_ms, send_ms=1000 * self.heartbeat_s)
             case requests.Open():
-                self._owed = request
+                self._pending_request = request
                 self._enter(LOGGING_IN)
                 events.append(request)
 
     def accept_login(self) -> None:
         self._enter(HANDSHAKE)
-        self._answer_owed(Code.OK)
+        self._answer_pending_request(Code.OK)
         self._chunks.append(frames.tune(self._options.frame_max, self._options.heartbeat_s))
 
     def accept_open(self, host: str, port: int) -> None:
         """The address is the one that Metadata will name."""
         self._enter(OPEN)
-        self._answer_owed(Code.OK, {"advertised_host": host, "advertised_port": str(port)})
+        self._answer_pending_request(Code.OK, {"advertised_host": host, "advertised_port": str(port)})
 
-    def _answer_owed(self, code: Code, value: object = None) -> None:
-        request, self._owed = self._owed, None
+    def _answer_pending_request(self, code: Code, value: object = None) -> None:
+        request, self._pending_request = self._pending_request, None
         self._shared.send(code, frames.response(request, code, value))
 
     # Input
@@ -260,7 +260,7 @@ class Connection(ProtocolConnection[Event]):
             case requests.SaslAuthenticate():
                 self._renew(request)
             case requests.Close():
-                self._owed, self.client_closes_first = request, True
+                self._pending_request, self.client_closes_first = request, True
                 self._leave(None, shared.events)
             case requests.PeerProperties() | requests.SaslHandshake() | requests.Tune() | requests.Open():
                 raise FrameError(f"{type(request).__name__} may not come on an open connection")
@@ -329,7 +329,7 @@ class Connection(ProtocolConnection[Event]):
         if len(frame) > self.frame_max:
             code = Code.FRAME_TOO_LARGE
             frame = frames.response(request, code)
-        if self.state not in ENDED:
+        if self.state not in ENDED_STATES:
             self._shared.send(code, frame)
 
     def answer_metadata(
@@ -340,7 +340,7 @@ class Connection(ProtocolConnection[Event]):
         if len(frame) > self.frame_max:
             text = f"the answer to Metadata has more than {self.frame_max} bytes: ask for fewer streams"
             self._leave(FrameTooLarge(text), self._shared.events)
-        elif self.state not in ENDED:
+        elif self.state not in ENDED_STATES:
             self._chunks.append(frame)
 
     def renewed(self, event: RenewLogin, error: AmqpError | None) -> None:
@@ -354,14 +354,16 @@ class Connection(ProtocolConnection[Event]):
 
     # The end
 
-    def _say_farewell(self, error: AmqpError | None) -> int:
+    def _write_close_frames(self, error: AmqpError | None) -> int:
         """Not every client answers Close or hangs up, so the node waits only until it can have been read."""
         self._write_gathered()
-        if self._owed is not None:
-            self._answer_owed(Code.OK if self.client_closes_first else _refusal_of(self._owed, error))
+        if self._pending_request is not None:
+            self._answer_pending_request(
+                Code.OK if self.client_closes_first else _refusal_of(self._pending_request, error)
+            )
         elif error is not None and not isinstance(error, _RECOVERABLE):
             self._shared.send(code_of(error), frames.close(code_of(error), error.reply_text))
-            return SILENT_CLOSE_MS if self._step is Step.DONE else 0
+            return SILENT_CLOSE_MS if self._step is HandshakeState.DONE else 0
         elif isinstance(error, InternalError):
             self._shared.errors[Code.INTERNAL_ERROR] += 1
         return 0

@@ -20,11 +20,11 @@ class EntryRefused(NamedTuple):
     error: AmqpError
 
 
-class Credited(NamedTuple):
+class CreditGranted(NamedTuple):
     """The method of a `Request`: the credit of the subscription has grown."""
 
 
-CREDITED: Final = Credited()
+CREDIT_GRANTED: Final = CreditGranted()
 
 
 class UpdateAnswered(NamedTuple):

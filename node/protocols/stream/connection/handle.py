@@ -9,10 +9,10 @@ from node.message.channel_events import ChannelClosed, ChannelClosing, ChannelEv
 from node.protocols.stream.wire import frames
 from node.protocols.stream.wire.codes import Code, code_of
 
-Own = TypeVar("Own")
+EventT = TypeVar("EventT")
 
 
-class Shared(Generic[Own]):
+class SharedConnectionState(Generic[EventT]):
     """The part of a connection that its handles use.
 
     Attributes:
@@ -41,7 +41,7 @@ class Shared(Generic[Own]):
         self.chunks = chunks
         self.frame_max = frame_max
         self.handles: dict[Handle, None] = {}
-        self.events: EventsOf[Own | ChannelEvent] = []
+        self.events: EventsOf[EventT | ChannelEvent] = []
         self.gathered: dict[Handle, None] = {}
         self.deliver_version = 1
         self.held_bytes = self.updates = 0
@@ -63,7 +63,9 @@ class Handle:
 
     __slots__ = ("_closing", "_opening", "_shared", "_table", "is_ended", "number", "session", "stream")
 
-    def __init__(self, shared: Shared[Any], table: dict[int, Any], number: int, opening: Any) -> None:
+    def __init__(
+        self, shared: SharedConnectionState[Any], table: dict[int, Any], number: int, opening: Any
+    ) -> None:
         self._shared = shared
         self._table = table
         self._opening = opening  # None: it is answered

@@ -12,7 +12,7 @@ from node.protocols.stream.wire.codes import Code, StreamError
 PLAIN, EXTERNAL = "PLAIN", "EXTERNAL"
 
 
-class Step(Enum):
+class HandshakeState(Enum):
     """What the client must send next. It may skip the first two."""
 
     PROPERTIES = auto()
@@ -23,16 +23,19 @@ class Step(Enum):
     DONE = auto()
 
 
-TRANSITIONS: Final[dict[Step, dict[type, Step]]] = {
-    Step.PROPERTIES: {
-        requests.PeerProperties: Step.MECHANISMS,
-        requests.SaslHandshake: Step.CREDENTIALS,
-        requests.SaslAuthenticate: Step.TUNE,
+TRANSITIONS: Final[dict[HandshakeState, dict[type, HandshakeState]]] = {
+    HandshakeState.PROPERTIES: {
+        requests.PeerProperties: HandshakeState.MECHANISMS,
+        requests.SaslHandshake: HandshakeState.CREDENTIALS,
+        requests.SaslAuthenticate: HandshakeState.TUNE,
     },
-    Step.MECHANISMS: {requests.SaslHandshake: Step.CREDENTIALS, requests.SaslAuthenticate: Step.TUNE},
-    Step.CREDENTIALS: {requests.SaslAuthenticate: Step.TUNE},
-    Step.TUNE: {requests.Tune: Step.OPEN},
-    Step.OPEN: {requests.Open: Step.DONE},
+    HandshakeState.MECHANISMS: {
+        requests.SaslHandshake: HandshakeState.CREDENTIALS,
+        requests.SaslAuthenticate: HandshakeState.TUNE,
+    },
+    HandshakeState.CREDENTIALS: {requests.SaslAuthenticate: HandshakeState.TUNE},
+    HandshakeState.TUNE: {requests.Tune: HandshakeState.OPEN},
+    HandshakeState.OPEN: {requests.Open: HandshakeState.DONE},
 }
 
 

@@ -13,7 +13,7 @@ from node.message.channel_events import Publish, Request
 from node.message.field_types import encode_shortstr
 from node.message.published_run import MANDATORY_FLAG, PublishedRun
 from node.protocols.stream.connection.events import EntryRefused
-from node.protocols.stream.connection.handle import Handle, Shared
+from node.protocols.stream.connection.handle import Handle, SharedConnectionState
 from node.protocols.stream.wire import frames
 from node.protocols.stream.wire.codes import Code, code_of
 from node.protocols.stream.wire.frames import ID_BYTES
@@ -56,7 +56,7 @@ class Publisher(Handle):
 
     def __init__(
         self,
-        shared: Shared[Any],
+        shared: SharedConnectionState[Any],
         table: dict[int, Any],
         request: DeclarePublisher,
         *,
@@ -96,7 +96,7 @@ class Publisher(Handle):
             self._has_refused = True
             self._shared.events.append(Request(self, EntryRefused(error)))
 
-    def turn_away(self, ids: bytes) -> None:
+    def reject_entries(self, ids: bytes) -> None:
         """Answer the entries of a frame that were not unpacked yet when it ended."""
         shared = self._shared
         shared.send(

@@ -4,8 +4,8 @@ from collections import deque
 from typing import Any, Final
 
 from node.message.channel_events import Request
-from node.protocols.stream.connection.events import CREDITED, UpdateAnswered
-from node.protocols.stream.connection.handle import Handle, Shared
+from node.protocols.stream.connection.events import CREDIT_GRANTED, UpdateAnswered
+from node.protocols.stream.connection.handle import Handle, SharedConnectionState
 from node.protocols.stream.wire import frames
 from node.protocols.stream.wire.codec import chunk_crc, chunk_entries
 from node.protocols.stream.wire.frames import CHUNK_MESSAGES_MAX, DELIVER_HEAD_BYTES
@@ -25,16 +25,16 @@ class Subscription(Handle):
         oversized: the offset of the last message that exceeded the frame size, if there was one.
     """
 
-    __slots__ = ("_asked", "_held", "_update_id", "credit", "oversized", "request")
+    __slots__ = ("_held_frames", "_pending_update_is_active", "_update_id", "credit", "oversized", "request")
 
-    def __init__(self, shared: Shared[Any], table: dict[int, Any], request: Subscribe) -> None:
+    def __init__(self, shared: SharedConnectionState[Any], table: dict[int, Any], request: Subscribe) -> None:
         super().__init__(shared, table, request.subscription_id, request)
         self.request = request
         self.credit = request.credit
-        self._held: deque[tuple[bytes, bytes]] = deque()  # the head of each frame, and its entries
+        self._held_frames: deque[tuple[bytes, bytes]] = deque()  # the head of each frame, and its entries
         self.oversized: int | None = None
         self._update_id = 0
-        self._asked: bool | None = None  # what the open ConsumerUpdate says
+        self._pending_update_is_active: bool | None = None  # what the open ConsumerUpdate says
 
     def send_records(
         self,
@@ -74,7 +74,7 @@ class Subscription(Handle):
                 self.credit -= 1
                 shared.chunks += head, entries
             else:
-                self._held.append((head, entries))
+                self._held_frames.append((head, entries))
                 shared.held_bytes += frame_bytes
             size_bytes += frame_bytes
             first_offset += taken
@@ -84,11 +84,11 @@ class Subscription(Handle):
     def add_credit(self, chunks: int) -> None:
         shared = self._shared
         self.credit += chunks
-        while self._held and self.credit:
+        while self._held_frames and self.credit:
             self.credit -= 1
-            shared.held_bytes -= sum(map(len, self._held[0]))
-            shared.chunks += self._held.popleft()
-        shared.events.append(Request(self, CREDITED))
+            shared.held_bytes -= sum(map(len, self._held_frames[0]))
+            shared.chunks += self._held_frames.popleft()
+        shared.events.append(Request(self, CREDIT_GRANTED))
 
     def send_update(self, is_active: bool) -> None:
         """Send ConsumerUpdate. A member that becomes inactive gets no more of its held chunks."""
@@ -97,13 +97,18 @@ class Subscription(Handle):
         self.accept()
         self._drop_held()
         self._shared.updates += 1
-        self._asked, self._update_id = is_active, self._shared.updates * IDS % _CORRELATION_IDS + self.number
+        self._pending_update_is_active, self._update_id = (
+            is_active,
+            self._shared.updates * IDS % _CORRELATION_IDS + self.number,
+        )
         self._shared.chunks.append(frames.consumer_update(self._update_id, self.number, is_active=is_active))
 
     def receive_answer(self, answer: ConsumerUpdateResponse) -> None:
-        if self._asked is not None and answer.correlation_id == self._update_id:
-            self._shared.events.append(Request(self, UpdateAnswered(self._asked, answer.start)))
-            self._asked = None
+        if self._pending_update_is_active is not None and answer.correlation_id == self._update_id:
+            self._shared.events.append(
+                Request(self, UpdateAnswered(self._pending_update_is_active, answer.start))
+            )
+            self._pending_update_is_active = None
 
     def leave(self, closing: Any) -> None:
         super().leave(closing)
@@ -115,5 +120,5 @@ class Subscription(Handle):
         self._drop_held()
 
     def _drop_held(self) -> None:
-        self._shared.held_bytes -= sum([len(head) + len(entries) for head, entries in self._held])
-        self._held.clear()
+        self._shared.held_bytes -= sum([len(head) + len(entries) for head, entries in self._held_frames])
+        self._held_frames.clear()

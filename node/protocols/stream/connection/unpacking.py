@@ -62,7 +62,7 @@ class Unpacker:
                     publisher.refuse(entry.packed_id, error)
                     error.drop_traceback()
                 if publisher.is_ended:  # during a wait, before which all earlier entries were emitted
-                    publisher.turn_away(b"".join([each.packed_id for each in (entry, *entries)]))
+                    publisher.reject_entries(b"".join([each.packed_id for each in (entry, *entries)]))
                     return
                 if self.work_bytes > STEP_BYTES:
                     burst.emit()

@@ -46,16 +46,16 @@ class PublisherChannel(StreamChannel):
 
     def _watch(self, record: QueueRecord) -> None:
         if self.session.node.metadata.topology.queue_by_uid(record.uid) is None:
-            raise self._gone()
+            raise self._stream_deleted_error()
         self.uid = record.uid
         self.session.context.counters.stream_publishers += 1
         self.session.context.queue_watchers.add(record.uid, self._on_deleted)
 
-    def _gone(self) -> NotFound:
+    def _stream_deleted_error(self) -> NotFound:
         return NotFound(f"stream '{self.wire.stream}' in vhost '{self.session.vhost}' is deleted")
 
     def _on_deleted(self) -> None:
-        self.fail(self._gone())
+        self.fail(self._stream_deleted_error())
 
     def _dispatch(self, event: ChannelEvent) -> None:
         if type(event) is Publish and isinstance(self.numbering, NamedPublisher):
@@ -68,10 +68,10 @@ class PublisherChannel(StreamChannel):
             super().confirm(ranges)
             return
         for first, last in ranges:
-            self.refused(first, last, self._gone())
+            self.refused(first, last, self._stream_deleted_error())
 
     def unroutable(self, first_seq: int, last_seq: int) -> None:
-        self.refused(first_seq, last_seq, self._gone())
+        self.refused(first_seq, last_seq, self._stream_deleted_error())
 
     def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
         if self.is_silenced:

@@ -17,7 +17,7 @@ from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script, Signal
 
 
-class Passage:
+class RequestBarrier:
     """A place among the requests. `is_passed`: all before it are executed."""
 
     __slots__ = ("is_passed", "passed")
@@ -30,7 +30,7 @@ class Passage:
             yield from channel.wait(self.passed)
 
 
-Executed = requests.StoreOffset | requests.Metadata | requests.Query
+ExecutableRequest = requests.StoreOffset | requests.Metadata | requests.Query
 
 
 class _Unseen:
@@ -61,22 +61,22 @@ class RequestChannel(StreamChannel):
         super().__init__(session, _Unseen(), RequestChannel._begin, on_end)
         self._address = address
 
-    def add(self, request: Executed | Passage) -> None:
+    def add(self, request: ExecutableRequest | RequestBarrier) -> None:
         self.handle(Request(self.wire, request))
 
-    def passage(self) -> Passage:
+    def passage(self) -> RequestBarrier:
         """For another channel, which must wait for the requests that have come so far."""
-        self.add(passage := Passage())
+        self.add(passage := RequestBarrier())
         return passage
 
-    def _begin(self, request: Executed | Passage) -> None:
-        if isinstance(request, Passage):
+    def _begin(self, request: ExecutableRequest | RequestBarrier) -> None:
+        if isinstance(request, RequestBarrier):
             request.is_passed = True
             request.passed.fire()
         else:
             self.run(self._execute(request))
 
-    def _execute(self, request: Executed) -> Script:
+    def _execute(self, request: ExecutableRequest) -> Script:
         try:
             if isinstance(request, requests.StoreOffset):
                 yield from streams.store_offset(self, request)

@@ -7,10 +7,10 @@ from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.errors import NotFound, PreconditionFailed
 from node.message.channel_events import Request
-from node.protocols.stream.connection.events import Credited, UpdateAnswered
+from node.protocols.stream.connection.events import CreditGranted, UpdateAnswered
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.session.channel import StreamChannel
-from node.protocols.stream.session.requests import Passage, RequestChannel
+from node.protocols.stream.session.requests import RequestBarrier, RequestChannel
 from node.protocols.stream.session.streams import seek_of
 from node.protocols.stream.session.super_streams import index_of
 from node.protocols.stream.wire.codes import Code, StreamError
@@ -89,14 +89,14 @@ class SubscriptionChannel(StreamChannel):
         if self._is_member:
             self.handle(Request(self.wire, requests.passage()))
 
-    def _execute(self, request: Credited | UpdateAnswered | Passage) -> None:
+    def _execute(self, request: CreditGranted | UpdateAnswered | RequestBarrier) -> None:
         assert self.reader is not None, "requests wait for `begin`"
         match request:
-            case Credited():
+            case CreditGranted():
                 self.reader.flush()
             case UpdateAnswered(_, start):
-                self.reader.answer_turn(None if start.kind is OffsetKind.NONE else seek_of(start))
-            case Passage():
+                self.reader.answer_activation(None if start.kind is OffsetKind.NONE else seek_of(start))
+            case RequestBarrier():
                 self.run(request.awaited_by(self))
             case _:
                 assert_never(request)
@@ -124,7 +124,7 @@ class SubscriptionChannel(StreamChannel):
         self.count_output(size_bytes)
         self.count_held()
 
-    def ask_turn(self, reader: ChunkReader, *, is_active: bool) -> None:  # noqa: ARG002 - it has only one
+    def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:  # noqa: ARG002 - it has only one
         self.wire.send_update(is_active=is_active)
         self.session.touch()
         self.count_held()

@@ -25,7 +25,7 @@ from node.session.topology.lookup import await_metadata
 ARGUMENT: Final = "x-super-stream"
 ORDER: Final = "x-stream-partition-order"
 PARTITIONS_MAX: Final = 1_000
-UNORDERED: Final = 1 << 31
+DEFAULT_PARTITION_ORDER: Final = 1 << 31
 """The order of a binding that names none. It comes last."""
 
 
@@ -39,10 +39,12 @@ def partitions_of(session: ClientSession, name: str) -> list[Partition]:
     """In their order, by the local metadata. Whoever makes a super stream over AMQP may give the order as text."""
     found = []
     for binding in session.node.metadata.topology.bindings_from(session.vhost, name).values():
-        record, order = binding.destination.record, UNORDERED
+        record, order = binding.destination.record, DEFAULT_PARTITION_ORDER
         if isinstance(record, QueueRecord) and record.settings.is_stream:
             with suppress(ValueError):
-                order = min(max(int(str(decode_table(binding.arguments).get(ORDER))), 0), UNORDERED)
+                order = min(
+                    max(int(str(decode_table(binding.arguments).get(ORDER))), 0), DEFAULT_PARTITION_ORDER
+                )
             found.append(Partition(order, record.name, binding.routing_key))
     return sorted(found)
 
@@ -52,13 +54,13 @@ def index_of(channel: ClientChannel, name: str, stream: str) -> Generator[None, 
     yield from await_metadata(channel)
     for position, partition in enumerate(partitions_of(channel.session, name)):
         if partition.stream == stream:
-            return position if partition.order == UNORDERED else partition.order
+            return position if partition.order == DEFAULT_PARTITION_ORDER else partition.order
     return -1
 
 
 def create(channel: ClientChannel, request: requests.CreateSuperStream) -> Answer:
     session, name = channel.session, request.name
-    wanted = _wanted(request)
+    wanted = _requested_partitions(request)
     arguments = queue_arguments({LOCATOR: "balanced"} | request.arguments)
     yield from require_access(channel, "configure", "exchange", name)
     yield from _require_parts(channel, name, wanted)
@@ -80,7 +82,7 @@ def create(channel: ClientChannel, request: requests.CreateSuperStream) -> Answe
     return (Code.OK,)
 
 
-def _wanted(request: requests.CreateSuperStream) -> list[Partition]:
+def _requested_partitions(request: requests.CreateSuperStream) -> list[Partition]:
     streams, keys = request.partitions, request.binding_keys
     if not 0 < len(streams) <= PARTITIONS_MAX or not len(streams) == len(set(streams)) == len(keys):
         raise PreconditionFailed(

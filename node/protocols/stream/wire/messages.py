@@ -18,7 +18,7 @@ from node.message.properties import decode_header, encode_header
 from node.message.records import joined_record
 from node.protocols.amqp10.wire import encoded, layout
 from node.protocols.amqp10.wire.codec import find_sections
-from node.protocols.amqp10.wire.from_record import Stored, from_record, stored_at
+from node.protocols.amqp10.wire.from_record import StoredRecord, from_record, stored_at
 from node.protocols.amqp10.wire.to_record import to_record
 
 FILTER_HEADER: Final = b"x-stream-filter-value"
@@ -52,7 +52,7 @@ class Target:
         data = message[5 if message[3:4] == b"\xa0" else 8 :]
         if filter_value is None and message == _data_section(data):
             return joined_record(self.args[:-1], _NO_PROPERTIES, data)
-        header, original, body = _converted(message, self.user)
+        header, original, body = _convert_message(message, self.user)
         fields = [
             (name, value)
             for name, value in header_fields(header)
@@ -64,7 +64,7 @@ class Target:
         return joined_record(self.args[:-1], with_header_fields(header, fields)[len(_HEADER_START) :], body)
 
 
-def _converted(message: bytes, user: bytes) -> tuple[bytes, bytes, bytes]:
+def _convert_message(message: bytes, user: bytes) -> tuple[bytes, bytes, bytes]:
     """The content header, the original and the body."""
     try:
         header = _HEADER_START + to_record(message, find_sections).properties
@@ -94,7 +94,7 @@ def message_at(data: bytes, offset: int) -> tuple[bytes, int]:
     return from_record(stored, redelivered=False, attempts=0, find_sections=find_sections), stored.end
 
 
-def _is_verbatim(stored: Stored) -> bool:
+def _is_verbatim(stored: StoredRecord) -> bool:
     tagged = stored.headers.get(ORIGINAL, b"")
     return tagged.startswith(b"x") and (
         stored.properties.delivery_mode is None or _begins_with_header(find_sections(tagged[5:]))
@@ -106,4 +106,4 @@ def _begins_with_header(sections: layout.Sections) -> bool:
 
 
 def _data_section(body: bytes) -> bytes:
-    return encoded.described(layout.DATA, encoded.sized(encoded.BINARY, body))
+    return encoded.described(layout.DATA, encoded.encode_sized(encoded.BINARY, body))

@@ -245,15 +245,18 @@ class _Fields:
         return [self.name() for _ in range(_checked_count(self.u32()))]
 
     def last_texts(self) -> list[str]:
-        return self._last(self.text)
+        return self._trailing_array(self.text)
 
     def last_map(self) -> dict[str, str]:
-        return dict(self._last(lambda: (self.name(), self.text())))
+        return dict(self._trailing_array(lambda: (self.name(), self.text())))
 
     def versions(self) -> dict[int, int]:
-        return {key: highest for key, _, highest in self._last(lambda: (self.u16(), self.u16(), self.u16()))}
+        return {
+            key: highest
+            for key, _, highest in self._trailing_array(lambda: (self.u16(), self.u16(), self.u16()))
+        }
 
-    def _last(self, read: Callable[[], Any]) -> list[Any]:
+    def _trailing_array(self, read: Callable[[], Any]) -> list[Any]:
         items: list[Any] = []
         if self.has_more:
             self.u32()

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.broker.effects import TurnChanged
+from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link
 from node.broker.queues.moves import commands as moving
@@ -77,7 +77,7 @@ def test_member_gets_its_turn_once_also_before_its_claim():
         source.run(streams.attach_reader(attach, FIRST, b"g", partition=-1), origin=node)
     source.run(moving.stop_publishing(0, UID, MOVE), origin=2)
     target = moved(source)
-    assert target.run(moving.drop_unclaimed(0, UID, MOVE, 2)) == [TurnChanged(1, is_active=True)]
+    assert target.run(moving.drop_unclaimed(0, UID, MOVE, 2)) == [ActiveConsumerChanged(1, is_active=True)]
     check_restart(target)
     assert target.run(moving.claim_consumers(0, UID, MOVE, [(1, 5)])) == []
     check_restart(target)

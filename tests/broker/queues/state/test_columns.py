@@ -25,7 +25,7 @@ def test_block_has_its_records_and_columns(records: list[list[int]]) -> None:
         records[0],
         *records[len(records) // 2 :],
     ]
-    assert columns.extended(block, [7]) == columns.encode([*given_columns, [7] * len(records)])
+    assert columns.with_columns(block, [7]) == columns.encode([*given_columns, [7] * len(records)])
 
 
 @given(RECORDS)
@@ -44,7 +44,7 @@ def test_replacing_values_gives_the_bytes_that_encoding_gives(
     block = columns.encode(by_field)
     values = {position % len(records): value for position, value in values.items()}
     by_field[field] = [values.get(at, value) for at, value in enumerate(by_field[field])]
-    assert columns.replaced(block, field, values) == columns.encode(by_field)
+    assert columns.with_values(block, field, values) == columns.encode(by_field)
     assert columns.decode(columns.encode(by_field), 2) == by_field[:2]
 
 

@@ -9,7 +9,7 @@ import pytest
 from node.broker.queues import commands
 from node.broker.queues.checkpoint.layout import DEDUP
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moves
@@ -127,7 +127,7 @@ def test_forgotten_ids_leave_the_store_also_if_as_many_follow(later: int) -> Non
     driver.queue()
     stored(driver, ids)
     driver.checkpoint()
-    assert replies(driver.run(forget(1, 7, Remembered.DEDUP_IDS))) == [300]
+    assert replies(driver.run(forget(1, 7, RememberedState.DEDUP_IDS))) == [300]
     if later:
         stored(driver, uuids(later, seed=1))
     assert sum([len(row) // 12 for row in saved_rows(driver)]) == later
@@ -142,7 +142,7 @@ def test_the_numbers_of_links_are_forgotten_with_the_ids_but_not_those_of_dead_l
     numbered = [enqueue_with([7], 1, source_uid=uid, source_seq=1, source_low=1) for uid in (LINKED | 5, 8)]
     driver.run(*numbered, *numbered)
     driver.checkpoint()
-    assert replies(driver.run(forget(1, 7, Remembered.DEDUP_IDS))) == [1]
+    assert replies(driver.run(forget(1, 7, RememberedState.DEDUP_IDS))) == [1]
     driver.checkpoint()
     assert driver.restored().source_uids() == [8]
     driver.run(*numbered)

@@ -9,7 +9,7 @@ import pytest
 from node.broker.argument_tables import encode_table
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands, id_timers
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.state import dedup
 from node.broker.queues.state.dedup import DedupWindow, digests_of
@@ -67,7 +67,7 @@ def test_the_ids_agree_with_a_model_through_changes_and_restarts(
             window_s, ids_max = rng.choice(((1, 0), (5, 0), (60, 0), (5, 700), (0, 1), (0, 2000)))
             change(driver, window_s, ids_max)
         elif chance < 0.11:
-            driver.run(forget(1, 7, Remembered.DEDUP_IDS))
+            driver.run(forget(1, 7, RememberedState.DEDUP_IDS))
             known = {}
         else:
             run = rng.choices(ids, k=rng.choice((1, 20, 600))) + list(known)[: rng.randrange(2)]
@@ -88,7 +88,7 @@ def test_the_ids_agree_with_a_model_through_changes_and_restarts(
 def test_a_restored_replica_agrees_when_a_queue_that_has_forgotten_its_ids_gets_a_window() -> None:
     driver = with_queue()
     stored(driver, [b"a"])
-    driver.run(forget(1, 7, Remembered.DEDUP_IDS))
+    driver.run(forget(1, 7, RememberedState.DEDUP_IDS))
     driver.checkpoint()
     driver.machines[1] = driver.restored()
     change(driver, 10)

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.replication.state_machine import Meta
-from node.broker.effects import Announced, Inbound, QueueEffect, Reply
+from node.broker.effects import Inbound, PeerAnnouncement, QueueEffect, Reply
 from node.broker.metadata.records import OUTSIDE_METADATA
 from node.broker.queues import commands
 from node.broker.queues.commands import INBOX, NUMBERED, Parts
@@ -69,5 +69,5 @@ def test_numbered_message_is_no_dead_letter(source_uid: int, *, is_dead_letter: 
 
 def test_announcement_names_its_origin() -> None:
     machine = TransientQueueMachine(1)
-    assert apply(machine, announce(4, b"news"), origin=2) == [Announced(2, b"news")]
-    assert apply(machine, announce(4, b"")) == [Announced(1, b""), Reply(4, None)]
+    assert apply(machine, announce(4, b"news"), origin=2) == [PeerAnnouncement(2, b"news")]
+    assert apply(machine, announce(4, b"")) == [PeerAnnouncement(1, b""), Reply(4, None)]

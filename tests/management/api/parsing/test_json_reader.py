@@ -68,7 +68,7 @@ def test_long_body_yields_to_the_event_loop(monkeypatch: pytest.MonkeyPatch) -> 
             await asyncio.sleep(0)
         return turns
 
-    assert asyncio.run(count()) >= 1000 // json_reader.STEP
+    assert asyncio.run(count()) >= 1000 // json_reader.VALUES_PER_STEP
 
 
 def test_runs_of_objects_keep_the_limits_and_the_first_of_repeated_keys() -> None:

@@ -9,7 +9,7 @@ from prometheus_client.parser import text_string_to_metric_families
 
 from node.cli.api_client import ApiClient
 from node.cli.main import main
-from node.management.stats.capacity import HALF_LIFE_S, look
+from node.management.stats.capacity import HALF_LIFE_S, sample_queues
 from node.management.stats.local import Clients
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring.stats import STUCK_MS
@@ -185,7 +185,7 @@ def test_capacity_is_the_share_of_the_time_without_a_backlog() -> None:
     client = _consumer(api, "q", 1)
 
     def capacity_after(passed_s: float) -> float:
-        asyncio.run(look(api.core, api.here.samples, passed_s))
+        asyncio.run(sample_queues(api.core, api.here.samples, passed_s))
         queue = api("GET", "queues/%2F/q").json
         assert queue["consumer_capacity"] == queue["consumer_utilisation"]
         return float(queue["consumer_capacity"])

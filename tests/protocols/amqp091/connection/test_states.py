@@ -5,13 +5,13 @@ import pytest
 from node.connection.lifecycle import RULES, State
 from node.protocols.amqp091.connection.channel import Channel
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.states import ChannelState, Step
+from node.protocols.amqp091.connection.states import ChannelState, HandshakeState
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.session.session import AmqpSession
 
 
-@pytest.mark.parametrize("state", [*Step, *ChannelState])
-def test_state_has_one_name(state: Step | ChannelState) -> None:
+@pytest.mark.parametrize("state", [*HandshakeState, *ChannelState])
+def test_state_has_one_name(state: HandshakeState | ChannelState) -> None:
     assert state.name == state.value.upper()
 
 

@@ -68,7 +68,7 @@ def test_consumers_of_links_that_outlast_their_connections_are_bounded() -> None
     ready(broker).publish("q", *[b"m"] * 100)
     broker.frontend.set_shortage("low on memory", is_low_on_memory=True)
     broker.frontend.set_alarms(disk=False, memory=True)
-    broker.frontend.set_rooms(Room(0, reserve_bytes), [])
+    broker.frontend.set_headroom(Room(0, reserve_bytes), [])
 
     def is_served(link: int) -> bool:
         client = broker.connect().login().open()

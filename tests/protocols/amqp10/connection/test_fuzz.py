@@ -8,7 +8,7 @@ import pytest
 
 from node.errors import NotFound, SoftError
 from node.message.channel_events import Settle
-from node.protocols.amqp10.connection.events import Attached, Control, Retired, Transfers, Verb
+from node.protocols.amqp10.connection.events import Attached, Control, TransactionalOutcomes, Transfers, Verb
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.wire import performatives as p
 from tests.protocols.amqp10.connection.peers import Peers, deliver
@@ -58,7 +58,7 @@ class RandomBroker(Peers):
             case Control(link, seq, verb, txn):
                 link.settle(seq, seq, p.Declared(txn.id) if verb is Verb.DECLARE else p.ACCEPTED)
                 link.grant(20)
-            case Retired(_, _, Settle() as settle):
+            case TransactionalOutcomes(_, _, Settle() as settle):
                 self._answer(settle)
             case Settle(channel, _, deliveries):
                 for _, first, last in deliveries:

@@ -115,7 +115,7 @@ class Generator(Random):
 
     def sized(self, code: int, data: bytes) -> bytes:
         return (
-            encoded.sized(code, data)
+            encoded.encode_sized(code, data)
             if self.random() < 0.8
             else (code | 0x10).to_bytes() + encode_longstr(data)
         )

@@ -67,7 +67,7 @@ def test_first_suback_waits_for_the_attach(fleet: Fleet) -> None:
 
 
 def test_devices_that_trickle_in_during_a_round_share_the_next(wide: Fleet) -> None:
-    slow, group = range(1, cohorts.CROWD_MIN), wide.cores[1].host.groups[SHARDS]
+    slow, group = range(1, cohorts.BATCHING_REQUESTS_MIN), wide.cores[1].host.groups[SHARDS]
     before = group.pipeline.next_seq
     with holding_back(wide, 1, *slow):
         devices = arrive(wide, names_at(wide, slow))
@@ -107,7 +107,7 @@ def test_held_command_leaves_by_itself_and_delays_no_other(wide: Fleet, has_ack:
 
 
 def test_crowd_of_many_cohorts_subscribes_and_returns(wide: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cohorts, "COHORT_MAX", 7)
+    monkeypatch.setattr(cohorts, "BATCH_REQUESTS_MAX", 7)
     publisher, names = wide.connect(node=2), names_at(wide, range(1, SHARDS + 1), 5)
     publisher.publish("t", b"retained", qos=1, retain=True)
     devices = arrive(wide, names)

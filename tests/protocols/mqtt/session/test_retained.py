@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from node.broker.effects import Announced
+from node.broker.effects import PeerAnnouncement
 from node.protocols.mqtt.session import routing_barrier, service
 from node.protocols.mqtt.session.delivery import fan_out
 from tests.protocols.mqtt import client as wire
@@ -77,7 +77,7 @@ def test_no_older_value_follows_the_stored_one(
 
 def test_a_node_that_does_not_answer_only_delays_them(fleet: Fleet, device: Device) -> None:
     fleet.connect().publish("t", retain=True)
-    fleet.cores[3].frontend.effect_handlers[Announced] = lambda _: None
+    fleet.cores[3].frontend.effect_handlers[PeerAnnouncement] = lambda _: None
     device.socket.send(wire.subscribe(1, ("t", 0)))
     fleet.wait(routing_barrier.WAIT_MS_MAX + 500)
     assert device.messages() == [("t", b"x")]

@@ -5,7 +5,7 @@ import pytest
 from node.message.channel_events import Request
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from node.protocols.stream.connection.events import CREDITED, UpdateAnswered
+from node.protocols.stream.connection.events import CREDIT_GRANTED, UpdateAnswered
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.wire.requests import OffsetKind, OffsetSpec, QueryOffset, StoreOffset
 from tests.protocols.stream import frames as f
@@ -41,7 +41,7 @@ def test_chunks_fit_the_frame_size_and_wait_for_credit() -> None:
     size_bytes = deliver(subscription, *[bytes(100)] * 9)
     assert chunks(peer) == [(10, 4)]
     assert (subscription.credit, peer.core.held_bytes) == (0, size_bytes - 57 - 4 * 109)
-    assert peer.send(f.credit(1, 3)) == [Request(subscription, CREDITED)]
+    assert peer.send(f.credit(1, 3)) == [Request(subscription, CREDIT_GRANTED)]
     assert (chunks(peer), subscription.credit, peer.core.held_bytes) == ([(14, 4), (18, 1)], 1, 0)
 
 

@@ -30,7 +30,7 @@ def stream(peer: Peer, monkeypatch: pytest.MonkeyPatch):
 
 
 def letters_with(room: Room, peer: Peer, stream) -> list[str]:
-    peer.broker.cores[1].frontend.set_rooms(room, [])
+    peer.broker.cores[1].frontend.set_headroom(room, [])
     peer.broker.wait(6_000)
     return [
         "".join(sorted({chr(name[-1]) for name in table}))

@@ -74,7 +74,7 @@ def test_connection_with_too_many_waiting_offsets_is_closed_and_the_log_names_ea
 
 def test_offsets_with_new_names_are_read_no_faster_than_memory_is_measured(peer: Peer) -> None:
     frontend = peer.broker.cores[1].frontend
-    frontend.set_rooms(Room(20_000, 0), [])
+    frontend.set_headroom(Room(20_000, 0), [])
     peer.send(*[f.store_offset(f"r{number}", "s", 7) for number in range(100)])
     assert frontend.open_requests == 1, "one script holds the socket"
     peer.send(f.store_offset("later", "s", 7))

@@ -110,7 +110,7 @@ def test_publishers_that_wait_for_their_turn_count_for_back_pressure(peer: Peer,
 
 def test_lack_of_memory_refuses_one_request_and_the_others_go_on(peer: Peer) -> None:
     peer.fill()
-    peer.broker.cores[1].frontend.set_rooms(Room(0, 0), [])
+    peer.broker.cores[1].frontend.set_headroom(Room(0, 0), [])
     assert {peer.code(f.declare_publisher, 1, "s"), peer.code(f.subscribe, 1, "s")} == {Code.UNAVAILABLE}
     assert peer.publish(1) == [1]
 

@@ -19,7 +19,7 @@ from node.management.definitions.plan import ImportPlan, ImportStep, Remark
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 ADMIN = Tag.ADMINISTRATOR
-GROWING = ("queues", "exchanges", "bindings")
+MEMORY_CHARGED_SECTIONS = ("queues", "exchanges", "bindings")
 """Every node keeps these in memory. An import never modifies one, so each of their steps adds one."""
 LOGGED_MAX = 100
 """Remarks of each kind that are logged. The response has all of them."""
@@ -93,7 +93,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     await _leave_out_protected(request, plan)
     if params.dry_run:
         return plan.show()
-    is_growth = any(step.section.name in GROWING for step in plan.steps)
+    is_growth = any(step.section.name in MEMORY_CHARGED_SECTIONS for step in plan.steps)
     await request.require(await plan.version())
     text = f"definitions: {len(plan.steps)} entities"
     refused = await run_import(

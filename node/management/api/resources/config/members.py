@@ -106,7 +106,7 @@ class ClusterMembers(
 
         _check_majorities(request, _other_members(membership.roster, names))
         roster = await _change(request, f"keep only the nodes {names}", keep)
-        return _draining(request, roster, _other_members(roster, names))
+        return _drain_response(request, roster, _other_members(roster, names))
 
 
 class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR, serves_retired=True):
@@ -116,7 +116,7 @@ class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR, 
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Begin to drain all of them, or none. Returns the members that are `draining`."""
         names = request.body(NamesBody).names
-        return _draining(request, await _drain(request, names), names)
+        return _drain_response(request, await _drain(request, names), names)
 
 
 class DrainMember(
@@ -160,7 +160,7 @@ def _other_members(roster: Roster, names: list[str]) -> list[str]:
     return [name for name in roster.node_names if name not in names]
 
 
-def _draining(request: ApiRequest, roster: Roster, names: list[str]) -> dict[str, Any]:
+def _drain_response(request: ApiRequest, roster: Roster, names: list[str]) -> dict[str, Any]:
     nodes = by_node((member.name, member) for member in roster.members.values())
     members = [processes[0] for name, processes in nodes.items() if name in names]  # the first leaves last
     request.node.changes.watch_drain([member.id for member in members])

@@ -20,7 +20,7 @@ from node.system.cooperative import filter_cooperatively, map_cooperatively
 NAMED_MAX = 10
 """Names returned per kind."""
 
-Named = tuple[str, str]
+QualifiedName = tuple[str, str]
 """A kind (such as one of `APPLY_TO`) or a source exchange, and a name."""
 
 
@@ -49,7 +49,7 @@ class Matches(Resource, path="matches/{vhost}"):
         if apply_to is None:
             # Permissions call the default exchange amq.default; policies never apply to it.
             exchanges = ((kind, name or "amq.default") for kind, name in exchanges)
-            matches: Callable[[Named], bool] = lambda each: allows(pattern, each[1])  # noqa: E731
+            matches: Callable[[QualifiedName], bool] = lambda each: allows(pattern, each[1])  # noqa: E731
         else:
             kinds = APPLY_TO[apply_to]
             matches = lambda each: each[0] in kinds and automaton.matches(each[1])  # noqa: E731
@@ -85,7 +85,9 @@ async def _compile(pattern: str) -> Automaton:
     return await asyncio.to_thread(read_pattern, pattern)
 
 
-async def _summarize(candidates: Iterable[Named], matches: Callable[[Named], bool]) -> dict[str, Any]:
+async def _summarize(
+    candidates: Iterable[QualifiedName], matches: Callable[[QualifiedName], bool]
+) -> dict[str, Any]:
     names: dict[str, None] = {}
     await map_cooperatively(
         lambda matched: names.setdefault(matched[1]), await filter_cooperatively(matches, candidates)

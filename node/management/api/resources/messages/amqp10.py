@@ -44,7 +44,7 @@ def _properties(original: bytes) -> Row:
     """Without the user id: only that of the record is sure to be verified."""
     section = layout.value_of(original, find_sections(original), layout.PROPERTIES)
     values = zip(Properties._fields, decode(section[:DECODED_BYTES_MAX])[0] or (), strict=False)
-    return {name: _plain(value) for name, value in values if value is not None and name != "user_id"}
+    return {name: _to_json(value) for name, value in values if value is not None and name != "user_id"}
 
 
 def _body(body: bytes) -> Row:
@@ -58,14 +58,14 @@ def _body(body: bytes) -> Row:
     if layout.end_of(sections) != len(body) or sum(code != layout.FOOTER for code, *_ in sections) != 1:
         return {}
     _, _, value_at, end = sections[0]
-    return {"body": json.dumps(_plain(decode(body, value_at, end)[0]), ensure_ascii=False)}
+    return {"body": json.dumps(_to_json(decode(body, value_at, end)[0]), ensure_ascii=False)}
 
 
-def _plain(value: Any) -> Any:
+def _to_json(value: Any) -> Any:
     if isinstance(value, Described):
-        return {"descriptor": _plain(value.descriptor), "value": _plain(value.value)}
+        return {"descriptor": _to_json(value.descriptor), "value": _to_json(value.value)}
     if isinstance(value, dict):
-        return {str(_plain(key)): _plain(each) for key, each in value.items()}
+        return {str(_to_json(key)): _to_json(each) for key, each in value.items()}
     if isinstance(value, list):
-        return [_plain(each) for each in value]
+        return [_to_json(each) for each in value]
     return str(UUID(bytes=bytes(value))) if isinstance(value, Uuid) else shown(value)

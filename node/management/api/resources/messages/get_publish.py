@@ -6,7 +6,7 @@ from typing import Any, Literal
 from node.errors import AccessRefused, SoftError
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, Properties, takes
-from node.management.api.queue_client import Fetched
+from node.management.api.queue_client import FetchedMessage
 from node.management.api.request import ApiRequest
 from node.management.api.resource import LargeRows, Resource
 from node.management.api.resources.messages.browse import show_base64, show_payload, shown_properties
@@ -50,7 +50,7 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
         """Fetch up to `count` with basic.get, then ack, reject or requeue them according to `ackmode`."""
         body = request.body(GetBody)
         refuse_stream(find_queue(request), "it does not support basic.get, so browse its messages")
-        deliveries: list[Fetched] = []
+        deliveries: list[FetchedMessage] = []
         size_bytes = 0
         async with request.client() as client:
             while len(deliveries) < body.count and size_bytes < GET_BYTES_MAX:
@@ -92,7 +92,7 @@ class ExchangePublish(Resource, path="exchanges/{vhost}/{exchange}/publish"):
         return {"routed": is_routed, "queues": [queue.name for queue in trace.queues[:BINDINGS_MAX]]}
 
 
-def _show(delivery: Fetched, encoding: str, truncate: int | None) -> dict[str, Any]:
+def _show(delivery: FetchedMessage, encoding: str, truncate: int | None) -> dict[str, Any]:
     record = delivery.record
     payload = record.body[:truncate]
     return {

@@ -312,7 +312,8 @@ class Search:
         self.left = SEARCHED_MAX
         self.left_bytes = SEARCHED_BYTES_MAX
         self.ends_s = math.inf
-        self._scanned = (0, True)  # the index of the last entry, and whether it may have the wanted id
+        # The index of the last entry, and whether it may have the wanted id.
+        self._last_scanned_entry = (0, True)
 
     @property
     def has_budget(self) -> bool:
@@ -426,7 +427,7 @@ class Search:
 
     def _entry(self, run: BrowsedRun, skipped: int) -> Entry | None:
         """The log entry of a run; None if the whole run is skipped, or the entry is unreadable or has no match."""
-        if skipped == run.messages or self._scanned == (run.position[3], False):
+        if skipped == run.messages or self._last_scanned_entry == (run.position[3], False):
             return None
         try:
             entry = self._core.host.directory.entry(self._group, run.position[3])
@@ -437,11 +438,11 @@ class Search:
             return None
         except KeyError:
             return None  # its last message has just left the queue
-        if self._scanned[0] != entry.index:
+        if self._last_scanned_entry[0] != entry.index:
             self.left_bytes -= len(entry.data)
-        if (wanted := self.filters.known_as) is not None and self._scanned[0] != entry.index:
-            self._scanned = (entry.index, may_have_id(entry.data, wanted))
-        return entry if self._scanned[1] else None
+        if (wanted := self.filters.known_as) is not None and self._last_scanned_entry[0] != entry.index:
+            self._last_scanned_entry = (entry.index, may_have_id(entry.data, wanted))
+        return entry if self._last_scanned_entry[1] else None
 
 
 def _arrival(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance, int]:

@@ -13,7 +13,7 @@ from node.management.api.resource import Resource
 from node.management.audit_search import NO_ID, AuditFilter, displaced, search
 
 COUNT_MAX: Final = 1000
-_EXACT: Final = ("user", "vhost", "kind", "action", "name")
+_EXACT_MATCH_FIELDS: Final = ("user", "vhost", "kind", "action", "name")
 _EMPTY: Final[Record] = {
     **dict.fromkeys(("id", "at_ms", "until_ms", "kind", "action", "vhost", "name", "text", "cause")),
     **dict.fromkeys(("user", "address", "protocol", "connection", "node", "messages", "before", "after")),
@@ -53,7 +53,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
         if params.cursor and not is_number(params.cursor, 20):
             raise errors.bad_request("cursor must be `next` of an earlier answer")
         wanted = AuditFilter(
-            {field: value for field in _EXACT if (value := getattr(params, field))},
+            {field: value for field in _EXACT_MATCH_FIELDS if (value := getattr(params, field))},
             params.text.lower(),
             max(params.since_ms, core.cluster_ms() - core.frontend.context.options.audit_age_s_max * 1000),
             params.until_ms or NO_ID,

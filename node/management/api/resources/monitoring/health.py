@@ -12,7 +12,7 @@ from node.broker.metadata.accounts.permissions import read_pattern
 from node.management.api import errors
 from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
-from node.management.api.resource import Failed, Resource
+from node.management.api.resource import HealthCheckFailed, Resource
 from node.management.health import own_processes
 from node.message.properties import BasicProperties
 from node.session.topology import declare
@@ -27,14 +27,14 @@ RESOURCE_ALARMS = {"disk": Health.LOW_ON_DISK, "memory": Health.LOW_ON_MEMORY}
 UNIT_DAYS = {"days": 1.0, "weeks": 7.0, "months": 365 / 12, "years": 365.0}
 
 
-def _failed(reason: str, **details: Any) -> Failed:
-    return Failed({"status": "failed", "reason": reason, **details})
+def _failed(reason: str, **details: Any) -> HealthCheckFailed:
+    return HealthCheckFailed({"status": "failed", "reason": reason, **details})
 
 
 class ClusterAlarms(Resource, path="health/checks/alarms"):
     """Cluster-wide resource alarms."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if no node has a disk or memory alarm."""
         alarms = _alarms(request)
         return _failed("There are alarms in effect in the cluster", alarms=alarms) if alarms else PASSED
@@ -43,7 +43,7 @@ class ClusterAlarms(Resource, path="health/checks/alarms"):
 class LocalAlarms(Resource, path="health/checks/local-alarms"):
     """This node's resource alarms."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if it has no disk or memory alarm."""
         own = request.node.status.status().node
         alarms = [alarm for alarm in _alarms(request) if alarm["node"] == own]
@@ -64,7 +64,7 @@ def _alarms(request: ApiRequest) -> list[dict[str, str]]:
 class InService(Resource, path="health/checks/is-in-service"):
     """Readiness of this node."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if `/health/ready` does."""
         reason = request.node.status.unready_reason()
         return _failed(f"this node {reason}") if reason is not None else PASSED
@@ -77,7 +77,7 @@ class ReadyToServe(InService, path="health/checks/ready-to-serve-clients"):
 class VirtualHosts(Resource, path="health/checks/virtual-hosts"):
     """Availability of the virtual hosts."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if the metadata group has a leader."""
         raft = request.node.core.host.groups[METADATA_GROUP].raft
         return PASSED if raft.leader else _failed("No majority of the nodes answers")
@@ -98,7 +98,7 @@ class MetadataStoreWithData(MetadataStore, path="health/checks/metadata-store/in
 class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"):
     """This node's connection limit."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if the node is below it."""
         row = request.node.stats.local.describe()
         count, limit = row["sockets_used"], row["sockets_total"]
@@ -110,7 +110,7 @@ class ConnectionLimit(Resource, path="health/checks/below-node-connection-limit"
 class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-leaders/all-vhosts"):
     """Leaders of all replicated queues that the caller may see."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if this node knows a leader for each."""
         core = request.node.core
         vhosts = [request.vhost] if "vhost" in request.path else request.open_vhosts()
@@ -147,7 +147,7 @@ class LeaderlessInVhostByPattern(
 class QuorumCritical(Resource, path="health/checks/node-is-quorum-critical"):
     """Whether this node can be stopped."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if every group keeps its quorum without this node, and on a single-node cluster."""
         core = request.node.core
         own = own_processes(core.host.membership)
@@ -175,7 +175,7 @@ class MirrorSyncCritical(Resource, path="health/checks/node-is-mirror-sync-criti
 class PortListener(Resource, path="health/checks/port-listener/{port}"):
     """A listener, by port."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if this node listens on the port."""
         port = request["port"]
         if not is_number(port, 5):
@@ -198,7 +198,7 @@ _LISTENER_ALIASES = dict.fromkeys(("amqp091", "amqp0.9.1", "amqp10", "amqp1.0"),
 class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol}"):
     """Listeners, by protocol."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if this node listens for each of the comma-separated protocols."""
         requested = [_LISTENER_ALIASES.get(name, name) for name in request["protocol"].lower().split(",")]
         protocols = sorted({each.protocol for each in request.node.ports})
@@ -213,7 +213,7 @@ class ProtocolListener(Resource, path="health/checks/protocol-listener/{protocol
 class CertificateExpiration(Resource, path="health/checks/certificate-expiration/{within}/{unit}"):
     """Expiry of this node's certificates."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if none expires within the given number of days, weeks, months or years."""
         within, days = request["within"], UNIT_DAYS.get(request["unit"])
         if days is None or not is_number(within, 4):
@@ -231,7 +231,7 @@ class CertificateExpiration(Resource, path="health/checks/certificate-expiration
 class AlivenessTest(Resource, path="aliveness-test/{vhost}"):
     """A round trip through a virtual host."""
 
-    async def get(self, request: ApiRequest) -> dict[str, Any] | Failed:
+    async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Publish a message to the queue `aliveness-test`, and get it back."""
         async with request.client() as client:
             flags = {"durable": False, "exclusive": False, "auto_delete": False}

@@ -12,7 +12,7 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.pagination import Listing
 from node.management.memory_holders import MemoryUse, without_other_vhosts
-from node.management.processes import SHARED, by_node, fold_node_row
+from node.management.processes import NODE_WIDE_FIELD, by_node, fold_node_row
 from node.management.stats.local import NodeInfo
 from node.management.stats.process import absent
 from node.session.clients.client import Row
@@ -123,7 +123,7 @@ async def _nodes(request: ApiRequest) -> list[Row]:
         (row["name"], row) for row in (*reported.rows, *map(absent, reported.unreachable))
     ).items():
         row, keys = fold_node_row(name, processes), [("node", each["name"]) for each in processes]
-        shared = {key: row[key] for key in (SHARED, f"{SHARED}_details") if key in row}
+        shared = {key: row[key] for key in (NODE_WIDE_FIELD, f"{NODE_WIDE_FIELD}_details") if key in row}
         row = samples.add_to(row, keys) | samples.add_to(shared, keys[:1])
         last = {key: row.pop(key) for key in LAST_COLUMNS if key in row}
         rows.append(row | last)

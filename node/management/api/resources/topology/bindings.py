@@ -91,7 +91,7 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return list_bindings(request, await _between(request))
+        return list_bindings(request, await _bindings_between(request))
 
     @takes(BindingBody)
     async def post(self, request: ApiRequest) -> Created:
@@ -127,7 +127,7 @@ class OneBinding(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destinati
             await client.change_binding(declare.unbind, binding)
 
     async def _find(self, request: ApiRequest) -> BindingRecord:
-        return errors.found(await find_binding(await _between(request), request["properties_key"]))
+        return errors.found(await find_binding(await _bindings_between(request), request["properties_key"]))
 
 
 def _leads_to_exchange(request: ApiRequest) -> bool:
@@ -136,7 +136,7 @@ def _leads_to_exchange(request: ApiRequest) -> bool:
     return request["kind"] == "e"
 
 
-async def _between(request: ApiRequest) -> list[BindingRecord]:
+async def _bindings_between(request: ApiRequest) -> list[BindingRecord]:
     vhost, metadata, to_exchange = request.vhost, request.metadata, _leads_to_exchange(request)
     source, target = exchange_name(request), request["destination"]
     if not source:

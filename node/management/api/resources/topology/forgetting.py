@@ -11,7 +11,7 @@ from pydantic import Field
 
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands.forgetting import Remembered, forget
+from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.version import Behaviour
 from node.control.name_eviction import NOUNS
 from node.errors import ResourceLocked
@@ -26,7 +26,7 @@ QUEUES_AT_ONCE: Final = 200
 STREAMS_AT_ONCE: Final = 4
 """Clients wait while their commands are applied, and each looks at many names."""
 
-_NOUNS: Final = {Remembered.DEDUP_IDS: "deduplication ids", **NOUNS}
+_NOUNS: Final = {RememberedState.DEDUP_IDS: "deduplication ids", **NOUNS}
 
 
 class UnusedParams(Model):
@@ -38,7 +38,7 @@ class DedupIds(Resource, path="dedup-ids", write_tag=Tag.ADMINISTRATOR):
 
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
         """Forget them, so that a resent message is stored again. Returns how many were `forgotten`."""
-        return await _forget(request, Remembered.DEDUP_IDS)
+        return await _forget(request, RememberedState.DEDUP_IDS)
 
 
 class DedupIdsOfVhost(DedupIds, path="dedup-ids/{vhost}", write_tag=Tag.ADMINISTRATOR):
@@ -55,7 +55,7 @@ class StoredOffsets(Resource, path="stored-offsets", write_tag=Tag.ADMINISTRATOR
     @takes(query=UnusedParams)
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
         """Forget those last used `before_ms`, but for attached readers. Returns how many were `forgotten`."""
-        return await _forget(request, Remembered.STORED_OFFSETS, request.params(UnusedParams).before_ms)
+        return await _forget(request, RememberedState.STORED_OFFSETS, request.params(UnusedParams).before_ms)
 
 
 class StoredOffsetsOfVhost(StoredOffsets, path="stored-offsets/{vhost}", write_tag=Tag.ADMINISTRATOR):
@@ -74,7 +74,7 @@ class PublisherNames(Resource, path="publisher-names", write_tag=Tag.ADMINISTRAT
     @takes(query=UnusedParams)
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
         """Forget those that were last used `before_ms`. Returns how many were `forgotten`."""
-        return await _forget(request, Remembered.PUBLISHER_NAMES, request.params(UnusedParams).before_ms)
+        return await _forget(request, RememberedState.PUBLISHER_NAMES, request.params(UnusedParams).before_ms)
 
 
 class PublisherNamesOfVhost(PublisherNames, path="publisher-names/{vhost}", write_tag=Tag.ADMINISTRATOR):
@@ -87,8 +87,8 @@ class PublisherNamesOfStream(
     """The names of publishers that one stream remembers."""
 
 
-async def _forget(request: ApiRequest, what: Remembered, before_ms: int = 0) -> dict[str, Any]:
-    is_of_streams = what is not Remembered.DEDUP_IDS
+async def _forget(request: ApiRequest, what: RememberedState, before_ms: int = 0) -> dict[str, Any]:
+    is_of_streams = what is not RememberedState.DEDUP_IDS
     records = await _records(request, is_of_streams=is_of_streams)
     await request.require(Behaviour.RELEASE_1_1)
     vhost, name = request.path.get("vhost", ""), request.path.get("queue", "")

@@ -8,7 +8,7 @@ from node.broker.queues.state.books import FROM_OUTBOX, FROM_QUEUE, LOSSES, TO_O
 from node.management.queries import read_row
 from node.management.stats.replicas import QueueStats
 
-LOST: Final = ("messages_lost", "messages_lost_recently")
+LOSS_FIELDS: Final = ("messages_lost", "messages_lost_recently")
 """The names of `QueueStats.losses`."""
 
 
@@ -23,7 +23,7 @@ def show_books(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str,
     if queue_stats.books is None:
         return shown
     books = read_row(BooksSummary, queue_stats.books)
-    shown |= zip(LOST, queue_stats.losses or (0, 0), strict=True)
+    shown |= zip(LOSS_FIELDS, queue_stats.losses or (0, 0), strict=True)
     shown["books"] = {
         "since_ms": books.since_ms,
         "opening": books.opening,

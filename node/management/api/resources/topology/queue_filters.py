@@ -54,7 +54,7 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
 
     Raises 400, or UnansweredError if the caller needs all shards.
     """
-    wanted = _wanted(request)
+    wanted = _requested_filters(request)
     if "mqtt" in wanted:
         records = await filter_cooperatively(lambda record: is_mqtt(request, record), records)
     if "not_mqtt" in wanted:
@@ -78,7 +78,7 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
     return records
 
 
-def _wanted(request: ApiRequest) -> Sequence[str]:
+def _requested_filters(request: ApiRequest) -> Sequence[str]:
     only = request.params(QueueFilterParams).only
     wanted = only.split(",") if only else []
     if not set(wanted) <= set(FILTERS):

@@ -22,7 +22,7 @@ from node.management.api.resources.topology.queues import find_queue, find_settl
 from node.management.interfaces import Command
 from node.management.queue_moves import GivenUpMove, describe_moves
 from node.management.stats.queue_reader import read_queues
-from node.management.stats.replicas import IDLE, QueueStats
+from node.management.stats.replicas import IDLE_QUEUE_STATS, QueueStats
 from node.system.cooperative import yield_if_due
 
 
@@ -117,7 +117,9 @@ async def _check_room(request: ApiRequest, record: QueueRecord, target: int) -> 
     reader, roster = await read_queues(request.node.stats, records), host.roster
     size_bytes, reserved = 0, Counter[str]()  # by node
     for each in records:
-        weight = _weight(reader.queue_stats(each) or IDLE) if each.group != targets[each.uid] else 0
+        weight = (
+            _weight(reader.queue_stats(each) or IDLE_QUEUE_STATS) if each.group != targets[each.uid] else 0
+        )
         if each.uid in own:
             size_bytes += weight
         else:

@@ -19,12 +19,12 @@ from node.broker.queues.replay.summary import HistorySummary, ReplayProgress
 from node.management.api.rate_details import show_lengths
 from node.management.api.request import ApiRequest, ManagedNode
 from node.management.api.resources.config.policies import queue_policy_fields
-from node.management.api.resources.topology.queue_books import LOST, show_books
+from node.management.api.resources.topology.queue_books import LOSS_FIELDS, show_books
 from node.management.api.resources.topology.queue_filters import (
     is_mqtt,
     show_badges,
 )
-from node.management.api.responses.json_writer import Encoded, dump
+from node.management.api.responses.json_writer import EncodedRow, dump
 from node.management.queries import read_row
 from node.management.stats.deliveries import HALVES, show_latencies
 from node.management.stats.message_stats import message_stats
@@ -35,20 +35,20 @@ from node.management.stats.queue_reader import (
 from node.management.stats.replicas import QueueStats
 from node.management.stats.sole_clients import SoleClients
 from node.management.stats.streams import StreamStats
-from node.session.monitoring.counters import Counted
+from node.session.monitoring.counters import TotalsAndRates
 
-OLDEST = "head_message_timestamp"
+HEAD_TIMESTAMP_FIELD = "head_message_timestamp"
 NO_CLIENTS = SoleClients()
 PARTS_MAX = 1000
 """So many parts are remembered."""
-DECLARED = frozenset(
+DECLARED_FIELDS = frozenset(
     {"name", "vhost", "type", "durable", "auto_delete", "exclusive", "internal", "arguments"}
 )
 OF_TRAFFIC = frozenset({"message_stats", *HALVES})
-OF_BOOKS = frozenset({"books", *LOST})
+OF_BOOKS = frozenset({"books", *LOSS_FIELDS})
 OF_PRIORITIES = frozenset({"messages_by_priority", "messages_active_priorities"})
 OF_CLIENTS = frozenset({"exclusive_consumer_tag", "single_active_consumer_tag", "owner_pid_details"})
-_LEFT = BooksSummary._fields.index("left")
+_EXITS_POSITION = BooksSummary._fields.index("left")
 
 
 class _Part:
@@ -79,7 +79,7 @@ class QueueRows:
             fields is None or not fields.isdisjoint(each)
             for each in (OF_TRAFFIC, OF_BOOKS | OF_PRIORITIES, OF_CLIENTS)
         ]
-        self._has_stats = fields is None or not fields <= DECLARED
+        self._has_stats = fields is None or not fields <= DECLARED_FIELDS
         self._fields = fields and fields - {"name", "vhost"}
         self._request = request
         self._parts: dict[Hashable, _Part] = {}
@@ -91,9 +91,9 @@ class QueueRows:
         shown["message_stats"] = dict(shown.get("message_stats", ()))  # it may get samples
         return shown
 
-    def encode(self, record: QueueRecord) -> Encoded:
+    def encode(self, record: QueueRecord) -> EncodedRow:
         parts = b"".join([part.encoded or part.encode() for part in self._parts_of(record)])
-        return Encoded(
+        return EncodedRow(
             f'{{"name":{quoted(record.name)},"vhost":{quoted(record.vhost)}'.encode() + parts + b"}"
         )
 
@@ -129,7 +129,7 @@ class QueueRows:
             share((*counted, *map(tuple, counted.values())), _show_traffic, counted),
             share(place, QueueRows._show_details, self, record, stats, clients),
             share(
-                state and (first, books and (*books[:_LEFT], *map(tuple, books[_LEFT]))),
+                state and (first, books and (*books[:_EXITS_POSITION], *map(tuple, books[_EXITS_POSITION]))),
                 show_books,
                 record,
                 stats,
@@ -199,7 +199,7 @@ def _show_state(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str
     }
 
 
-def _show_traffic(counted: Counted) -> dict[str, Any]:
+def _show_traffic(counted: TotalsAndRates) -> dict[str, Any]:
     return {"message_stats": message_stats(counted)}
 
 
@@ -297,7 +297,7 @@ def show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
     shown |= show_lengths(Lengths(*queue_stats[:3], queue_stats.ready_rate, queue_stats.unacked_rate))
     if queue_stats.size_bytes is not None:
         shown["message_bytes"] = queue_stats.size_bytes
-    return shown | {OLDEST: queue_stats.oldest_s, "consumers": queue_stats.consumers}
+    return shown | {HEAD_TIMESTAMP_FIELD: queue_stats.oldest_s, "consumers": queue_stats.consumers}
 
 
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:

@@ -24,9 +24,14 @@ from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.config.policies import effective_settings
 from node.management.api.resources.connections import consumers_of
-from node.management.api.resources.topology.queue_books import LOST
+from node.management.api.resources.topology.queue_books import LOSS_FIELDS
 from node.management.api.resources.topology.queue_filters import QueueFilterParams, filter_queues
-from node.management.api.resources.topology.queue_rows import OLDEST, QueueRows, show_order, show_stats
+from node.management.api.resources.topology.queue_rows import (
+    HEAD_TIMESTAMP_FIELD,
+    QueueRows,
+    show_order,
+    show_stats,
+)
 from node.management.api.responses.pagination import (
     PAGE_SIZE_MAX,
     Listing,
@@ -286,20 +291,26 @@ class _ListDetails:
         reader.traffic = await self._stats.traffic(None if column.startswith((STATS, *HALVES)) else [])
         if not column.startswith(STATS):
             await reader.load(records, has_books=column.startswith("books"))
-        if column in (OLDEST, *LOST, *COUNTS) and column != "consumers" and len(records) > PAGE_SIZE_MAX:
+        if (
+            column in (HEAD_TIMESTAMP_FIELD, *LOSS_FIELDS, *COUNTS)
+            and column != "consumers"
+            and len(records) > PAGE_SIZE_MAX
+        ):
             self._is_notable = await reader.find_notable()
 
     def value_in(self, column: str) -> Callable[[QueueRecord], Any] | None:
         reader, is_notable = self.rows.reader, self._is_notable
-        if column == OLDEST:  # empty queues come last in both directions
+        if column == HEAD_TIMESTAMP_FIELD:  # empty queues come last in both directions
             never_s = -math.inf if self._request.query.get("sort_reverse") == "true" else math.inf
             return lambda record: (is_notable(record) and reader.oldest_s(record)) or never_s
         if column in COUNTS:
             return lambda record: (
                 ((counts := reader.counts(record)) and COUNTS[column](counts)) if is_notable(record) else 0
             )
-        if column in LOST:
-            return lambda record: reader.losses(record)[LOST.index(column)] if is_notable(record) else 0
+        if column in LOSS_FIELDS:
+            return lambda record: (
+                reader.losses(record)[LOSS_FIELDS.index(column)] if is_notable(record) else 0
+            )
         if column in RATES:
             return lambda record: column_value(show_stats(reader.queue_stats(record)), column)
         if column in PLACEMENT_COLUMNS:

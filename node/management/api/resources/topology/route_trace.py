@@ -83,7 +83,7 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
         """
         vhost, metadata = request.vhost, request.metadata
         count = min(request.params(TopologyParams).count, BINDINGS_MAX)
-        matches = await _first(_search(request, count + 1), count + 1)
+        matches = await _first_bindings(_search(request, count + 1), count + 1)
         shown = matches[:count]
         names = {each.source: None for each in shown} | {
             each.destination: None for each in shown if each.to_exchange
@@ -150,7 +150,7 @@ def _search(request: ApiRequest, limit: int | None = None) -> Iterator[BindingRe
     return metadata.topology.bindings_at(vhost, name, limit, is_exchange=is_exchange)
 
 
-async def _first(bindings: Iterator[BindingRecord | None], count: int) -> list[BindingRecord]:
+async def _first_bindings(bindings: Iterator[BindingRecord | None], count: int) -> list[BindingRecord]:
     """The first `count` bindings that are not None."""
     matches: list[BindingRecord] = []
     while len(matches) < count and (batch := list(islice(bindings, SCAN_BATCH))):

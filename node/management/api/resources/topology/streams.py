@@ -22,7 +22,7 @@ from node.management.interfaces import Command
 from node.management.partial_results import require_shards
 from node.management.queries import read_row
 from node.management.stats.queue_reader import read_queues
-from node.management.stats.replicas import IDLE, ShardPublishers, ShardReaders
+from node.management.stats.replicas import IDLE_QUEUE_STATS, ShardPublishers, ShardReaders
 from node.management.stats.streams import ReaderStats, StreamStats
 from node.message.field_types import shown_text
 from node.system.cooperative import yield_if_due
@@ -33,7 +33,7 @@ ROW_BYTES: Final = 1_024
 PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
 
 
-def _place(value: Any) -> Seek:
+def _parse_seek(value: Any) -> Seek:
     if isinstance(value, str) and value in PLACES:
         return Seek(PLACES[value])
     if type(value) is not int or not 0 <= value <= SEEK_VALUE_MAX:
@@ -43,7 +43,7 @@ def _place(value: Any) -> Seek:
 
 Place = Annotated[
     Any,
-    PlainValidator(_place),
+    PlainValidator(_parse_seek),
     WithJsonSchema({"oneOf": [{"type": "integer", "minimum": 0}, {"enum": list(PLACES)}]}),
 ]
 """Parsed into a `Seek`."""
@@ -226,7 +226,7 @@ async def _check_reached(request: ApiRequest, record: QueueRecord, place: Seek) 
         reader = await read_queues(request.node.stats, [record])
         request.node.changes.check_place(record)
         require_shards(reader.unreachable)
-        end = read_row(StreamStats, (reader.queue_stats(record) or IDLE).stream).end
+        end = read_row(StreamStats, (reader.queue_stats(record) or IDLE_QUEUE_STATS).stream).end
         if place.value > end:
             raise errors.bad_request(f"offset {place.value} is beyond the stream, whose next offset is {end}")
 

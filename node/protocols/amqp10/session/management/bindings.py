@@ -9,12 +9,12 @@ from node.broker.argument_tables import decode_table, encode_table
 from node.broker.metadata.records import BindingRecord
 from node.protocols.amqp10.session.addresses import check_one_line, decode_name, encode_name, invalid_field
 from node.protocols.amqp10.session.arguments import to_map
-from node.protocols.amqp10.session.management.bodies import Handling, read_fields, read_name
+from node.protocols.amqp10.session.management.bodies import HandlerScript, read_fields, read_name
 from node.session.clients.sequencer import Sequencer
 from node.session.topology import declare
 
 
-def post(script: Sequencer[Any], body: Any) -> Handling:
+def post(script: Sequencer[Any], body: Any) -> HandlerScript:
     fields = read_fields(body, source="", destination_queue="", destination_exchange="", binding_key="")
     queue, exchange = fields["destination_queue"], fields["destination_exchange"]
     if bool(queue) == bool(exchange):
@@ -27,14 +27,14 @@ def post(script: Sequencer[Any], body: Any) -> Handling:
     return HTTPStatus.NO_CONTENT, None
 
 
-def get(script: Sequencer[Any], _body: Any, query: str) -> Handling:
+def get(script: Sequencer[Any], _body: Any, query: str) -> HandlerScript:
     named, _ = _parse(script.session.vhost, query.replace("+", " ").split("&"))
     yield from declare.check_binding(script, named)
     found = yield from _with_any_arguments(script, named)
     return HTTPStatus.OK, [_describe(binding) for binding in found]
 
 
-def delete(script: Sequencer[Any], _body: Any, segment: str) -> Handling:
+def delete(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
     named, digest = _parse(script.session.vhost, segment.split(";"))
     yield from declare.check_binding(script, named)
     for binding in (yield from _with_any_arguments(script, named)) if digest else [named]:

@@ -7,7 +7,7 @@ from typing import Any
 from node.protocols.amqp10.session.addresses import check_length, check_one_line, decode_name, invalid_field
 from node.protocols.amqp10.session.arguments import to_table
 
-Handling = Generator[None, Any, tuple[HTTPStatus, Any]]
+HandlerScript = Generator[None, Any, tuple[HTTPStatus, Any]]
 """A script that returns the status and the body of the reply."""
 
 _TYPE_NAMES = {bool: "a boolean", str: "a string", dict: "a map"}

@@ -9,7 +9,7 @@ from node.broker.metadata.records import RESERVED_PREFIX, Owner, QueueRecord
 from node.errors import AccessRefused
 from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.arguments import to_map
-from node.protocols.amqp10.session.management.bodies import Handling, read_fields, read_name
+from node.protocols.amqp10.session.management.bodies import HandlerScript, read_fields, read_name
 from node.protocols.amqp10.wire.types import Array, Uint, Ulong
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
@@ -17,13 +17,13 @@ from node.session.topology import declare, direct_reply
 from node.session.topology.lookup import rejection_error
 
 
-def get(script: Sequencer[Any], _body: Any, segment: str) -> Handling:
+def get(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
     name = read_name(segment)
     state = yield from declare.inspect_queue(script, name)
     return HTTPStatus.OK, _describe(script.session, _record(script.session, name), state)
 
 
-def put(script: Sequencer[Any], body: Any, segment: str) -> Handling:
+def put(script: Sequencer[Any], body: Any, segment: str) -> HandlerScript:
     session, name = script.session, read_name(segment)
     fields = read_fields(body, durable=True, exclusive=False, auto_delete=False)
     if not name:
@@ -38,12 +38,12 @@ def put(script: Sequencer[Any], body: Any, segment: str) -> Handling:
     return HTTPStatus.CREATED if is_new else HTTPStatus.OK, _describe(session, record, state)
 
 
-def delete(script: Sequencer[Any], _body: Any, segment: str) -> Handling:
+def delete(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
     count = yield from declare.delete_queue(script, read_name(segment), if_unused=False, if_empty=False)
     return HTTPStatus.OK, {"message_count": Ulong(count)}
 
 
-def purge(script: Sequencer[Any], _body: Any, segment: str) -> Handling:
+def purge(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
     count = yield from declare.purge_queue(script, read_name(segment))
     return HTTPStatus.OK, {"message_count": Ulong(count)}
 

@@ -12,7 +12,7 @@ from node.errors import AccessRefused, AmqpError, InternalError, NotFound, Preco
 from node.limits import ARGUMENTS_BYTES_MAX
 from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.session.management import bindings, exchanges, queues, tokens
-from node.protocols.amqp10.session.management.bodies import Handling
+from node.protocols.amqp10.session.management.bodies import HandlerScript
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, description_of
 from node.protocols.amqp10.wire.sections import (
     Message,
@@ -28,7 +28,7 @@ REQUEST_BYTES_MAX: Final = ARGUMENTS_BYTES_MAX
 _NULL_BODY: Final = encode_message(Message(body=value_body(None)))
 """RabbitMQ's Python client puts it before the properties."""
 
-_PATHS: Final[dict[re.Pattern[str], dict[str, Callable[..., Handling]]]] = {
+_PATHS: Final[dict[re.Pattern[str], dict[str, Callable[..., HandlerScript]]]] = {
     re.compile("/queues/([^/?]*)"): {"GET": queues.get, "PUT": queues.put, "DELETE": queues.delete},
     re.compile("/queues/([^/?]*)/messages"): {"DELETE": queues.purge},
     re.compile("/exchanges/([^/?]*)"): {"PUT": exchanges.put, "DELETE": exchanges.delete},
@@ -60,7 +60,7 @@ def answer(script: Sequencer[Any], message: bytes) -> Generator[None, Any, bytes
     return encode_message(reply)
 
 
-def _handle(script: Sequencer[Any], request: Message) -> Handling:
+def _handle(script: Sequencer[Any], request: Message) -> HandlerScript:
     verb, path = request.properties.subject, request.properties.to
     if not isinstance(verb, str) or not isinstance(path, str) or request.properties.reply_to != "$me":
         raise invalid_field("a request needs a verb in 'subject', a path in 'to', and '$me' in 'reply-to'")

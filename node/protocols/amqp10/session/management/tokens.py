@@ -6,7 +6,7 @@ from typing import Any
 
 from node.errors import AccessRefused, PreconditionFailed
 from node.protocols.amqp10.session.addresses import invalid_field
-from node.protocols.amqp10.session.management.bodies import Handling
+from node.protocols.amqp10.session.management.bodies import HandlerScript
 from node.session.access import login
 from node.session.access.token_scopes import Grant
 from node.session.clients.client import ClientSession
@@ -14,7 +14,7 @@ from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import NoReply, Script, Task
 
 
-def put(script: Sequencer[Any], body: Any) -> Handling:
+def put(script: Sequencer[Any], body: Any) -> HandlerScript:
     """A refused token closes the connection. After a password login, it has no effect."""
     session = script.session
     if not isinstance(body, bytes):

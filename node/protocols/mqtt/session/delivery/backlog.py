@@ -84,7 +84,9 @@ class Backlog:
             is_expired = item.header.is_expired(session.node.cluster_ms())
             if is_expired or not self._outbound.readable.allows(item.header.topic):
                 self._pop()
-            elif not (count := len(item.payloads) if self._may_write() else self._portion(item)):
+            elif not (
+                count := len(item.payloads) if self._may_write() else self._allowance_over_budget(item)
+            ):
                 session.stall(self)
                 return False
             elif not self._write_some(item, count):
@@ -104,7 +106,7 @@ class Backlog:
             session.writable and session.budget_bytes > 0 and session.context.output_budget.may_send(session)
         )
 
-    def _portion(self, item: _Waiting) -> int:
+    def _allowance_over_budget(self, item: _Waiting) -> int:
         """How many of its messages may go out while the output budget is used up."""
         session, head_bytes = self.session, len(item.header.topic) + len(item.header.properties)
         if session.budget_bytes <= 0:

@@ -63,8 +63,8 @@ class FanOut:
         "_budget",
         "_context",
         "_counters",
-        "_finished",
         "_finished_count",
+        "_finished_signals",
         "_lease",
         "pending",
         "sent",
@@ -77,7 +77,7 @@ class FanOut:
         self.pending: deque[_Pending] = deque()
         self._budget: Budget[str] = Budget(PENDING_BYTES_MAX, ())  # by vhost
         self.sent = self._finished_count = 0
-        self._finished: dict[int, Signal] = {}  # by the count at which each fires
+        self._finished_signals: dict[int, Signal] = {}  # by the count at which each fires
 
     def receive(self, effect: Inbound) -> None:
         """Deliver what has come to this node's inbox."""
@@ -119,7 +119,7 @@ class FanOut:
     def _append(self, new: _Pending) -> None:
         """The first one may have begun, and so takes no more. Nor does one whose end somebody awaits."""
         pending = self.pending
-        if len(pending) > 1 and not self._finished:
+        if len(pending) > 1 and not self._finished_signals:
             last, size_bytes = pending[-1], pending[-1].size_bytes + new.size_bytes
             if last[:2] == new[:2] and last.sender is new.sender and size_bytes <= JOINED_BYTES_MAX:
                 new = pending.pop()._replace(payloads=last.payloads + new.payloads, size_bytes=size_bytes)
@@ -127,7 +127,7 @@ class FanOut:
 
     def _is_full(self, vhost: str, size_bytes: int) -> bool:
         budget = self._budget
-        return budget.size_bytes > budget.bytes_max and not budget.is_modest(Tenant(vhost), size_bytes)
+        return budget.size_bytes > budget.bytes_max and not budget.is_within_share(Tenant(vhost), size_bytes)
 
     def _steps(self, vhost: str, topic: str, sender: ClientSession | None) -> Iterator[Subscribers]:
         """Lists the subscribers only in the message's turn: the list may be far larger than the message."""
@@ -140,7 +140,7 @@ class FanOut:
         """Wait until the subscribers have all that is pending now."""
         if self.pending:
             yield from script.wait(
-                self._finished.setdefault(self._finished_count + len(self.pending), Signal())
+                self._finished_signals.setdefault(self._finished_count + len(self.pending), Signal())
             )
 
     def step(self) -> None:
@@ -157,7 +157,7 @@ class FanOut:
                 self._budget.add(vhost, Tenant(vhost), -size_bytes)
             else:
                 sender.release(size_bytes)
-            if finished := self._finished.pop(self._finished_count, None):
+            if finished := self._finished_signals.pop(self._finished_count, None):
                 finished.fire()
         self.sent = 0
 

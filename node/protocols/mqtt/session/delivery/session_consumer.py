@@ -45,8 +45,18 @@ class SessionConsumer(QueueConsumer):
     """
 
     __slots__ = (
-        "_has_dropped", "_is_reading", "_live", "_reads", "_shares", "_stored", "copies", "filters", "first_new_id",
-        "pinned_qos", "qos0_after", "removed_qos",
+        "_has_dropped",
+        "_is_reading",
+        "_live",
+        "_reads",
+        "_retained_checksums",
+        "_shares",
+        "copies",
+        "filters",
+        "first_new_id",
+        "pinned_qos",
+        "qos0_after",
+        "removed_qos",
     )  # fmt: skip
     _repeats_ids = True
 
@@ -67,7 +77,7 @@ class SessionConsumer(QueueConsumer):
         self._reads: tuple[int, ...] = ()
         self._live: dict[str, tuple[int, int]] | None = None
         # For the next inherited copies: a checksum of each retained value.
-        self._stored: Mapping[str, int | None] = _EMPTY
+        self._retained_checksums: Mapping[str, int | None] = _EMPTY
         self._is_reading = False
 
     @property
@@ -162,7 +172,11 @@ class SessionConsumer(QueueConsumer):
 
     def _check_copies(self, messages: list[tuple[Header, list[bytes]]], index: int) -> None:
         topics = [header.topic for header, _ in messages if header.scan_id >= 0 and header.retain]
-        if not topics or bisect_left(self._reads, index) or all(topic in self._stored for topic in topics):
+        if (
+            not topics
+            or bisect_left(self._reads, index)
+            or all(topic in self._retained_checksums for topic in topics)
+        ):
             return
         if not self._is_reading:
             self._is_reading = True
@@ -175,7 +189,7 @@ class SessionConsumer(QueueConsumer):
         while not scan.is_done:
             for header, payloads, _ in (yield from scan.read_page(task)):
                 stored[header.topic] = zlib.crc32(payloads[-1])
-        self._stored, self._is_reading = stored, False
+        self._retained_checksums, self._is_reading = stored, False
         self.flush()
 
     def _options(
@@ -216,7 +230,7 @@ class SessionConsumer(QueueConsumer):
         position = bisect_left(self._reads, index)
         if not position:
             checksum = zlib.crc32(payloads[-1])
-            return self._stored.get(topic, checksum) != checksum
+            return self._retained_checksums.get(topic, checksum) != checksum
         live_index, checksum = (self._live or {}).get(topic, (0, 0))
         is_overtaken = live_index > self._reads[position - 1] and checksum != zlib.crc32(payloads[-1])
         self.copies = max(self.copies - len(payloads), 0)

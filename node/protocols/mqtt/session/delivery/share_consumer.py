@@ -37,9 +37,9 @@ class ShareConsumer(QueueConsumer):
     __slots__ = (
         "_extra_window",
         "_returned_count",
-        "_settling",
-        "_withheld",
+        "_settling_count",
         "_withheld_count",
+        "_withheld_ranges",
         "subscription",
     )
 
@@ -53,8 +53,8 @@ class ShareConsumer(QueueConsumer):
         super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
         outbound.has_shares = True
         self.subscription = subscription
-        self._settling = 0  # messages on their way to the backlog
-        self._withheld: list[tuple[int, int]] = []
+        self._settling_count = 0  # messages on their way to the backlog
+        self._withheld_ranges: list[tuple[int, int]] = []
         self._withheld_count = self._returned_count = self._extra_window = 0
 
     @property
@@ -68,10 +68,10 @@ class ShareConsumer(QueueConsumer):
         if is_reserved(topic):  # no member may read it
             self._drop(first, last, is_expired=False)
             return
-        if not self._withheld:
+        if not self._withheld_ranges:
             pause_ms = min(WITHHOLD_MS_MIN + self._returned_count, WITHHOLD_MS_MAX)
             self.session.requests.run(self._return_after, pause_ms, session=self.session)
-        self._withheld.append((first, last))
+        self._withheld_ranges.append((first, last))
         self._withheld_count += last - first + 1
 
     def full_window(self, *, is_scheduled: bool) -> int | None:
@@ -90,15 +90,15 @@ class ShareConsumer(QueueConsumer):
         self._return_withheld()
 
     def _return_withheld(self) -> None:
-        if self._withheld:
+        if self._withheld_ranges:
             # The wider window may have brought more than the client takes.
             narrowing = commands.resize(self.id, self.window) + self._rewind(0)
-            self._submit(narrowing + commands.unsent(self.id, self._withheld))
+            self._submit(narrowing + commands.unsent(self.id, self._withheld_ranges))
             self.settled(self._withheld_count, is_returned=False)
-            for first, last in self._withheld:
+            for first, last in self._withheld_ranges:
                 self.progress.settled(first, last, is_returned=True)
             self._returned_count = self._withheld_count
-            self._withheld, self._withheld_count, self._extra_window = [], 0, 0
+            self._withheld_ranges, self._withheld_count, self._extra_window = [], 0, 0
 
     def end(self) -> None:
         self._return_withheld()
@@ -106,7 +106,7 @@ class ShareConsumer(QueueConsumer):
 
     @property
     def credit(self) -> int:
-        return super().credit - self._settling
+        return super().credit - self._settling_count
 
     def _write_with_ids(
         self,
@@ -136,11 +136,11 @@ class ShareConsumer(QueueConsumer):
         ranges: list[tuple[int, int]],
     ) -> Script:
         session = self.session
-        self._settling += len(payloads)
+        self._settling_count += len(payloads)
         sync_point = commands.sync_point(task.request(self.group))
         session.node.submit(self.group, commands.settle(self.id, ranges) + sync_point)
         yield
-        self._settling -= len(payloads)
+        self._settling_count -= len(payloads)
         if not session.ended:
             session.backlog.send(header, payloads, size_of(header, payloads), options)
             self.flush()

@@ -32,12 +32,12 @@ GIVEN_UP: Final = (
 class StaleIdRelease:
     """Of one connection."""
 
-    __slots__ = ("_answered", "_attempts", "_awaited", "_end", "_first", "_is_busy", "_outbound")
+    __slots__ = ("_answered", "_attempts", "_awaited_ids", "_end", "_first", "_is_busy", "_outbound")
 
     def __init__(self, outbound: Outbound, stale: StaleIds) -> None:
         self._outbound = outbound
         self._first, self._end, self._attempts = stale
-        self._awaited: set[int] = set()
+        self._awaited_ids: set[int] = set()
         self._answered = Signal()
         self._is_busy = False
 
@@ -62,7 +62,7 @@ class StaleIdRelease:
             first = self._end
         else:
             yield from self._exchange(task, packet_ids)
-        if self._awaited:
+        if self._awaited_ids:
             session.leave(Refusal(Reason.PROTOCOL_ERROR, UNANSWERED))
             return
         reply = yield from task.ask(
@@ -79,7 +79,7 @@ class StaleIdRelease:
         So may a client that has answered before, but only while it works on deliveries: it may have held those ids.
         """
         outbound, session = self._outbound, self._outbound.session
-        self._awaited, outbound.on_unknown_pubcomp = set(packet_ids), self._on_pubcomp
+        self._awaited_ids, outbound.on_unknown_pubcomp = set(packet_ids), self._on_pubcomp
         session.mqtt.send_acks(PacketType.PUBREL, packet_ids)
         session.touch()
         try:
@@ -90,13 +90,13 @@ class StaleIdRelease:
                     session.home, mqtt_commands.free_stale_ids(0, session.id, session.uid, self._first)
                 )
                 is_excused = True
-                while self._awaited and is_excused and not session.ended:
+                while self._awaited_ids and is_excused and not session.ended:
                     is_excused = bool(outbound.stages) and self._end - self._first < DERIVED_IDS
                     yield from task.wait(self._answered, REQUEST_TIMEOUT_MS)
         finally:
             outbound.on_unknown_pubcomp = None
 
     def _on_pubcomp(self, packet_ids: list[int]) -> None:
-        self._awaited.difference_update(packet_ids)
-        if not self._awaited:
+        self._awaited_ids.difference_update(packet_ids)
+        if not self._awaited_ids:
             self._answered.fire()

@@ -11,7 +11,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 
 EXACTLY_ONCE: Final = 2
 UNNUMBERED: Final = -1
-ROUTED: Final = 0
+ALREADY_ROUTED: Final = 0
 """In place of the number of a message at QoS 2 whose repeat is only acknowledged."""
 BATCH_RUNS_MAX: Final = 2_000
 """A batch with so many is all that its client gets of a turn. Each run may take some 50 microseconds."""

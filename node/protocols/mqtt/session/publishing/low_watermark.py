@@ -13,7 +13,7 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import Final
 
-from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, Run
+from node.protocols.mqtt.session.publishing.batch import ALREADY_ROUTED, EXACTLY_ONCE, Run
 
 _NONE: Final = 1 << 63
 
@@ -29,14 +29,14 @@ class LowWatermark:
         repeatable: by packet id, the hash of the topic of each message of this connection that a repeat would route.
     """
 
-    __slots__ = ("_refused_low", "_routes", "_sent_low", "inherited", "repeatable")
+    __slots__ = ("_lowest_sent", "_refused_low", "_routes", "inherited", "repeatable")
 
     def __init__(self, inherited: dict[int, int]) -> None:
         self.inherited = OrderedDict(
-            sorted([each for each in inherited.items() if each[1] != ROUTED], key=itemgetter(1))
+            sorted([each for each in inherited.items() if each[1] != ALREADY_ROUTED], key=itemgetter(1))
         )
         self.repeatable: dict[int, int] = {}
-        self._sent_low = _NONE  # since nothing was last in flight
+        self._lowest_sent = _NONE  # since nothing was last in flight
         self._refused_low = _NONE
         self._routes: Routes = (0, 0)
 
@@ -62,17 +62,17 @@ class LowWatermark:
         yield stage
 
     def must_wait(self, routes: Routes) -> bool:
-        return self._sent_low != _NONE and routes != self._routes
+        return self._lowest_sent != _NONE and routes != self._routes
 
     def route(self, run: Run, routes: Routes, *, is_sent: bool) -> int:
         """Returns the lowest open number. `is_sent`: the run goes to some group."""
         self._routes = routes
         self.repeatable.update(dict.fromkeys(run.packet_ids, hash(run.header.topic)))
         if is_sent:
-            self._sent_low = min(self._sent_low, run.number)
+            self._lowest_sent = min(self._lowest_sent, run.number)
         if not self.inherited:
-            return min(self._sent_low, self._refused_low)
-        low = min(self._sent_low, self._refused_low, next(iter(self.inherited.values())))
+            return min(self._lowest_sent, self._refused_low)
+        low = min(self._lowest_sent, self._refused_low, next(iter(self.inherited.values())))
         if is_sent:  # a run without a route may be routed again, after a barrier
             for packet_id in run.packet_ids:
                 self.inherited.pop(packet_id, None)
@@ -85,7 +85,7 @@ class LowWatermark:
 
     def refused(self) -> None:
         """Some message in flight must come again, on the next connection."""
-        self._refused_low = min(self._refused_low, self._sent_low)
+        self._refused_low = min(self._refused_low, self._lowest_sent)
 
     def all_answered(self) -> None:
-        self._sent_low = _NONE
+        self._lowest_sent = _NONE

@@ -28,7 +28,7 @@ from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
 from node.protocols.mqtt.session.delivery.outbound import FAILURE
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
-from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, ROUTED, UNNUMBERED, Batch, Run
+from node.protocols.mqtt.session.publishing.batch import ALREADY_ROUTED, EXACTLY_ONCE, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.protocols.mqtt.session.publishing.tapping import show_to
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
@@ -66,15 +66,15 @@ class Publishing:
 
     __slots__ = (
         "_acks",
-        "_allowed",
+        "_all_confirmed",
+        "_awaiting_pubrel",
         "_bundler",
-        "_confirmed",
         "_groups",
         "_is_storing",
+        "_last_allowed_topic",
         "_next_number",
         "_persistent",
         "_plans",
-        "_received",
         "_watermark",
         "free_rate",
         "in_flight",
@@ -101,14 +101,15 @@ class Publishing:
         self._bundler: Bundler | None = None
         self._groups: Collection[int] = ()  # of all that is in flight, and perhaps more
         self.is_superseded = self._is_storing = False
-        self._allowed = ("", 0)  # the last topic that was permitted, and the version of the routes then
-        self._received: dict[int, int] = {}  # the numbers of the packet ids that wait for PUBREL
+        # The last topic that was permitted, and the version of the routes then.
+        self._last_allowed_topic = ("", 0)
+        self._awaiting_pubrel: dict[int, int] = {}  # the numbers of the packet ids that wait for PUBREL
         self._next_number = 1
         self._watermark: LowWatermark | None = None  # from a persistent session's first message at QoS 2 on
-        self._confirmed: Signal | None = None  # while the script waits until nothing is in flight
+        self._all_confirmed: Signal | None = None  # while the script waits until nothing is in flight
 
     def resume(self, next_number: int, received: dict[int, int]) -> None:
-        self._next_number, self._received = next_number, received
+        self._next_number, self._awaiting_pubrel = next_number, received
         self._watermark = LowWatermark(received) if received else None
 
     def close(self) -> None:
@@ -117,7 +118,7 @@ class Publishing:
             self._acks.close()
 
     def forget_permissions(self) -> None:
-        self._allowed = ("", 0)
+        self._last_allowed_topic = ("", 0)
 
     def awaited_groups(self) -> list[int]:
         """The groups that may not have applied all of the client's messages yet."""
@@ -140,13 +141,13 @@ class Publishing:
         entry = self._plans.cached(topic, version)
         if entry is None or entry.plan.groups:
             return False
-        if self._allowed != (topic, version):
+        if self._last_allowed_topic != (topic, version):
             # A connection's first message must be charged in full: an alarm limits what new connections publish.
-            if not self._allowed[0] or isinstance(session.grant, RemoteGrant):
+            if not self._last_allowed_topic[0] or isinstance(session.grant, RemoteGrant):
                 return False
             if publish_error(session, session.vhost, topic):
                 return False
-            self._allowed = (topic, version)
+            self._last_allowed_topic = (topic, version)
         size_bytes = size_of(header, payloads)
         if size_bytes > RUN_BYTES_MAX_DEFAULT or not session.service.fan_out.deliver(
             session.vhost, header, payloads, size_bytes, session
@@ -173,7 +174,7 @@ class Publishing:
                 batch.runs = [run for run in batch.runs if run.header.qos != EXACTLY_ONCE]
             if batch.has_qos2:
                 batch.runs = [part for run in batch.runs for part in self._by_repetition(run)]
-                if self.session.mqtt.has_reason_codes and len(self._received) > MQTT_RECEIVE_MAX:
+                if self.session.mqtt.has_reason_codes and len(self._awaiting_pubrel) > MQTT_RECEIVE_MAX:
                     text = f"more than {MQTT_RECEIVE_MAX} messages at QoS 2 wait for PUBREL"
                     raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
             if batch.has_retained:
@@ -208,10 +209,10 @@ class Publishing:
         version = session.node.metadata.routes_version
         for position, run in enumerate(batch.runs):
             topic = run.header.topic
-            if self._allowed == (topic, version):
+            if self._last_allowed_topic == (topic, version):
                 continue
             if not (error := publish_error(session, session.vhost, topic)):
-                self._allowed = (topic, version)
+                self._last_allowed_topic = (topic, version)
                 continue
             session.service.counters.forbidden += len(run.payloads)
             read = partial(pack_records, run.header, run.payloads)
@@ -234,12 +235,12 @@ class Publishing:
 
     def _by_repetition(self, run: Run) -> Iterator[Run]:
         """Note the packet ids of a run at QoS 2. A repeated one becomes a run of its own."""
-        session, received, start = self.session, self._received, 0
+        session, received, start = self.session, self._awaiting_pubrel, 0
         is_persistent = session.is_persistent
         for position, packet_id in enumerate(run.packet_ids if run.header.qos == EXACTLY_ONCE else ()):
             if packet_id not in received:
                 if run.reason is None:
-                    received[packet_id] = UNNUMBERED if is_persistent else ROUTED
+                    received[packet_id] = UNNUMBERED if is_persistent else ALREADY_ROUTED
                 continue
             if is_persistent and run.reason is not None:  # a refusal frees the id for another message
                 self._forget(EXACTLY_ONCE, [packet_id])
@@ -269,7 +270,7 @@ class Publishing:
                 yield from self._route(batch)
 
     def _stages(self, batch: Batch) -> Iterable[list[Run]]:
-        """A node of an older release would take `ROUTED` for a number, and route the repeat."""
+        """A node of an older release would take `ALREADY_ROUTED` for a number, and route the repeat."""
         is_numbered = batch.has_qos2 and self._persistent is not None
         if not (is_numbered and self.session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)):
             return (batch.runs,)
@@ -286,10 +287,12 @@ class Publishing:
             batch.runs = [run for run in batch.runs if run.header.qos != EXACTLY_ONCE]
         elif packet_ids := list(watermark.repeatable):
             watermark.release(packet_ids)
-            self._received.update(dict.fromkeys(packet_ids, ROUTED))
+            self._awaiting_pubrel.update(dict.fromkeys(packet_ids, ALREADY_ROUTED))
             for packet_id in packet_ids:
                 request_id = session.script.request(session.home) if packet_id == packet_ids[-1] else 0
-                command = mqtt_commands.receive_qos2(request_id, session.id, session.uid, ROUTED, [packet_id])
+                command = mqtt_commands.receive_qos2(
+                    request_id, session.id, session.uid, ALREADY_ROUTED, [packet_id]
+                )
                 session.node.submit(session.home, command)
             if (yield) is Rejection.TAKEN_OVER:
                 raise taken_over()
@@ -321,7 +324,7 @@ class Publishing:
                 self._forget(run.header.qos, run.packet_ids)
 
     def _commit_numbers(self, runs: list[Run], persistent: PersistentSubscriptions) -> Script:
-        session, received = self.session, self._received
+        session, received = self.session, self._awaiting_pubrel
         runs = [run for run in runs if run.header.qos == EXACTLY_ONCE and run.reason is None]
         if not runs:
             return
@@ -331,7 +334,7 @@ class Publishing:
             if run.is_repeated:
                 run.number = received.get(run.packet_ids[0], UNNUMBERED)
                 run.reason = Reason.QUOTA_EXCEEDED if run.number == UNNUMBERED else None  # like its original
-                if run.number == ROUTED:
+                if run.number == ALREADY_ROUTED:
                     run.reason = Reason.SUCCESS
             else:
                 run.number = first + len(packet_ids)
@@ -348,7 +351,7 @@ class Publishing:
                 raise taken_over()
 
     def _route(self, batch: Batch) -> Script:
-        low = max(min(self._received.values()), 0) if batch.has_qos2 and self._received else 0
+        low = max(min(self._awaiting_pubrel.values()), 0) if batch.has_qos2 and self._awaiting_pubrel else 0
         batch.is_current, size_bytes = False, batch.size_bytes
         for run in batch.runs:
             while waiting := self._try_route(batch, run, low):
@@ -361,8 +364,8 @@ class Publishing:
         self._submit()
 
     def _await_confirms(self) -> Script:
-        self._confirmed = Signal()
-        yield from self.session.script.wait(self._confirmed)
+        self._all_confirmed = Signal()
+        yield from self.session.script.wait(self._all_confirmed)
 
     def _await_metadata(self, batch: Batch) -> Script:
         yield from self.session.script.barrier()
@@ -497,7 +500,7 @@ class Publishing:
 
     def _forget(self, qos: int, packet_ids: list[int]) -> None:
         for packet_id in packet_ids if qos == EXACTLY_ONCE else ():
-            self._received.pop(packet_id, None)
+            self._awaiting_pubrel.pop(packet_id, None)
         if qos == EXACTLY_ONCE and self._watermark is not None:
             self._watermark.release(packet_ids)
 
@@ -508,15 +511,20 @@ class Publishing:
         self.in_flight -= 1
         if self._watermark is not None and not self.in_flight:
             self._watermark.all_answered()
-        if self._confirmed is not None and not self.in_flight:
-            confirmed, self._confirmed = self._confirmed, None
+        if self._all_confirmed is not None and not self.in_flight:
+            confirmed, self._all_confirmed = self._all_confirmed, None
             confirmed.fire()
 
     def release_at_once(self, packet_ids: list[int]) -> bool:
         """Take PUBREL ahead of the requests that wait, if none of those can concern these ids or exceed the limit."""
-        if len(self._received) + self.unnoted_count > MQTT_RECEIVE_MAX and self.session.mqtt.has_reason_codes:
+        if (
+            len(self._awaiting_pubrel) + self.unnoted_count > MQTT_RECEIVE_MAX
+            and self.session.mqtt.has_reason_codes
+        ):
             return False
-        is_ready = all(self._received.get(packet_id, UNNUMBERED) != UNNUMBERED for packet_id in packet_ids)
+        is_ready = all(
+            self._awaiting_pubrel.get(packet_id, UNNUMBERED) != UNNUMBERED for packet_id in packet_ids
+        )
         if is_ready:
             self.release(packet_ids)
         return is_ready

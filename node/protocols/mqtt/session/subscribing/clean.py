@@ -7,7 +7,7 @@ from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.retained import RetainedScan
-from node.protocols.mqtt.session.subscribing.subscriptions import Requested, Subscriptions, is_shared
+from node.protocols.mqtt.session.subscribing.subscriptions import RequestedFilters, Subscriptions, is_shared
 from node.session.flow_control import charges
 from node.session.pending_requests import Script
 
@@ -25,7 +25,7 @@ class CleanSubscriptions(Subscriptions):
         own = [each for each in filters if not is_shared(each)]
         return charges.FILTER.times(len(own), sum(map(len, own)))
 
-    def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
+    def _add(self, added: Mapping[str, Subscription], retained: RequestedFilters) -> Script:
         session = self.session
         service, vhost, local = session.service, session.vhost, session.context.topics.local
         if retained:

@@ -14,7 +14,7 @@ from contextlib import contextmanager
 from typing import Final, NamedTuple
 
 from cluster.types import METADATA_GROUP, transient_group_of
-from node.broker.effects import Announced
+from node.broker.effects import PeerAnnouncement
 from node.broker.metadata.mqtt.changes import join_mqtt
 from node.broker.queues.commands.internal import announce
 from node.broker.topics.filter_trie import FilterTrie
@@ -53,11 +53,11 @@ def _size_of(change: Change) -> int:
     return len(change[0]) + len(change[1])
 
 
-def _paged(changes: list[Change]) -> Iterator[list[Change]]:
+def _split_into_pages(changes: list[Change]) -> Iterator[list[Change]]:
     return pages(changes, _size_of, PAGE_FILTERS_MAX, PAGE_SIZE_MAX)
 
 
-class _Round:
+class _ChangeBatch:
     """The changes of one turn, and the SUBACKs that wait for them."""
 
     __slots__ = ("arrived", "awaited", "changes", "revision")
@@ -83,13 +83,13 @@ class Interest:
         self._topics = context.topics
         self.join_uid = 0
         self.has_changes = False
-        self._round = _Round()
-        self._in_flight: dict[_Round, None] = {}
+        self._round = _ChangeBatch()
+        self._in_flight: dict[_ChangeBatch, None] = {}
         self._followers: dict[int, int] = {}  # the boot epochs of the peers that get the changes
         self._pages: dict[int, Iterator[list[Change]]] = {}  # what each of them still lacks of the table
         self._tables: dict[int, int] = {}  # by peer, the join to which its table here belongs
         self._incomplete: dict[int, None] = {}
-        self._outdated: dict[int, int] = {}  # the boot epochs of those that have it, and miss changes
+        self._outdated_peers: dict[int, int] = {}  # the boot epochs of those that have it, and miss changes
         self._joining, self._paging = Worker(context.requests), Worker(context.requests)
         self._joined = Signal()
 
@@ -107,7 +107,7 @@ class Interest:
 
     def begin(self, join_uid: int) -> None:
         """All earlier tables are void, so nobody waits for their changes."""
-        self.join_uid, self._followers, self._pages, self._outdated = join_uid, {}, {}, {}
+        self.join_uid, self._followers, self._pages, self._outdated_peers = join_uid, {}, {}, {}
         ended, self._in_flight = self._in_flight, {}
         self.follow_peers()
         for sent in ended:
@@ -134,7 +134,7 @@ class Interest:
         """Wait until the peers route by all changes so far."""
         self.has_changes = True
         yield from script.wait(self._round.arrived)
-        while self._outdated and self._has_leases:
+        while self._outdated_peers and self._has_leases:
             yield from script.wait(self.join())
         self._node.await_peers(script.request(METADATA_GROUP), self.join_uid)
         yield
@@ -144,29 +144,29 @@ class Interest:
         return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
 
     def send(self) -> None:
-        sent, self._round, self.has_changes = self._round, _Round(), False
+        sent, self._round, self.has_changes = self._round, _ChangeBatch(), False
         self.follow_peers()
         changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
         if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
             sent.awaited = dict.fromkeys(self._followers)
-        *earlier, last = list(_paged(changes)) or [[]]
+        *earlier, last = list(_split_into_pages(changes)) or [[]]
         self._in_flight[sent] = None
         for peer in list(sent.awaited):
             for page in earlier:
                 self._announce(peer, Announcement(self.join_uid, page))
             announcement = Announcement(self.join_uid, last, revision=sent.revision)
             self._requests.run(self._await_arrival, sent, peer, announcement)
-        self._arrived(sent, 0)
+        self._on_peer_ack(sent, 0)
 
     def forget(self, peer: int) -> None:
         """Wait no longer for a peer. It gets the whole table when it is in reach again."""
         if peer in self._followers:
-            self._outdated[peer] = self._followers.pop(peer)
+            self._outdated_peers[peer] = self._followers.pop(peer)
         self._pages.pop(peer, None)
         for sent in list(self._in_flight):
-            self._arrived(sent, peer)
+            self._on_peer_ack(sent, peer)
 
-    def _arrived(self, sent: _Round, peer: int) -> None:
+    def _on_peer_ack(self, sent: _ChangeBatch, peer: int) -> None:
         sent.awaited.pop(peer, None)
         if not sent.awaited and sent in self._in_flight:
             del self._in_flight[sent]
@@ -181,14 +181,14 @@ class Interest:
         for peer, boot in reachable.items():
             if peer not in self._followers:
                 self._followers[peer] = boot
-                if self._outdated.get(peer, boot) != boot:
-                    del self._outdated[peer]  # that process has ended
+                if self._outdated_peers.get(peer, boot) != boot:
+                    del self._outdated_peers[peer]  # that process has ended
                 table = [
                     (vhost, each, True)
                     for vhost, trie in self._topics.local.items()
                     for each in trie.filters()
                 ]
-                self._pages[peer] = _paged(table)
+                self._pages[peer] = _split_into_pages(table)
                 with self._or_forget(peer):
                     self._send_page(peer, is_first=True)
         self._paging.run(self._send_pages)
@@ -210,11 +210,11 @@ class Interest:
         ]
         self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last))
 
-    def _await_arrival(self, task: Task, sent: _Round, peer: int, announcement: Announcement) -> Script:
+    def _await_arrival(self, task: Task, sent: _ChangeBatch, peer: int, announcement: Announcement) -> Script:
         with self._or_forget(peer):
             self._announce(peer, announcement, task.request(transient_group_of(peer)))
             yield
-        self._arrived(sent, peer)
+        self._on_peer_ack(sent, peer)
 
     @contextmanager
     def _or_forget(self, peer: int) -> Iterator[None]:
@@ -230,7 +230,7 @@ class Interest:
 
     # Receiving
 
-    def receive(self, effect: Announced) -> None:
+    def receive(self, effect: PeerAnnouncement) -> None:
         peer, announcement, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
         topics.expect(announcement.revision)
         if announcement.is_first:

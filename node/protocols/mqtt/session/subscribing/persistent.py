@@ -28,7 +28,7 @@ from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.permissions import queue_error, read_error, refusal_of
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import RetainedScan
-from node.protocols.mqtt.session.subscribing.subscriptions import Requested, Subscriptions, is_shared
+from node.protocols.mqtt.session.subscribing.subscriptions import RequestedFilters, Subscriptions, is_shared
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Signal, Task
@@ -42,7 +42,7 @@ class PersistentSubscriptions(Subscriptions):
     __slots__ = (
         "_consumer",
         "_may_have_old_values",
-        "_pinned_below",
+        "_qos_pinned_below_id",
         "_stale_ids",
         "no_local_queue",
         "queue_uid",
@@ -53,7 +53,7 @@ class PersistentSubscriptions(Subscriptions):
         self.queue_uid = self.no_local_queue = 0
         self._consumer: SessionConsumer | None = None
         self._may_have_old_values = False  # in its queue, of filters that it has no more
-        self._pinned_below = 1  # the delivery id up to which this connection has pinned the QoS
+        self._qos_pinned_below_id = 1  # the delivery id up to which this connection has pinned the QoS
         self._stale_ids: StaleIds | None = None
 
     @property
@@ -88,7 +88,7 @@ class PersistentSubscriptions(Subscriptions):
             self._consumer.removed_qos = opened.removed_qos
             if opened.pinned_qos:
                 self._consumer.pinned_qos = dict(opened.pinned_qos)
-            self._use(self.filters)
+            self._adopt_filters(self.filters)
             yield from self._drop_forbidden(errors)
         elif opened.queue_uid:
             # The home shard ends the session with its queue, and the client's next attempt starts anew.
@@ -131,7 +131,7 @@ class PersistentSubscriptions(Subscriptions):
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
         return charges.PERSISTENT_FILTER.times(len(filters), sum(map(len, filters)))
 
-    def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
+    def _add(self, added: Mapping[str, Subscription], retained: RequestedFilters) -> Script:
         if not added:
             return
         session = self.session
@@ -151,29 +151,29 @@ class PersistentSubscriptions(Subscriptions):
         is_reply_held = session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
         if is_written:
             yield from self._commit(added, ())
-        self._use(added)
+        self._adopt_filters(added)
         if not (is_written and is_reply_held):
             yield from session.service.interest.await_metadata(session.script)
         if retained:
             yield from self._copy_retained(RetainedScan(session.service, session.vhost, retained))
 
-    def _add_with_queue(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
+    def _add_with_queue(self, added: Mapping[str, Subscription], retained: RequestedFilters) -> Script:
         """The reply is held until all nodes route by the filters. Then the attach and the read share a round."""
         session, attached = self.session, Signal()
         record = yield from self._commit(added, ())
-        attaching = session.requests.run(self._attach_aside, record, attached, session=session)
+        attaching = session.requests.run(self._attach_in_background, record, attached, session=session)
         if session.has_crashed:
             return
         known = session.node.metadata.subscribers.queue(record.uid)
         if known is not None and known.filters == self.filters:
             added = self.filters = dict(known.filters)  # so the node has each text once
-        self._use(added)
+        self._adopt_filters(added)
         if retained:
             yield from self._copy_retained(RetainedScan(session.service, session.vhost, retained))
         if attaching.is_busy:
             yield from session.script.wait(attached)
 
-    def _attach_aside(self, task: Task, record: QueueRecord, attached: Signal) -> Script:
+    def _attach_in_background(self, task: Task, record: QueueRecord, attached: Signal) -> Script:
         try:
             yield from self._attach(task, record)
         except Refusal as refusal:
@@ -206,9 +206,9 @@ class PersistentSubscriptions(Subscriptions):
     def _pin_qos(self, consumer: SessionConsumer, removed_qos: int) -> Script:
         """Commit what later connections cannot tell from the changed filters. The consumer is held."""
         session = self.session
-        if consumer.first_unsent <= self._pinned_below and removed_qos == consumer.removed_qos:
+        if consumer.first_unsent <= self._qos_pinned_below_id and removed_qos == consumer.removed_qos:
             return
-        if consumer.first_new_id > self._pinned_below:  # the inherited deliveries may be on their way
+        if consumer.first_new_id > self._qos_pinned_below_id:  # the inherited deliveries may be on their way
             yield from session.script.ask(session.home, commands.sync_point)
         while True:
             try:
@@ -224,9 +224,9 @@ class PersistentSubscriptions(Subscriptions):
         )
         if reply is Rejection.TAKEN_OVER:
             raise taken_over()
-        self._pinned_below, consumer.removed_qos = consumer.first_unsent, removed_qos
+        self._qos_pinned_below_id, consumer.removed_qos = consumer.first_unsent, removed_qos
 
-    def _use(self, filters: Mapping[str, Subscription]) -> None:
+    def _adopt_filters(self, filters: Mapping[str, Subscription]) -> None:
         assert self._consumer is not None, "it is attached first"
         for topic_filter, subscription in filters.items():
             if is_shared(topic_filter):

@@ -26,21 +26,24 @@ DELETION_MS_MAX: Final = 500
 class Shares:
     """A `HoldingSession`. `groups` are the shards that may hold something for the connection."""
 
-    __slots__ = ("_left", "_outbound", "_session", "by_filter", "groups")
+    __slots__ = ("_ended_consumers", "_outbound", "_session", "by_filter", "groups")
 
     def __init__(self, outbound: Outbound) -> None:
         self._session = outbound.session
         self._outbound = outbound
         self.by_filter: dict[str, ShareConsumer] = {}
         self.groups: dict[int, None] = {}
-        self._left: list[ShareConsumer] = []  # ended ones, whose messages the client may still acknowledge
+        # Ended ones, whose messages the client may still acknowledge.
+        self._ended_consumers: list[ShareConsumer] = []
 
     def join(self, group: int) -> None:
         self.groups[group] = None
         self._session.context.moves.diversions.sessions[self._session.id] = self
 
     def holders_of(self, uid: int) -> dict[int, ClientConsumer | None]:
-        return {each.id: each for each in (*self.by_filter.values(), *self._left) if each.uid == uid}
+        return {
+            each.id: each for each in (*self.by_filter.values(), *self._ended_consumers) if each.uid == uid
+        }
 
     def redirect(self, uid: int, group: int) -> None:
         """Only the consumers know their group."""
@@ -96,7 +99,7 @@ class Shares:
         session, consumer = self._session, self.by_filter.pop(share, None)
         if consumer is not None:
             consumer.end()
-            self._left = [each for each in (*self._left, consumer) if each.unacked]
+            self._ended_consumers = [each for each in (*self._ended_consumers, consumer) if each.unacked]
             session.context.memory.release(session, charges.CONSUMER.times(1, len(share)))
             yield from session.script.ask(consumer.group, consumer.detaching)
             session.service.queue_expiry.suspect(consumer.uid)
@@ -116,6 +119,6 @@ class Shares:
             session.node.submit(consumer.group, consumer.leaving())
             session.service.queue_expiry.suspect(consumer.uid)
         self.by_filter.clear()  # each refers to this object
-        self._left.clear()
+        self._ended_consumers.clear()
         for group in self.groups:
             diversions.submit_close((session.id,), group, commands.close_session(0, session.id))

@@ -25,7 +25,7 @@ from node.session.pending_requests import Script
 ALWAYS, IF_NEW = 0, 1
 """The values of Retain Handling that ask for retained messages."""
 
-Requested = Sequence[tuple[str, Subscription]]
+RequestedFilters = Sequence[tuple[str, Subscription]]
 Shape = tuple[int, ...]
 
 
@@ -166,7 +166,7 @@ class Subscriptions(ABC):
         """The memory that these filters take."""
 
     @abstractmethod
-    def _add(self, added: Mapping[str, Subscription], retained: Requested) -> Script:
+    def _add(self, added: Mapping[str, Subscription], retained: RequestedFilters) -> Script:
         """Make all nodes route by these filters. The retained messages go out after `begin`."""
 
     @abstractmethod

@@ -19,12 +19,12 @@ from node.protocols.mqtt.session.system_metrics import TOPICS
 class SystemTopics:
     """To the client they look like retained messages that are published whenever they have changed."""
 
-    __slots__ = ("_outbound", "_sent", "_topics", "timer_due_ms")
+    __slots__ = ("_last_payloads", "_outbound", "_topics", "timer_due_ms")
 
     def __init__(self, outbound: Outbound) -> None:
         self._outbound = outbound
         self._topics: dict[str, list[str]] = {}  # by filter; none is empty
-        self._sent: dict[str, bytes] = {}  # the last payload, by topic
+        self._last_payloads: dict[str, bytes] = {}  # the last payload, by topic
         self.timer_due_ms = NEVER_MS
 
     def add(self, topic_filter: str) -> None:
@@ -63,7 +63,7 @@ class SystemTopics:
                 by_topic.setdefault(topic, []).append(session.filters[topic_filter])
         payloads = session.service.system_metrics.payloads(session.vhost)
         for topic, (first, *others) in by_topic.items():
-            if self._sent.get(topic) != payloads[topic]:
+            if self._last_payloads.get(topic) != payloads[topic]:
                 self._send(topic, payloads[topic], reduce(merged, others, Options(*first)))
 
     def _set_timer(self) -> None:
@@ -77,5 +77,5 @@ class SystemTopics:
 
     def _send(self, topic: str, payload: bytes, options: Subscription | Options) -> None:
         if self._outbound.readable.allows_own(topic):
-            self._sent[topic] = payload
+            self._last_payloads[topic] = payload
             self._outbound.write(Header(topic, retain=True), [payload], (), options)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from node.broker.queues.machine import QueueMachine
-from node.management.metrics.queues import ORDERED, lines
+from node.management.metrics.queues import ORDERED_QUEUE_COLUMNS, lines
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
 
@@ -40,7 +40,12 @@ def test_stuck_key_is_shown_with_its_holder_and_keeps_its_time_through_a_retry(a
     assert api("GET", JOBS).json["order"] == {"by": "header:user", **totals}
 
     async def scrape() -> bytes:
-        return b"".join([part async for part in lines(api.core, "warren_", ORDERED, read=QueueMachine.order)])
+        return b"".join(
+            [
+                part
+                async for part in lines(api.core, "warren_", ORDERED_QUEUE_COLUMNS, read=QueueMachine.order)
+            ]
+        )
 
     assert b'warren_queue_messages_waiting_for_key{vhost="/",queue="jobs"} 2\n' in asyncio.run(scrape())
 

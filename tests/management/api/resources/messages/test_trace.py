@@ -414,7 +414,7 @@ def test_cold_entry_is_read_later_or_counted_as_skipped(scene: Scene) -> None:
     scene.declare("q", {"x-max-length": 0})
     disk.is_cold = lambda *_: True
     scene.publish("q", "never")
-    scene.run(observations.PATIENCE_MS)
+    scene.run(observations.WAIT_MS_MAX)
     scene.publish("q", "later")
     disk.is_cold = lambda *_: False
     scene.run()

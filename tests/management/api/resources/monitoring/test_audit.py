@@ -9,7 +9,7 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.sections import BROKER, Tier, streams_of
-from node.broker.metadata.founding import FOUNDING, Founding
+from node.broker.metadata.founding import FOUNDING_PARAMETER, Founding
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import NEWEST
 from node.control import audit_archiver
@@ -60,7 +60,7 @@ def make(api: ApiDriver, user: str, count: int, *, is_stored: bool = True) -> No
     rng = random.Random(api.core.metadata.revision)
     for _ in range(count):
         command = changes.set_parameter(0, "", "", "p", rng.randbytes(400).hex())
-        api.core.submit(0, audit.by(audit.Actor("n1", user)) + command)
+        api.core.submit(0, audit.actor_prefix(audit.Actor("n1", user)) + command)
     api.alone.wait(60 + count)
 
 
@@ -134,13 +134,13 @@ def test_broker_says_why_it_has_deleted_a_queue(api: ApiDriver) -> None:
 
 def test_founding_gets_one_record_however_often_it_is_submitted(api: ApiDriver) -> None:
     founding = Founding("restored", "shop", "from backup 7")
-    api.core.submit(0, changes.set_parameter(0, *FOUNDING, founding._asdict()))
-    assert any(api.core.metadata.parameters.get(*FOUNDING) or api.alone.wait(1) for _ in range(20))
+    api.core.submit(0, changes.set_parameter(0, *FOUNDING_PARAMETER, founding._asdict()))
+    assert any(api.core.metadata.parameters.get(*FOUNDING_PARAMETER) or api.alone.wait(1) for _ in range(20))
     for _ in range(3):
         api.core.auditor.start_pass(api.core.host.roster)
     api.alone.wait(100)
     assert found(api, "kind=cluster") == ["cluster 'shop': restored (from backup 7)"]
-    assert api.core.metadata.parameters.get(*FOUNDING) is None
+    assert api.core.metadata.parameters.get(*FOUNDING_PARAMETER) is None
 
 
 def test_refused_change_has_a_line_and_no_record(api: ApiDriver, caplog: pytest.LogCaptureFixture) -> None:
@@ -238,11 +238,11 @@ def test_lowered_settings_reach_sections_that_get_no_new_record(api: ApiDriver) 
     make(api, "anna", 500)
     configure(api, audit_bytes_max=200_000)
     assert stored_bytes(api) > 200_000
-    skip(api, audit_archiver.UPKEEP_MS)
+    skip(api, audit_archiver.MAINTENANCE_MS)
     assert 0 < stored_bytes(api) <= 200_000 and displaced(api) == ["anna"]
     configure(api, audit_age_s_max=60)
     for _ in range(3):
-        skip(api, 2 * audit_archiver.UPKEEP_MS)
+        skip(api, 2 * audit_archiver.MAINTENANCE_MS)
     assert stored_bytes(api) == 0
 
 

@@ -92,7 +92,7 @@ def test_many_offsets_are_listed_and_forgotten_in_parts(
     for name in "ebdca":
         api("PUT", f"queues/%2F/log/readers/{name}", {"offset": 0})
     monkeypatch.setattr("node.management.api.resources.topology.streams.LISTED_MIN", 4)
-    api.core.frontend.set_rooms(Room(0, 1 << 20), [])
+    api.core.frontend.set_headroom(Room(0, 1 << 20), [])
     for path in ("queues/%2F/log/readers", "stream/%2F/log/tracking"):
         assert "no memory to list more than 4 names" in api("GET", path).json["reason"]
     page = api("GET", "queues/%2F/log/readers?page=2&page_size=2").json

@@ -18,7 +18,7 @@ from node.management.stats.keys import read_held_by, read_key
 from node.message.ids import ids_of
 from node.session.clients.client import Row
 from node.session.tracing.notes import Note
-from node.session.tracing.ring import Kept, NoteRing, Source
+from node.session.tracing.ring import NoteRing, Source, SourceNotes
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
 SEARCH_S: Final = 1.0
@@ -94,7 +94,7 @@ def answer_losses(core: NodeCore, query: RecentLosses) -> Iterator[Row | None]:
     yield from (_pack(core, note) for note in heapq.nlargest(query.count, notes, attrgetter("at_ms")))
 
 
-def _sources(ring: NoteRing, query: FindMessage | RecentLosses) -> Iterator[tuple[Source, Kept]]:
+def _sources(ring: NoteRing, query: FindMessage | RecentLosses) -> Iterator[tuple[Source, SourceNotes]]:
     """The one with the latest news comes first."""
     vhosts = set(query.vhosts)
     for source, kept in reversed(ring.by_source.copy().items()):

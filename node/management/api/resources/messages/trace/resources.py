@@ -54,12 +54,12 @@ class Trace(Resource, path="trace"):
     @takes(query=TraceParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Find where it waits, or when and why it left. `coverage` says what the answer cannot know."""
-        params, sight = request.params(TraceParams), _Sight(request)
+        params, sight = request.params(TraceParams), _Visibility(request)
         if not (wanted := checked_id("id", params.id)):
             raise errors.bad_request("id must be a message id, a correlation id or a trace id")
         vhosts = sight.vhosts(params)
         queues = await sight.queues(vhosts, params.queue)
-        rows, silent = await _ask(request, FindMessage(wanted, vhosts, params.queue, list(queues)))
+        rows, silent = await _query_nodes(request, FindMessage(wanted, vhosts, params.queue, list(queues)))
         events, waiting = await sight.events(rows["note"]), await sight.waiting(rows["waiting"], queues)
         searched = {uid for uids in rows["searched"] for uid in uids}
         rest = await filter_cooperatively(lambda record: record.uid not in searched, queues.values())
@@ -93,9 +93,9 @@ class TraceLosses(Resource, path="trace/losses"):
     @takes(query=LossParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """List up to 100, the newest first. A noisy queue or exchange does not push out the last loss of another."""
-        params, sight = request.params(LossParams), _Sight(request)
+        params, sight = request.params(LossParams), _Visibility(request)
         count = min(params.count, LOSSES_MAX)
-        rows, silent = await _ask(request, RecentLosses(sight.vhosts(params), params.queue, count))
+        rows, silent = await _query_nodes(request, RecentLosses(sight.vhosts(params), params.queue, count))
         events = await sight.events(rows["note"][::-1])  # those of one millisecond keep their order
         return {"events": _fair_share(events, count)[::-1], "silent_nodes": silent}
 
@@ -111,7 +111,7 @@ def _fair_share(events: list[Row], count: int) -> list[Row]:
     return [events[index] for index in sorted(kept)]
 
 
-async def _ask(request: ApiRequest, query: Query) -> tuple[dict[str, list[Any]], list[str]]:
+async def _query_nodes(request: ApiRequest, query: Query) -> tuple[dict[str, list[Any]], list[str]]:
     """The rows by their kind, and the silent nodes. One of an older release answers without a row."""
     by_kind: dict[str, list[Any]] = defaultdict(list)
     for row in (await request.node.queries.ask_all(query)).rows:
@@ -121,7 +121,7 @@ async def _ask(request: ApiRequest, query: Query) -> tuple[dict[str, list[Any]],
     return by_kind, sorted(set(map(node_name_of, silent)))
 
 
-class _Sight:
+class _Visibility:
     """What one caller may see: the notes of queues that it may read, and those of exchanges that it could bind to.
 
     Nobody can bind to the default exchange. A note there belongs to the queue that its routing key names, too.

@@ -37,7 +37,7 @@ class TraceRules(Resource, path="trace/rules", read_tag=Tag.POLICYMAKER):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that have not ended, in all virtual hosts that the caller can access."""
-        rules = [rule for rule in _running(request).values() if request.may_enter(rule.vhost)]
+        rules = [rule for rule in _active_rules(request).values() if request.may_enter(rule.vhost)]
         return Listing(rules, Rule._asdict, lambda rule: (rule.vhost, rule.name))
 
 
@@ -50,7 +50,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
         vhost, name, body = request.vhost, request["name"], request.body(RuleBody)
         _check(name, body)
         await request.require(Behaviour.RELEASE_1_0)
-        key, running = _key_of(vhost, name), _running(request)
+        key, running = _key_of(vhost, name), _active_rules(request)
         if key not in running and sum([rule.vhost == vhost for rule in running.values()]) >= RULES_MAX:
             raise errors.bad_request(f"a vhost may have {RULES_MAX} trace rules: end one first")
         until_ms = request.node.core.cluster_ms() + 1000 * body.seconds
@@ -68,7 +68,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
     async def delete(self, request: ApiRequest) -> None:
         """End it now. The timelines that it has begun go on."""
         key = _key_of(request.vhost, request["name"])
-        await _clear(request, key, errors.found(_running(request).get(key)))
+        await _clear(request, key, errors.found(_active_rules(request).get(key)))
 
 
 async def _clear(request: ApiRequest, key: str, rule: Rule) -> None:
@@ -94,6 +94,6 @@ def _check(name: str, body: RuleBody) -> None:
         raise errors.bad_request(f"seconds must be 1 to {SECONDS_MAX}")
 
 
-def _running(request: ApiRequest) -> dict[str, Rule]:
+def _active_rules(request: ApiRequest) -> dict[str, Rule]:
     now_ms = request.node.core.cluster_ms()
     return {key: rule for key, rule in stored_rules(request.metadata).items() if rule.until_ms > now_ms}

@@ -39,7 +39,7 @@ _STATES: Final = {
     "outbox": "waits to be forwarded",
     "retained": "is retained",
 }
-_HELD_BY: Final = {
+_HOLD_REASON_TEXTS: Final = {
     "paused": "the queue is paused",
     "no_consumer": "the queue has no consumer",
     "no_credit": "no consumer can take more",
@@ -71,7 +71,7 @@ def waiting_text(place: Row) -> str:
     text = _STATES.get(place["state"], f"is {place['state']}")
     text += "".join([f" at {name} {place[name]}" for name in ("position", "offset") if name in place])
     if reason := place.get("held_by"):
-        text += f" ({_HELD_BY.get(reason, f'held back by {reason}')})"
+        text += f" ({_HOLD_REASON_TEXTS.get(reason, f'held back by {reason}')})"
     return text
 
 
@@ -79,18 +79,18 @@ def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:
     """The word and the sentence. What a queue has done counts more than the answer to the publisher."""
     if waiting:
         first, more = waiting[0], f", and {len(waiting) - 1} more were found" if waiting[1:] else ""
-        return "waiting", f"It {first['text']} in {_place(first)}{more}."
+        return "waiting", f"It {first['text']} in {_describe_place(first)}{more}."
     facts = [each for each in events if each["event"] not in ("confirmed", "nacked")] or events
     if not facts:
         return "not_recorded", NOT_RECORDED
     last = facts[-1]
     if events[-1]["event"] == "published":
         why = "It may be on its way, or in a transaction that was not committed."
-        return "seen", f"It was published to {_place(last)}, and nothing more is recorded. {why}"
+        return "seen", f"It was published to {_describe_place(last)}, and nothing more is recorded. {why}"
     if last["is_loss"]:
         verb = "left" if last["details"].get("dead_lettered") else "ended at"
-        return "left", f"It {verb} {_place(last)}: {last['text']}."
-    return "seen", f"It was last seen at {_place(last)}: {last['text']}."
+        return "left", f"It {verb} {_describe_place(last)}: {last['text']}."
+    return "seen", f"It was last seen at {_describe_place(last)}: {last['text']}."
 
 
 def caveats_of(coverage: Row, *, is_truncated: bool) -> list[str]:
@@ -99,13 +99,13 @@ def caveats_of(coverage: Row, *, is_truncated: bool) -> list[str]:
         caveats.append(f"No answer came from {', '.join(silent)}. What only they have seen is missing.")
     if count := coverage["unsearched_count"]:
         caveats.append(
-            f"Not all messages were searched in {_some(coverage['unsearched'], count)}. "
+            f"Not all messages were searched in {_list_first_places(coverage['unsearched'], count)}. "
             "`warren browse QUEUE --known-as ID` searches a whole queue."
         )
     if count := coverage["gap_count"]:
         skipped = sum([gap["skipped"] for gap in coverage["gaps"]])
         caveats.append(
-            f"The records have gaps at {_some(coverage['gaps'], count)}: "
+            f"The records have gaps at {_list_first_places(coverage['gaps'], count)}: "
             + (f"{skipped:,} messages were only counted." if skipped else "older ones have made room.")
         )
     if is_truncated:
@@ -113,10 +113,10 @@ def caveats_of(coverage: Row, *, is_truncated: bool) -> list[str]:
     return caveats
 
 
-def _some(places: list[Row], count: int) -> str:
-    return ", ".join(map(_place, places[:3])) + (f" and {count - 3:,} more" if count > 3 else "")
+def _list_first_places(places: list[Row], count: int) -> str:
+    return ", ".join(map(_describe_place, places[:3])) + (f" and {count - 3:,} more" if count > 3 else "")
 
 
-def _place(row: Row) -> str:
+def _describe_place(row: Row) -> str:
     name = f"exchange '{row['exchange']}'" if row["queue"] is None else f"queue '{row['queue']}'"
     return f"{name} of vhost '{row['vhost']}'"
