@@ -83,13 +83,16 @@ MUTANTS = {
         *hollowing.MUTANTS,
         *protocols.MUTANTS,
         *released.MUTANTS,
-        *returns.MUTANTS,
         *tracing.MUTANTS,
         *memory.SWARM_MUTANTS,
     ],
     "limits": delivery_limits.MUTANTS,
     "unique": unique.MUTANTS,
     "window": dedup.MUTANTS,
+    "returns": returns.MUTANTS,
+    "replays": replay.REPEATED_REPLAY_MUTANTS,
+    "expiry": released.EXPIRY_MUTANTS,
+    "restored-link": released.RESTORED_LINK_MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
@@ -139,6 +142,11 @@ def _failure_of(workload: str, mode: str = "safety") -> Callable[[int], str]:
     return lambda seed: Case(workload, mode, seed).run().failure
 
 
+def _failure_with(*features: str) -> Callable[[int], str]:
+    """Only these features of the swarm, so that a new feature does not change the story of a seed."""
+    return lambda seed: swarm.staged(seed, set(features)).execute().failure
+
+
 def _slow_link_failure(seed: int) -> str:
     """MQTT's connections last, but the nodes learn of things at different times."""
     run = workloads.mqtt(2 * seed + 1)
@@ -172,8 +180,12 @@ def _replica_failure(seed: int) -> str:
 
 RUNS = {
     "swarm": lambda seed: swarm.run_without_limits(seed).failure,
-    "unique": lambda seed: swarm.staged(seed, {"unique jobs"}).execute().failure,
-    "window": lambda seed: swarm.staged(seed, {"dedup window"}).execute().failure,
+    "unique": _failure_with("unique jobs"),
+    "window": _failure_with("dedup window"),
+    "returns": _failure_with("delivery limit"),
+    "replays": _failure_with("replay", "calm"),
+    "expiry": _failure_with("queue expiry"),
+    "restored-link": _failure_with("links", "backups"),
     "cluster": _failure_of("fixed"),
     "liveness": _failure_of("fixed", "liveness"),
     "members": _failure_of("queues"),

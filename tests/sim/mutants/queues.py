@@ -175,10 +175,10 @@ def a_new_consumer_takes_over(patch: Patch) -> None:
     """A new consumer becomes the active one, though there is one."""
     original = ConsumerSet.attach
 
-    def attach(consumers: Any, consumer: Any) -> None:
+    def attach(consumers: Any, consumer: Any, *listener: Any) -> None:
         if consumers.is_single_active and consumers.active is not None:
             consumers.active = consumer
-        original(consumers, consumer)
+        original(consumers, consumer, *listener)
 
     patch.setattr(ConsumerSet, "attach", attach)
 

@@ -8,7 +8,7 @@ from node.broker.version import NEWEST
 from node.links.amqp.stream_cursor import StreamCursor
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.session.topology.queue_creation import QueueCreator
-from tests.sim.mutants import partitions, queues
+from tests.sim.mutants import partitions, queues, rollbacks
 from tests.sim.mutants.members import found_as
 from tests.sim.mutants.queues import needs
 
@@ -28,14 +28,14 @@ def a_queue_ends_with_its_dead_letters(patch: Patch) -> None:
 
 
 @found_as("queue expired early")
-@needs({"queue expiry"})
 def a_passive_declaration_renews_nothing(patch: Patch) -> None:
     patch.setattr(QueueCreator, "renew", QueueCreator.ensure)
 
 
 @found_as("lost: a new message of a restored stream")
-@needs({"links", "backups"})
 def a_link_names_a_message_by_its_offset_alone(patch: Patch) -> None:
+    """A restored stream now skips the lost offsets, which would hide this fault. So that is taken out too."""
+    rollbacks.a_stream_gives_out_lost_offsets(patch)
     found = StreamCursor.found_incarnations
     patch.setattr(StreamCursor, "found_incarnations", lambda cursor, _: found(cursor, ()))
 
@@ -60,10 +60,12 @@ def a_repeat_at_qos_2_follows_a_newer_retained_value(patch: Patch) -> None:
 MUTANTS = [
     (a_change_is_answered_before_it_holds_everywhere, 18),
     (a_queue_ends_with_its_dead_letters, 29),
-    (a_passive_declaration_renews_nothing, 112),
-    (a_link_names_a_message_by_its_offset_alone, 21),
 ]
 """Each with a seed that notices it."""
+
+EXPIRY_MUTANTS = [(a_passive_declaration_renews_nothing, 22)]
+
+RESTORED_LINK_MUTANTS = [(a_link_names_a_message_by_its_offset_alone, 3)]
 
 PULL_MUTANTS = [(a_node_guesses_when_a_drain_is_over, 1)]
 

@@ -50,6 +50,7 @@ MUTANTS = [
     (replay_takes_what_is_acked_again, 12),
     (replay_is_not_marked_redelivered, 1),
     (replay_is_overtaken_by_basic_get, 1),
-    (replay_counts_the_gaps_of_earlier_ones, 28),
     (replay_ends_with_a_restart, 5),
 ]
+
+REPEATED_REPLAY_MUTANTS = [(replay_counts_the_gaps_of_earlier_ones, 3)]
