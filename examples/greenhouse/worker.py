@@ -1,11 +1,11 @@
 """Takes the readings of all sensors from an AMQP queue, and decides about the windows: worker.py"""
 
 import os
-import warnings
+import sys
+import time
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 TOO_WARM = 28
 
@@ -18,11 +18,13 @@ def handle(channel, method, _properties, body):
     channel.basic_ack(method.delivery_tag)
 
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.queue_declare("greenhouse.readings", durable=True)
 channel.queue_bind("greenhouse.readings", "amq.topic", "greenhouse.*.temperature")
 channel.basic_qos(prefetch_count=10)
 print("waiting for readings", flush=True)
 channel.basic_consume("greenhouse.readings", handle)
-channel.start_consuming()
+while channel.is_open:  # pika delivers in a thread of its own
+    time.sleep(1)
+sys.exit("the channel was closed")

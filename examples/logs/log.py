@@ -2,15 +2,13 @@
 
 import os
 import sys
-import warnings
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 severity, text = sys.argv[1:]
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("logs", exchange_type="direct")
 channel.basic_publish(exchange="logs", routing_key=severity, body=text.encode())

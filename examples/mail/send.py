@@ -2,27 +2,29 @@
 
 import os
 import sys
-import warnings
+from queue import Queue
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 template, name = sys.argv[1:]
 
-with pika.BlockingConnection(pika.URLParameters(URL)) as connection:
+with pika.Connection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     channel.exchange_declare("mail", exchange_type="topic", durable=True)
-    channel.confirm_delivery()
-    try:
-        channel.basic_publish(  # returns when the mail is safe, and raises NackError if it is refused
-            exchange="mail",
-            routing_key=template,
-            body=name.encode(),
-            properties=pika.BasicProperties(content_type="text/plain", delivery_mode=2),
-            mandatory=True,
-        )
-    except pika.exceptions.UnroutableError:
+    answers, returns = Queue(), []
+    channel.confirm_delivery(answers.put)
+    channel.add_on_return_callback(lambda *message: returns.append(message))
+    channel.basic_publish(
+        exchange="mail",
+        routing_key=template,
+        body=name.encode(),
+        properties=pika.BasicProperties(content_type="text/plain", delivery_mode=2),
+        mandatory=True,
+    )
+    if not isinstance(answers.get(timeout=30).method, pika.spec.Basic.Ack):
+        sys.exit("the mail was refused")
+    if returns:  # a return comes before its confirm
         print(f"nobody writes {template}")
     else:
         print(f"{template} for {name} is on its way")

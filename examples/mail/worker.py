@@ -2,11 +2,10 @@
 
 import os
 import sys
-import warnings
+import time
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 TEMPLATES = {
     "welcome.en": "Welcome, {}!",
@@ -26,7 +25,7 @@ def write(channel, method, _properties, body):
     channel.basic_ack(method.delivery_tag)
 
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("mail", exchange_type="topic", durable=True)
 channel.queue_declare(f"mail {pattern}", durable=True)  # workers with one pattern share a queue, and the work
@@ -34,4 +33,6 @@ channel.queue_bind(f"mail {pattern}", "mail", routing_key=pattern)
 channel.basic_qos(prefetch_count=1)
 print(f"waiting for {pattern}", flush=True)
 channel.basic_consume(f"mail {pattern}", write)
-channel.start_consuming()
+while channel.is_open:  # pika delivers in a thread of its own
+    time.sleep(1)
+sys.exit("the channel was closed")

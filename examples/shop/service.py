@@ -3,11 +3,10 @@
 import json
 import os
 import sys
-import warnings
+import time
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 service = sys.argv[1]
 
@@ -17,7 +16,7 @@ def handle(channel, method, _properties, body):
     channel.basic_ack(method.delivery_tag)  # only now the order leaves the queue
 
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("orders", exchange_type="fanout", durable=True)
 channel.queue_declare(f"orders.{service}", durable=True)  # of its own, so that each service gets each order
@@ -25,4 +24,6 @@ channel.queue_bind(f"orders.{service}", "orders")
 channel.basic_qos(prefetch_count=10)
 print(f"{service} waits for orders", flush=True)
 channel.basic_consume(f"orders.{service}", handle)
-channel.start_consuming()
+while channel.is_open:  # pika delivers in a thread of its own
+    time.sleep(1)
+sys.exit("the channel was closed")

@@ -2,15 +2,13 @@
 
 import os
 import sys
-import warnings
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 word, text = sys.argv[1:]
 
-with pika.BlockingConnection(pika.URLParameters(URL)) as connection:
+with pika.Connection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     channel.exchange_declare("weather", exchange_type="direct")
     channel.basic_publish(exchange="weather", routing_key=word, body=text.encode())

@@ -2,11 +2,10 @@
 
 import os
 import sys
-import warnings
+import time
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -14,7 +13,7 @@ def on_message(_channel, method, _properties, body):
     print(f"received {method.routing_key}: {body.decode()}", flush=True)
 
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.exchange_declare("weather", exchange_type="direct")
 own = channel.queue_declare("", exclusive=True).method.queue
@@ -22,4 +21,6 @@ for word in sys.argv[1:]:
     channel.queue_bind(own, "weather", routing_key=word)  # one binding a word
 print("listening", flush=True)
 channel.basic_consume(own, on_message, auto_ack=True)
-channel.start_consuming()
+while channel.is_open:  # pika delivers in a thread of its own
+    time.sleep(1)
+sys.exit("the channel was closed")

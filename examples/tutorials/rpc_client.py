@@ -2,25 +2,26 @@
 
 import os
 import sys
-import time
+import threading
 import uuid
-import warnings
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 is_direct = sys.argv[1] == "--direct"
 numbers = sys.argv[2:] if is_direct else sys.argv[1:]
 
 results = {}
+all_answered = threading.Event()
 
 
 def on_reply(_channel, _method, properties, body):
     results[properties.correlation_id] = body.decode()
+    if len(results) == len(numbers):
+        all_answered.set()
 
 
-with pika.BlockingConnection(pika.URLParameters(URL)) as connection:
+with pika.Connection(pika.URLParameters(URL)) as connection:
     channel = connection.channel()
     if is_direct:
         reply_queue = "amq.rabbitmq.reply-to"  # the broker delivers replies straight to this channel
@@ -31,10 +32,7 @@ with pika.BlockingConnection(pika.URLParameters(URL)) as connection:
     for name, number in requests.items():
         properties = pika.BasicProperties(reply_to=reply_queue, correlation_id=name)
         channel.basic_publish("", "steps", number.encode(), properties)
-    deadline = time.monotonic() + 30
-    while len(results) < len(requests):
-        if time.monotonic() > deadline:
-            sys.exit("no reply: is rpc_server.py running?")
-        connection.process_data_events(time_limit=1)  # calls `on_reply`
+    if not all_answered.wait(30):
+        sys.exit("no reply: is rpc_server.py running?")
 for name, number in requests.items():
     print(f"{number} takes {results[name]} steps")

@@ -1,11 +1,11 @@
 """6. Reply to each number with the count of its Collatz steps: rpc_server.py"""
 
 import os
-import warnings
+import sys
+import time
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -23,10 +23,12 @@ def on_request(channel, method, request, body):
     channel.basic_ack(method.delivery_tag)
 
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.queue_declare("steps", durable=True)
 channel.basic_qos(prefetch_count=1)  # several of these share the requests
 print("answering", flush=True)
 channel.basic_consume("steps", on_request)
-channel.start_consuming()
+while channel.is_open:  # pika delivers in a thread of its own
+    time.sleep(1)
+sys.exit("the channel was closed")

@@ -1,12 +1,11 @@
 """2. Process tasks one at a time; each dot in a task takes a tenth of a second: work_worker.py"""
 
 import os
+import sys
 import time
-import warnings
 
 import pika
 
-warnings.filterwarnings("ignore", "BlockingConnection")  # pika 1.5 has a successor, which 1.4 lacks
 URL = os.environ.get("AMQP_URL", "amqp://guest:guest@127.0.0.1:5672")
 
 
@@ -18,10 +17,12 @@ def on_task(channel, method, _properties, body):
     channel.basic_ack(method.delivery_tag)  # only now: if this worker dies before, another gets the task
 
 
-connection = pika.BlockingConnection(pika.URLParameters(URL))
+connection = pika.Connection(pika.URLParameters(URL))
 channel = connection.channel()
 channel.queue_declare("work", durable=True)
 channel.basic_qos(prefetch_count=1)  # the next task comes after the ack of this one
 print("ready", flush=True)
 channel.basic_consume("work", on_task)
-channel.start_consuming()
+while channel.is_open:  # pika delivers in a thread of its own
+    time.sleep(1)
+sys.exit("the channel was closed")

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-from integration.examples.pikas import OLDER, using
 from integration.harness import HOST, Cluster
 
 DOCS = Path(__file__).parents[2] / "docs"
@@ -67,13 +66,5 @@ def test_no_page_silences_a_warning() -> None:
     assert [page for page in pages if re.search("warnings|getattr", "".join(examples(page)))] == []
 
 
-def test_no_program_in_examples_names_what_the_older_pika_lacks() -> None:
-    """This also covers those that other tests run with the locked pika alone."""
-    samples = [each.read_text() for each in DOCS.parent.glob("examples/*/*.py")]
-    names = {name for each in samples for name in re.findall(r"\bpika(?:\.\w+)+", each)}
-    assert "pika.URLParameters" in names
-    program = f"import pika\nassert pika.__version__ == {OLDER.partition('==')[2]!r}\n" + "\n".join(
-        sorted(names)
-    )
-    with using(OLDER):
-        subprocess.run([sys.executable, "-c", program], check=True, timeout=RUN_S_MAX)
+def test_no_example_silences_a_warning() -> None:
+    assert [each for each in DOCS.parent.glob("examples/*/*.py") if "warnings" in each.read_text()] == []

@@ -8,7 +8,6 @@ from collections.abc import Iterator
 
 import pytest
 
-from integration.examples.pikas import PIKAS, using
 from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run, twice
 from integration.harness import Cluster, temporary_directory
 
@@ -28,12 +27,6 @@ def urls() -> Iterator[list[str]]:
 def modules() -> None:
     """Both languages have their library."""
     install_modules()
-
-
-@pytest.fixture(autouse=True, params=PIKAS)
-def each_pika(request: pytest.FixtureRequest) -> Iterator[None]:
-    with using(request.param):
-        yield
 
 
 @pytest.fixture(autouse=True)

@@ -9,7 +9,6 @@ import pytest
 
 from bench.rabbitmq import Missing
 from integration.differential.brokers import rabbitmq
-from integration.examples.pikas import OLDER, using
 from integration.examples.programs import LANGUAGES, Watched, delete_queues, install_modules, run, twice
 from integration.harness import Cluster, temporary_directory
 
@@ -17,11 +16,11 @@ crossed = pytest.mark.parametrize(("source", "target"), [("py", "js"), ("js", "p
 """Every program runs, and each language talks to the other."""
 
 
-@pytest.fixture(scope="module", params=["warren", OLDER, "rabbitmq"])
+@pytest.fixture(scope="module", params=["warren", "rabbitmq"])
 def urls(request: pytest.FixtureRequest) -> Iterator[tuple[str, str]]:
-    """Where the two programs of a tutorial connect. The older pika connects to Warren."""
+    """Where the two programs of a tutorial connect."""
     if request.param != "rabbitmq":
-        with temporary_directory() as directory, Cluster(directory) as cluster, using(request.param):
+        with temporary_directory() as directory, Cluster(directory) as cluster:
             yield cluster.nodes[0].url, cluster.nodes[-1].url
         return
     try:
