@@ -9,6 +9,7 @@ from node.broker.metadata.records import LinkAction
 from node.links.amqp.source import AmqpSource
 from node.links.amqp.stream_cursor import StreamCursor
 from node.links.ends import Message
+from node.links.manager import ManagerOptions
 from node.links.rabbitmq.messages import Encoded, stream_message
 from node.links.rabbitmq.options import NO_PREVIEW
 from node.links.rabbitmq.previews import Previews
@@ -155,6 +156,27 @@ def test_link_resumes_within_a_batch_and_holds_only_its_prefetch(site):
     got = site.here.bodies("out")
     site.wait(3)
     assert got + site.here.bodies("out") == port.bodies
+
+
+@pytest.mark.parametrize("is_aborted", [False, True])
+def test_batch_waits_for_its_room_and_passes_alone_if_it_exceeds_the_budget(site, is_aborted):
+    port = Port(site, [[b"z" * 10_000] * 100] * 2)
+    site.here.queue("out", max_length=150, overflow="reject-publish")
+    budget = site.manager.budget
+    site.manager._options, budget._borrow = ManagerOptions("here", held_bytes_max=500_000), lambda _: False
+    budget.held_bytes += 1  # of another link
+    copy(site, "stream_port=5552", src_prefetch_count=20)
+    assert site.here.counts("out")[0] == 0
+    budget.held_bytes -= 1
+    site.wait(5)
+    assert site.here.counts("out")[0] == 150 and budget.held_bytes > 1_000_000
+    if is_aborted:
+        site.manager.abort()
+    else:
+        got = site.here.bodies("out")
+        site.wait(8)
+        assert got + site.here.bodies("out") == port.bodies
+    assert budget.held_bytes == 0
 
 
 def test_another_cluster_gets_no_password(site):

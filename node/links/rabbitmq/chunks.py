@@ -6,17 +6,23 @@ from node.errors import AmqpError, FrameError
 from node.limits import STREAM_SUB_ENTRY_BYTES_MAX
 from node.links.amqp.stream_tail import StreamError
 from node.protocols.stream.wire.entries import batch_of, check_claims, read_entries
+from node.sizes import TEXT_BYTES
 
 
 def read_chunk(
     message_bytes_max: int, entries: bytes, offset: int, wanted: int
-) -> Iterator[tuple[int, bytes]]:
+) -> Iterator[tuple[int, bytes] | int]:
     """With its first argument bound, it is a `ChunkReader`. Raises StreamError."""
     bytes_max = max(message_bytes_max, STREAM_SUB_ENTRY_BYTES_MAX)
+    room_bytes = 0
     try:
         for entry in read_entries(entries, 1, pos=0, id_bytes=0):
             if offset + entry.messages > wanted and entry.messages:
                 check_claims(entry, bytes_max)
+                batch_bytes = 0 if entry.is_plain else entry.batch_bytes + TEXT_BYTES * entry.messages
+                if len(entries) + batch_bytes > room_bytes:
+                    room_bytes = len(entries) + batch_bytes
+                    yield room_bytes
                 numbered = enumerate(_split(batch_of(entry), entry.messages), offset)
                 yield from (each for each in numbered if each[0] >= wanted)
             offset += entry.messages

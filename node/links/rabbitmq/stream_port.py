@@ -1,6 +1,6 @@
 """A client of the stream protocol that reads one stream of RabbitMQ, without IO.
 
-The socket is read only while no chunk waits, and a batch is decompressed only when its first message is taken.
+The socket is read only while no chunk waits, and a batch is decompressed only when the budget has room for it.
 """
 
 import struct
@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from node.links.amqp.stream_tail import EMPTY_WAIT_MS, OFFSET, WAIT_MS, Tail
+from node.links.budget import Intake
 from node.links.connection import LinkConnection
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
@@ -30,8 +31,10 @@ _MESSAGES, _TAIL = 0, 1
 _CHUNK_AT: Final = frames.HEAD.size + 1
 _ENTRIES_AT: Final = frames.DELIVER_HEAD_BYTES[1]
 
-ChunkReader = Callable[[bytes, int, int], Iterator[tuple[int, bytes]]]
-"""Takes entries, their first offset and the first one that is wanted. Yields messages with their offsets."""
+ChunkReader = Callable[[bytes, int, int], Iterator[tuple[int, bytes] | int]]
+"""Takes entries, their first offset and the first one that is wanted. Yields messages with their offsets.
+
+Before it needs more memory, it yields how many bytes in all."""
 
 
 def stream_port_of(uri: Uri) -> int:
@@ -44,6 +47,7 @@ class StreamPort(LinkConnection):
 
     Attributes:
         failure: why it has closed itself.
+        chunk_intake: holds the room of the first chunk, and of its decompressed batch.
     """
 
     protocol = "the stream protocol"
@@ -65,7 +69,8 @@ class StreamPort(LinkConnection):
         self.failure = ""
         self.is_open = self.is_subscribed = self._is_wanted = False
         self._buffer = bytearray()
-        self._chunks: deque[Iterator[tuple[int, bytes]]] = deque()
+        self._chunks: deque[Iterator[tuple[int, bytes] | int]] = deque()
+        self.chunk_intake = Intake(context.budget, lambda: None)
         self._first = 0  # a chunk may begin before the offset that was asked for
         self._tail: Tail | None = None
         self._tail_wait_ms: int | None = None  # only while it waits for the last chunk
@@ -95,16 +100,20 @@ class StreamPort(LinkConnection):
     def unsubscribe(self) -> None:
         self._is_wanted = False
         self._chunks.clear()
+        self._reserve(0)
         self._ask(Key.UNSUBSCRIBE, _MESSAGES.to_bytes())
         self._pace()
 
     def take(self) -> tuple[int, bytes] | None:
         """The next message with its offset. Raises StreamError if it is damaged or too large."""
-        while self._chunks:
-            if (taken := next(self._chunks[0], None)) is not None:
+        while self._chunks and self.chunk_intake.is_reading:
+            taken = next(self._chunks[0], 0)
+            if isinstance(taken, tuple):
                 return taken
-            self._chunks.popleft()
-            self.write(frames.frame(Key.CREDIT, struct.pack(">BH", _MESSAGES, 1)))
+            self._reserve(taken)
+            if not taken:
+                self._chunks.popleft()
+                self.write(frames.frame(Key.CREDIT, struct.pack(">BH", _MESSAGES, 1)))
         self._pace()
         return None
 
@@ -115,6 +124,11 @@ class StreamPort(LinkConnection):
         return self._tail
 
     # -- LinkConnection
+
+    def close(self) -> None:
+        super().close()
+        self._chunks.clear()
+        self.chunk_intake.close()
 
     def tick(self) -> None:
         super().tick()
@@ -231,6 +245,10 @@ class StreamPort(LinkConnection):
 
     def _ask(self, key: Key, *content: bytes, subscription: int = _MESSAGES) -> None:
         self.write(frames.frame(key, subscription.to_bytes(4), *content))
+
+    def _reserve(self, size_bytes: int) -> None:
+        self.chunk_intake.expect(size_bytes)
+        self.chunk_intake.after_read()
 
     def _pace(self) -> None:
         self.intake.want(is_reading=not self._chunks, needs_answers=not self._is_wanted)

@@ -206,12 +206,19 @@ class StreamSource(AmqpSource):
         if not feed.is_subscribed:
             self.is_consuming = False
             self._link.changed()
-        elif self._is_read and not self.context.budget.is_full:
+        elif self._is_read and self._has_room:
             try:
                 self._take_from(feed)
             except StreamError as error:
                 self.fail(str(error))
             self.on_read()
+
+    @property
+    def _has_room(self) -> bool:
+        """A chunk that has its room is read to its end: it may be what fills the budget."""
+        return not self.context.budget.is_full or (
+            self._port is not None and self._port.chunk_intake.has_room
+        )
 
     def _take_from(self, feed: Feed) -> None:
         size_bytes, stream = 0, self._options.queue.encode()
