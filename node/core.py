@@ -57,8 +57,8 @@ from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
 from node.session.context import SessionOptions
+from node.session.delivery.block_indexes import BlockIndexes
 from node.session.delivery.consumer_ids import first_consumer_id
-from node.session.delivery.outlines import Outlines
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
 from node.session.service import Service
@@ -118,8 +118,8 @@ class NodeCore:
         self.queues: dict[int, QueueMachine] = {transient_group_of(options.node): self._transient}
         shards = {gid: QueueMachine(options.node) for gid in range(1, options.roster.shard_count + 1)}
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
-        self.outlines = Outlines(store)
-        frames = FrameCodec(self.outlines)
+        self.block_indexes = BlockIndexes(store)
+        frames = FrameCodec(self.block_indexes)
         self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
         self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
@@ -133,7 +133,7 @@ class NodeCore:
         self._answers = HeldAnswers(self.metadata, self.host.invalidations)
         self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
-        self._request_batcher = self.frontend.context.cohorts
+        self._request_batcher = self.frontend.context.batcher
         self._faults = self.frontend.context.faults
         self.auditor = Auditor(self.frontend.context, self.shards)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
@@ -386,7 +386,7 @@ class NodeCore:
         if group in self.relayed:
             self.relay.fetch(group, slices)
         else:
-            self.outlines.prefetch(group, slices)
+            self.block_indexes.prefetch(group, slices)
 
     def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         return self._placement.choose_shard(vhost, name, is_stream=is_stream)
@@ -478,8 +478,8 @@ class NodeCore:
                 self._faults.guard(None, service.on_contacts)
         if has_news or self.relay.is_busy:
             self.relay.tick()
-        if self.outlines.by_entry or self.outlines.reads:
-            self.outlines.tick(self.clock.now_ms, frontend.context.memory.own_room.budget_bytes)
+        if self.block_indexes.by_entry or self.block_indexes.reads:
+            self.block_indexes.tick(self.clock.now_ms, frontend.context.memory.own_room.budget_bytes)
 
     def _run_control_loops(self, ticks: int, *, is_freeing: bool) -> None:
         self._flows.tick()
@@ -515,7 +515,7 @@ class NodeCore:
             self._faults.guard(None, start)
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
-        """This is the core's only timer below a tick, so it also ends the wait of a cohort."""
+        """This is the core's only timer below a tick, so it also ends the wait of a batch."""
         is_awaited = self.host.broadcast_if_stalled(now_ms)
         if self._request_batcher.is_crowded:
             self._request_batcher.send_if_due()
@@ -602,7 +602,7 @@ class NodeCore:
         if METADATA_GROUP in self.host.open.active and self.metadata.change_count != self._followed_changes:
             self._followed_changes = self.metadata.change_count
             self.retiring.follow()
-            self._faults.guard(None, frontend.context.publish_notes.follow_metadata)
+            self._faults.guard(None, frontend.context.publish_tracer.follow_metadata)
             for service in self._services:
                 self._faults.guard(None, service.on_metadata)
         for group, effects in turn.effects:

@@ -26,7 +26,7 @@ from cluster.replication.messenger import Messenger
 LAGGING_PEER_WAIT_TICKS = 5
 """For so long a peer that has clients lets a change wait. If it lags more, its own clients wait instead."""
 RESEND_TICKS = 2
-UNASKED_TICKS = 10
+PUSH_REPLIES_TICKS = 10
 """For so long after a request, its node gets replies unasked."""
 
 
@@ -37,7 +37,7 @@ class _PeerRequest(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Changer:
+class _ChangingPeer:
     """A peer that has asked recently.
 
     Args:
@@ -80,7 +80,7 @@ class Invalidations:
         self._indexes: dict[int, int] = {}  # by peer: its `MetadataLease.index`
         self._replies: dict[int, InvalidateReply] = {}  # by peer: its newest
         self._peer_requests: list[_PeerRequest] = []
-        self._changers: dict[int, _Changer] = {}
+        self._changing_peers: dict[int, _ChangingPeer] = {}
         messenger.on(Invalidate, self._receive_request)
         messenger.on(InvalidateReply, self._receive_reply)
 
@@ -149,8 +149,8 @@ class Invalidations:
     # -- its peers -------------------------------------------------------------------------------------
 
     def _receive_request(self, node: int, request: Invalidate) -> None:
-        changer = self._changers.setdefault(node, _Changer(self._group.origins.get(node)))
-        told, changer.told, changer.until = changer.told, 0, self._clock.ticks + UNASKED_TICKS
+        changer = self._changing_peers.setdefault(node, _ChangingPeer(self._group.origins.get(node)))
+        told, changer.told, changer.until = changer.told, 0, self._clock.ticks + PUSH_REPLIES_TICKS
         if told and request.index <= told and not request.unreached:
             return  # if that reply is lost, the request comes again
         for other in self._awaited_for(request):
@@ -186,14 +186,14 @@ class Invalidations:
                 if self._indexes.get(other, 0) >= index or not self._lease.is_bound_to(other)
             ]
             self._messenger.send(node, InvalidateReply(index, tuple(cleared)))
-            if node in self._changers and index >= group.applied:
-                self._changers[node].position = group.origins.get(node)
+            if node in self._changing_peers and index >= group.applied:
+                self._changing_peers[node].position = group.origins.get(node)
 
-    def _reply_unasked(self) -> None:
+    def _push_replies(self) -> None:
         group = self._group
-        for node, changer in list(self._changers.items()):
+        for node, changer in list(self._changing_peers.items()):
             if changer.until <= self._clock.ticks or node not in self._peers or not group.machine.serves():
-                del self._changers[node]
+                del self._changing_peers[node]
             elif (position := group.origins.get(node)) != changer.position and self._peers[node].up:
                 changer.position, changer.told = position, group.applied
                 self._messenger.send(node, InvalidateReply(group.applied, ()))
@@ -206,9 +206,9 @@ class Invalidations:
             self._raise_settled(self._unsettled_indexes[0])
         if self._peer_requests:
             self._reply_due()
-        if self._changers:
-            self._reply_unasked()
-        self.is_busy = bool(self._unsettled_indexes or self._peer_requests or self._changers)
+        if self._changing_peers:
+            self._push_replies()
+        self.is_busy = bool(self._unsettled_indexes or self._peer_requests or self._changing_peers)
 
     def tick(self) -> None:
         self.advance()

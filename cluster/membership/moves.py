@@ -158,7 +158,7 @@ class Moves:
             staying = [n for n, m in roster.members.items() if m.state is not State.LEAVING]
             taken = roster.nodes_of([node for node in wanted if node in staying])
             spare = [node for node in staying if roster.members[node].profile.node_name not in taken]
-            cramped = self._room.cramped(gid, is_needed=True)
+            cramped = self._room.members_without_room(gid, is_needed=True)
             rest = [node for node in wanted if node in staying]
             ranks = {node: crowding(roster, [*rest, node]) for node in spare}
             able = [ranks[node] for node in spare if node not in cramped and not self._problem(node)]

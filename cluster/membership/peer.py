@@ -24,7 +24,7 @@ class Peer:
     contact_ms: int = 0  # it is known to have received from this node at this time or later
     report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none
 
-    def hear(self, envelope: Envelope, now_ms: int) -> bool:
+    def record_envelope(self, envelope: Envelope, now_ms: int) -> bool:
         """Returns whether the envelope has the newest reading of its clock. One from the bulk lane may be old."""
         self.heard_ms = now_ms
         if envelope.mark > self.mark:

@@ -8,7 +8,7 @@ the room, and takes none away because a member is down: that is decided in lifec
 member if the group would be spread worse without it. The result is a fixed point, so a cluster at rest stays at rest.
 
 Equal shares of votes give way to equally full disks (disk_shares.py), so the small shards even them out. They also
-give way to the shards that overfull nodes need for their queues (outlets.py).
+give way to the shards that overfull nodes need for their queues (spillover.py).
 """
 
 from collections import Counter, defaultdict, deque
@@ -18,8 +18,8 @@ from itertools import combinations, product
 
 from cluster.membership.copysets import gather
 from cluster.membership.disk_shares import DiskShares
-from cluster.membership.outlets import find_outlets
 from cluster.membership.placement import METADATA_VOTERS_MAX
+from cluster.membership.spillover import find_spillover_shards
 from cluster.membership.usage import DiskHeadroom, Usage
 from cluster.roster import Placement, Roster, State
 from cluster.types import METADATA_GROUP
@@ -71,8 +71,8 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) 
     room = DiskHeadroom(roster, usage, voting)
     dear = [gid for gid in range(1, known) if not room.is_cheap(gid)]
     # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
-    pinned = {gid: shards[gid] if room.cramped(gid) else voting[gid] for gid in dear}
-    held = {*usage.unsettled, *find_outlets(roster, usage, active, crowding)}
+    pinned = {gid: shards[gid] if room.members_without_room(gid) else voting[gid] for gid in dear}
+    held = {*usage.unsettled, *find_spillover_shards(roster, usage, active, crowding)}
     pinned |= {gid: voters for gid, voters in shards.items() if gid in held}
     gathered = gather(shards, pinned, may_replace)
     placements = _with_leaders(roster, [roster.placements[METADATA_GROUP].voters, *gathered.values()])
@@ -117,14 +117,14 @@ class _VoterPlanner:
         self._room = room = DiskHeadroom(roster, usage, voting)
         self._shares = DiskShares(roster, usage)
         self._shares.held.clear()
-        self._outlets = find_outlets(roster, usage, self._candidates, crowding)
+        self._spillover_shards = find_spillover_shards(roster, usage, self._candidates, crowding)
         self._fits: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
         self._voters: list[list[int]] = [[] for _ in roster.placements]
         self._load = dict.fromkeys(roster.members, 0)
         for gid, placement in enumerate(roster.placements):
             for node in placement.voters:
                 room.release(gid, node)
-            for node in self._outlets.get(gid, placement.voters):
+            for node in self._spillover_shards.get(gid, placement.voters):
                 if self._keeps(gid, node) and self._is_apart(node, self._voters[gid]):
                     self._add(gid, node)
 
@@ -167,9 +167,9 @@ class _VoterPlanner:
         voting = self._voting[gid]
         while len(voters) < count:
             # Without a candidate, the vote stays where it is, even on a member that leaves.
-            spare = self._best_fits(voters, self._room.cramped(gid, is_needed=True)) or self._least_crowding(
-                voters, [node for node in voting if node in roster.members]
-            )
+            spare = self._best_fits(
+                voters, self._room.members_without_room(gid, is_needed=True)
+            ) or self._least_crowding(voters, [node for node in voting if node in roster.members])
             if not spare:
                 break
             self._add(gid, min(spare, key=lambda node: (self._load[node], node not in voting, node)))
@@ -254,7 +254,7 @@ class _VoterPlanner:
                 )
             ]
             rest = [node for node in voters if node != old]
-            if spare := self._best_fits(rest, self._room.cramped(gid).union(unfit)):
+            if spare := self._best_fits(rest, self._room.members_without_room(gid).union(unfit)):
                 self._remove(gid, old)
                 self._add(gid, min(spare, key=lambda node: (self._load[node], node)))
 
@@ -267,7 +267,7 @@ class _VoterPlanner:
     def _improve(self, gid: int) -> bool:
         """Make the best swap that spreads the group better, or as well and with more equal shares."""
         voters, roster, load = self._voters[gid], self._roster, self._load
-        swaps, cramped = [], self._room.cramped(gid).difference(voters)
+        swaps, cramped = [], self._room.members_without_room(gid).difference(voters)
         for old in voters:
             if old in self._candidates:
                 rest = [node for node in voters if node != old]
@@ -288,7 +288,7 @@ class _VoterPlanner:
 
     def _spares_disks(self, gid: int, old: int, new: int) -> bool:
         usage, shares = self._usage, self._shares
-        if old == new or gid in self._outlets:
+        if old == new or gid in self._spillover_shards:
             return old == new
         if not usage.stored.get(gid):
             return True

@@ -113,7 +113,7 @@ class _Resource(Generic[Holder]):
                 {holder: share * amounts[gid] for holder, share in shares(placement).items()}
             )
 
-    def relief(self, gid: int) -> float:
+    def gain_max(self, gid: int) -> float:
         """The most that the cost could fall if a shard went elsewhere."""
         total = 0.0
         for holder, share in self._shares_of(self._placements[gid]).items():
@@ -184,7 +184,7 @@ class _SwapSearch:
 
     def candidates(self) -> list[int]:
         """The shards whose move promises most."""
-        reliefs = {gid: sum([each.relief(gid) for each in self._resources]) for gid in self.placements}
+        reliefs = {gid: sum([each.gain_max(gid) for each in self._resources]) for gid in self.placements}
         return [
             gid
             for gid in nlargest(CANDIDATES_MAX, reliefs, key=reliefs.__getitem__)

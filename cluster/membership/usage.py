@@ -97,7 +97,7 @@ class DiskHeadroom:
         name = self._node_of[node]
         return size_bytes <= self._free_bytes[name] - (0 if is_needed else SPARE_SHARE * self.capacity[name])
 
-    def cramped(self, gid: int, *, is_needed: bool = False) -> frozenset[int]:
+    def members_without_room(self, gid: int, *, is_needed: bool = False) -> frozenset[int]:
         """The members on which a replica does not fit."""
         members = {*self._backing_off, *(self._node_of if self._stored_bytes.get(gid) else ())}
         return frozenset([node for node in members if not self.fits(gid, node, is_needed=is_needed)])
@@ -105,7 +105,9 @@ class DiskHeadroom:
     def is_cheap(self, gid: int) -> bool:
         """Whether a shard is known to be small, and fits everywhere."""
         return (
-            gid in self._stored_bytes and self._stored_bytes[gid] <= SMALL_BYTES_MAX and not self.cramped(gid)
+            gid in self._stored_bytes
+            and self._stored_bytes[gid] <= SMALL_BYTES_MAX
+            and not self.members_without_room(gid)
         )
 
     def reserve(self, gid: int, node: int) -> None:

@@ -36,7 +36,8 @@ class Gateways:
         self._messenger = messenger
         self._dispatch = dispatch
         self._delete = delete
-        self.postponed: dict[int, tuple[int, RelayStatus]] = {}  # by group: the sender and its status
+        # By group: the sender and its status.
+        self.postponed_statuses: dict[int, tuple[int, RelayStatus]] = {}
         messenger.on(RelayStatus, self._receive_status)
         messenger.on(RelayFrame, self._receive_frame)
 
@@ -64,18 +65,18 @@ class Gateways:
         """A surplus replica first applies what is committed: the relay may not reach back so far."""
         group = self._replicas.groups.get(status.group)
         if group is not None and group.state is SERVING and group.applied < group.raft.log.commit:
-            self.postponed[group.id] = (node, status)
+            self.postponed_statuses[group.id] = (node, status)
             group.touch()
         else:
             self._follow_status(node, status)
 
     def follow_postponed(self) -> None:
         """Call this between two turns."""
-        postponed, self.postponed = self.postponed, {}
+        postponed, self.postponed_statuses = self.postponed_statuses, {}
         for node, status in postponed.values():
             group = self._replicas.groups.get(status.group)
             if group is not None and group.id in self._replicas.touched and group.is_applying:
-                self.postponed[group.id] = (node, status)
+                self.postponed_statuses[group.id] = (node, status)
             else:
                 self._follow_status(node, status)
 

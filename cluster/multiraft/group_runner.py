@@ -82,7 +82,7 @@ class GroupRunner:
 
     def _resend_overdue(self, handle: Handle, leader: int) -> None:
         pipeline, now_ms = handle.pipeline, self._clock.now_ms
-        if now_ms - pipeline.resent_at_ms < RESEND_MS * pipeline.patience:
+        if now_ms - pipeline.resent_at_ms < RESEND_MS * pipeline.resend_delay_factor:
             return
         oldest = pipeline.pending[0].seq
         # Its Expect may be lost; a leader that is not ready ignores the batches.

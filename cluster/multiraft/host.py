@@ -26,7 +26,7 @@ from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.multiraft.open_turn import OpenTurn
 from cluster.multiraft.quiescence import Quiescence
 from cluster.multiraft.replica_set import ReplicaSet
-from cluster.multiraft.rest import ROUTINE, Rest
+from cluster.multiraft.rest import ROUTINE_MESSAGES, Rest
 from cluster.multiraft.send_windows import SendWindows
 from cluster.multiraft.transients import Transients
 from cluster.raft.core import Raft, RaftOptions
@@ -435,7 +435,7 @@ class Host:
         validator.check_process(envelope)
         if envelope.boot > peer.boot:
             self._peer_restarted(node, envelope.boot)
-        if peer.hear(envelope, self.clock.now_ms):
+        if peer.record_envelope(envelope, self.clock.now_ms):
             self.clock.observe(node, envelope.clock_ms)
         for gid, message in envelope.messages:
             if gid in self.groups or self._creates_replica(gid, message):
@@ -453,7 +453,7 @@ class Host:
         for expect in envelope.expects:
             self._receive_expect(node, expect)
         for each in envelope.peer_messages:
-            if each.__class__ not in ROUTINE:
+            if each.__class__ not in ROUTINE_MESSAGES:
                 self.rest.active_at = self.clock.ticks
             if validator.admits(each):
                 self.messenger.receive(node, each)
@@ -605,7 +605,7 @@ class Host:
         if runner.touched_next:
             self.replicas.touched.update(runner.touched_next)
             runner.touched_next.clear()
-        if self.gateways.postponed:
+        if self.gateways.postponed_statuses:
             self.gateways.follow_postponed()
         turn.awaits_commit, turn.more = bool(runner.uncommitted), self.has_work()
         return turn

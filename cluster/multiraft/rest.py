@@ -43,7 +43,9 @@ DEEP_AFTER_MS = 10_000
 assert SETTLED_MS < DEEP_AFTER_MS, "a node that returns gets its leaderships on time"
 REVIEW_TICKS = 500 // TICK_MS
 """A deep rest has a review in each `REVIEW_MS`: for so many ticks, all periodic work runs as usual."""
-ROUTINE = frozenset((Beat, HealthReport, MemoryReport, UsageReport, DiskReport, StoredBytes, RelayStatus))
+ROUTINE_MESSAGES = frozenset(
+    (Beat, HealthReport, MemoryReport, UsageReport, DiskReport, StoredBytes, RelayStatus)
+)
 """The peer messages that idle nodes send. Any other one counts as activity."""
 
 _is_quiescent = attrgetter("is_quiescent")

@@ -147,7 +147,9 @@ class Raft(RaftState):
         log, lead, stored, soft = self.log, self.leadership, self.stored, self.soft_state
         if self.messages or self.messages_after_persist or log.has_unwritten:
             return True
-        is_committed = log.commit > log.handed < log.persisted and log.handed + 1 not in log.damaged
+        is_committed = (
+            log.commit > log.applying_index < log.persisted and log.applying_index + 1 not in log.damaged
+        )
         if is_committed and not (self.applying and self.is_applying_full):
             return True
         if (lead is not None and lead.wants_broadcast) or self.read_states or self.snapshots_wanted:
@@ -165,7 +167,7 @@ class Raft(RaftState):
         """Whether further committed entries wait until some of those in `applying` are applied."""
         return (
             self.applying_bytes >= self.options.applying_bytes_max
-            or self.log.handed - self.log.applied >= HANDED_ENTRIES_MAX
+            or self.log.applying_index - self.log.applied >= HANDED_ENTRIES_MAX
         )
 
     def take_messages(self) -> list[RaftMessage]:
@@ -207,7 +209,7 @@ class Raft(RaftState):
             entries,
             self.messages,
             self.messages_after_persist,
-            self._take_committed() if log.commit > log.handed < log.persisted else [],
+            self._take_committed() if log.commit > log.applying_index < log.persisted else [],
             self.read_states,
             self.snapshots_wanted,
         )
@@ -217,7 +219,7 @@ class Raft(RaftState):
         return ready
 
     def _take_committed(self) -> list[Entry]:
-        if (self.applying and self.is_applying_full) or self.log.handed + 1 in self.log.damaged:
+        if (self.applying and self.is_applying_full) or self.log.applying_index + 1 in self.log.damaged:
             return []
         entries, size = self.log.take_committed(self.options.applying_bytes_max - self.applying_bytes), 0
         if not entries:

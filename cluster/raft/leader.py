@@ -160,7 +160,7 @@ def tick(raft: RaftState) -> None:
         leave_joint(raft)
     # All groups of a node count the same ticks, so their heartbeats leave together.
     if raft.ticks % raft.options.heartbeat_ticks == 0:
-        lead.reads.quickest = []
+        lead.reads.quickest_peers = []
         _send_heartbeats(raft, lead)
 
 
@@ -175,7 +175,7 @@ def _has_quorum(raft: RaftState, lead: Leadership) -> bool:
 
 
 def _send_heartbeats(raft: RaftState, lead: Leadership) -> None:
-    commit, token, quickest = raft.log.commit, lead.reads.number, lead.reads.quickest
+    commit, token, quickest = raft.log.commit, lead.reads.number, lead.reads.quickest_peers
     for progress in lead.peers:
         if not quickest or progress.id in quickest:
             # Only up to the last entry that is known to match: after it, the peer's log may differ.
@@ -501,7 +501,7 @@ def peer_lost(raft: RaftState, peer: int) -> None:
         return
     progress.become_probe(paused=True)
     progress.is_active = False
-    lead.reads.quickest = []
+    lead.reads.quickest_peers = []
     lead.wants_broadcast = True  # a lazy follower may have to take its place
     if lead.transferee == peer:
         lead.transferee = 0

@@ -4,7 +4,7 @@ The indexes have this order: snapshot <= applied <= handed <= min(commit, persis
 last_index. Only while a snapshot is being installed, `persisted` is below the snapshot.
 
 - `written`: the last index given to the writer in a Ready; `persisted`: the last index known to be durable.
-- `handed`: the last index handed out for applying; `applied`: the last index that is applied.
+- `applying_index`: the last index handed out for applying; `applied`: the last index that is applied.
 
 Leaders count `persisted` towards a majority. So it must never cover an entry that was replaced in memory after its
 write began. `_writes` prevents this: for each Ready in flight it has the number, and the last index whose entry is
@@ -41,10 +41,10 @@ class RaftLog:
         "_truncate_from",
         "_writes",
         "applied",
+        "applying_index",
         "commit",
         "damaged",
         "first_index",
-        "handed",
         "has_unwritten",
         "installing",
         "last_index",
@@ -61,7 +61,7 @@ class RaftLog:
         self.last_index = self.persisted = self.written = view.last_index()
         self.last_term = view.term(self.last_index)
         self.commit = max(commit, applied)
-        self.applied = self.handed = applied
+        self.applied = self.applying_index = applied
         assert self.first_index - 1 <= applied <= self.commit <= self.last_index, "stored log does not add up"
         self.damaged: dict[int, DamagedRow] = {}  # see damaged_entries.py
         self.has_unwritten = False
@@ -231,7 +231,7 @@ class RaftLog:
         self.last_index = self._term_start = self.written = meta.index
         self.last_term = meta.term
         self.persisted = min(self.persisted, self.commit)
-        self.commit = self.applied = self.handed = meta.index
+        self.commit = self.applied = self.applying_index = meta.index
 
     def take_unwritten(self, number: int) -> tuple[SnapshotMeta | None, int | None, list[Entry]]:
         """Hand over what Ready `number` is to store: snapshot, truncate_from, entries."""
@@ -262,14 +262,14 @@ class RaftLog:
     def take_committed(self, bytes_max: int) -> list[Entry]:
         """Hand out committed, durable entries for applying: at least one, or none if the first one's row is damaged."""
         last = self.commit if self.commit < self.persisted else self.persisted
-        if last - self.handed > HANDED_ENTRIES_MAX:
-            last = self.handed + HANDED_ENTRIES_MAX
+        if last - self.applying_index > HANDED_ENTRIES_MAX:
+            last = self.applying_index + HANDED_ENTRIES_MAX
         try:
-            entries = self.entries(self.handed + 1, last + 1, bytes_max)
+            entries = self.entries(self.applying_index + 1, last + 1, bytes_max)
         except RepairPending:
             return []
-        self.handed = entries[-1].index
-        self._drop_tail(self.persisted if self._tail_bytes > TAIL_BYTES_MAX else self.handed)
+        self.applying_index = entries[-1].index
+        self._drop_tail(self.persisted if self._tail_bytes > TAIL_BYTES_MAX else self.applying_index)
         return entries
 
     def _drop_tail(self, last: int) -> None:

@@ -41,17 +41,17 @@ class ReadRounds:
     """The reads of one leader in one term. If a read is lost, its caller asks again with a new token.
 
     Attributes:
-        quickest: the peers that have confirmed the last round. The next one asks only them, or all if there are none.
-            The leader empties this with its regular heartbeats, which also bring the open rounds to all others.
+        quickest_peers: the peers that have confirmed the last round. The next one asks only them, or all if there are
+            none. The leader empties this with its regular heartbeats, which also bring the open rounds to all others.
     """
 
-    __slots__ = ("_acks", "_confirmed_round", "_rounds", "count", "number", "quickest", "waiting")
+    __slots__ = ("_acks", "_confirmed_round", "_rounds", "count", "number", "quickest_peers", "waiting")
 
     def __init__(self) -> None:
         self.number = 0
         self.count = 0
         self.waiting: list[ReadRequest] = []
-        self.quickest: list[int] = []
+        self.quickest_peers: list[int] = []
         self._confirmed_round = 0
         self._rounds: deque[ReadRound] = deque()
         self._acks: dict[int, int] = {}
@@ -87,7 +87,7 @@ class ReadRounds:
         confirmed = joint_value(configuration.voters, configuration.outgoing, acks)
         if confirmed > self._confirmed_round:
             self._confirmed_round = confirmed
-            self.quickest = [node for node, number in self._acks.items() if number >= confirmed]
+            self.quickest_peers = [node for node, number in self._acks.items() if number >= confirmed]
         taken = []
         while self._rounds and self._rounds[0].number <= confirmed and self._rounds[0].commit <= commit:
             taken.append(self._rounds.popleft())

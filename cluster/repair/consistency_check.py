@@ -38,7 +38,7 @@ class _CheckState:
     due_ms: int = 0  # when this node, if it leads, proposes the next comparison
     index: int = 0  # index of the last comparison
     following: int = 0  # where the next part begins
-    began: int = 0  # index of the comparison of the first part
+    first_part_index: int = 0  # index of the comparison of the first part
     reports: dict[int, dict[int, ChecksumReport]] = field(default_factory=dict)  # by index and member
     # Comparisons that cannot be judged without the checksums of others.
     open: dict[int, None] = field(default_factory=dict)
@@ -119,9 +119,9 @@ class ConsistencyCheck:
         state.index, state.following = own.index, own.following
         state.due_ms = self._clock.now_ms + (PART_MS if own.following else COMPARE_MS)
         if not own.start:
-            if state.divergence is not None and state.divergence.index < state.began:
+            if state.divergence is not None and state.divergence.index < state.first_part_index:
                 state.divergence = None
-            state.began = own.index
+            state.first_part_index = own.index
         for member in members(group.raft.configuration):
             if member != self._node:
                 self._messenger.send(member, own)
@@ -152,7 +152,11 @@ class ConsistencyCheck:
         if len(sides) < 2:
             if len(reports) >= len(nodes):
                 del state.reports[index]
-                if not own.following and state.divergence and state.divergence.index < state.began <= index:
+                if (
+                    not own.following
+                    and state.divergence
+                    and state.divergence.index < state.first_part_index <= index
+                ):
                     state.divergence = None  # a whole pass has agreed, and in an idle group no other follows
             return
         has_majority = 2 * len(sides[0]) > len({*nodes, *reports})  # some may have left since they reported

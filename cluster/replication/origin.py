@@ -137,7 +137,7 @@ class CommandPipeline:
         return bool(self.pending) and self.pending[-1].is_background
 
     @property
-    def patience(self) -> int:
+    def resend_delay_factor(self) -> int:
         """By how much it waits longer than usual before it sends again: a repeat would only delay large batches."""
         return 1 + self.unapplied_bytes // RESEND_DELAY_STEP_BYTES
 

@@ -274,7 +274,10 @@ class TransientProxy:
     def overdue(self, now_ms: int) -> bool:
         """Whether the owner has been silent about sent batches for too long."""
         pipeline = self.pipeline
-        return bool(pipeline.pending) and now_ms - pipeline.resent_at_ms >= RESEND_MS * pipeline.patience
+        return (
+            bool(pipeline.pending)
+            and now_ms - pipeline.resent_at_ms >= RESEND_MS * pipeline.resend_delay_factor
+        )
 
     def receive_expect(self, expect: Expect, now_ms: int) -> list[RemoteReply]:
         """The owner has carried out everything below `expect.seq`. Returns its replies that are new."""

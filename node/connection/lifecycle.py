@@ -264,7 +264,7 @@ class ProtocolConnection(ABC, Generic[Event]):
         """Whether `tick` would miss a heartbeat, or a step of the handshake."""
         return now_ms >= self._deadline_ms if self.state is HANDSHAKE else self._heartbeats.is_overdue(now_ms)
 
-    def excuse(self, now_ms: int) -> None:
+    def restart_timeout(self, now_ms: int) -> None:
         """The client's time begins anew, because the delay is the node's."""
         self.now_ms = self._heartbeats.received_ms = now_ms
         if self.state is HANDSHAKE:

@@ -89,7 +89,7 @@ class _Replica:
     checkpoint: int = 0  # its index at `checked_ms`
     checked_ms: int = 0
 
-    def earn(self, size_bytes: int) -> None:
+    def add_credit(self, size_bytes: int) -> None:
         self.credit_bytes += max(0, min(size_bytes, CREDIT_BYTES_MAX - self.credit_bytes))
 
 
@@ -220,7 +220,7 @@ class Hollower:
             return False
         if work.made_bytes >= UNWRITTEN_BYTES_MAX:
             work.made_bytes = 0
-        replica.earn(ALLOWANCE_BYTES)
+        replica.add_credit(ALLOWANCE_BYTES)
         self._read_more(replica, work)
         return bool(work.unread or work.made)
 
@@ -270,7 +270,7 @@ class Hollower:
                 replica.group.compactor.request_checkpoint()
             work.made.append((entry._replace(kind=EntryKind.HOLLOW, data=data), size_bytes - len(data)))
             work.made_bytes += len(data)
-            replica.earn(_credit_for(size_bytes - len(data), percent))
+            replica.add_credit(_credit_for(size_bytes - len(data), percent))
         return len(spans)
 
     def _replace(self, replica: _Replica, work: _CompactionRound) -> None:

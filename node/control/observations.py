@@ -9,7 +9,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands.hollow import Found
 from node.broker.queues.observer import LostMessages, Observations, TraceStep
 from node.message.ids import read_ids
-from node.session.tracing.notes import NO_DETAILS, Details, Note, span_of
+from node.session.tracing.notes import NO_DETAILS, Details, TraceNote, span_of
 from node.session.tracing.ring import Source
 from node.session.tracing.tracer import Tracer
 
@@ -93,7 +93,9 @@ class ObservationReader:
             and step.at_ms >= self._tracer.started_ms
         ):
             span = span_of("wait", order, step.waited_since_ms)
-        note = Note(step.event, step.at_ms, trace_flag.ids, *source[:2], step.details, step.name, order, span)
+        note = TraceNote(
+            step.event, step.at_ms, trace_flag.ids, *source[:2], step.details, step.name, order, span
+        )
         self._tracer.note(note, is_sampled=trace_flag.is_sampled)
 
     def _note_losses(self, lost: LostMessages, budget: int) -> int:
@@ -139,7 +141,9 @@ class ObservationReader:
         while done < found.messages and not (done and cost >= budget):
             ids, end = read_ids(found.data, offset)
             name = (lost.uid, index, command_offset, first + done)
-            self._tracer.note(Note(lost.event, lost.at_ms, ids, source.vhost, source.queue, details, name))
+            self._tracer.note(
+                TraceNote(lost.event, lost.at_ms, ids, source.vhost, source.queue, details, name)
+            )
             done, cost, offset = done + 1, cost + 1 + min((end - offset) >> 13, 16), end
         return done, cost
 

@@ -33,7 +33,7 @@ class VacatedSpace:
     def __init__(self, machine: QueueMachine, now_ms: int) -> None:
         states = machine.state_of(MoveStates)
         self._machine = machine
-        self._is_inherited = self._is_scan_due = bool(states.engine.departed)
+        self._is_inherited = self._is_scan_due = bool(states.engine.moved_away_uids)
         self._seen_bytes = self._passed_bytes = 0  # values of `MoveStates.vacated_bytes`
         self._departed_ms = self._planned_ms = now_ms
 

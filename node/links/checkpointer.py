@@ -2,7 +2,7 @@
 
 The place is saved as the link's checkpoint, and so lags a little. That is safe: a message's number is its offset, and a
 destination that deduplicates drops what the next owner repeats. Any other destination gets no message beyond a bound
-that is saved too, so the next owner knows which ones are doubtful.
+that is saved too, so the next owner knows which ones are possible duplicates.
 """
 
 import json
@@ -117,7 +117,7 @@ class Checkpointer:
         self._last_miss = (now_ms, f"source: {text}")
 
     def may_send(self, message: Message) -> bool:
-        """Whether the next owner would count this message as doubtful. If not, it must wait for the next save."""
+        """Whether the next owner would count this message as a possible duplicate. If not, it awaits the next save."""
         if not self._saved_send_limit < message.number <= self._read_end or not self.is_upgraded:
             return True
         saved = self.place and self._saved_point(self.place.origin)

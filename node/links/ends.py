@@ -39,7 +39,7 @@ Rewrite = Callable[[Message], bool]
 """Changes a message for its destination, once. False: it is not meant for it, and is just acknowledged."""
 
 
-class End(Protocol):
+class LinkEnd(Protocol):
     """`is_open`: it has logged in and declared what it needs. `is_numbered`: its broker knows numbered messages."""
 
     @property
@@ -54,7 +54,7 @@ class End(Protocol):
         """Close the socket. It may be called again."""
 
 
-class Source(End, Protocol):
+class Source(LinkEnd, Protocol):
     @property
     def backlog(self) -> int | None:
         """Messages that were ready a moment ago. None: unknown."""
@@ -92,7 +92,7 @@ class Source(End, Protocol):
         """Give messages back, clean up, and log out. It ends in `source_failed`."""
 
 
-class Destination(End, Protocol):
+class Destination(LinkEnd, Protocol):
     @property
     def blocked_reason(self) -> str:
         """Why its broker has stopped reading, such as an alarm; "" if it has not."""

@@ -98,8 +98,8 @@ class Instance:
         if is_due:
             self._samples.append((now_ms, status.forwarded))
         self._report_state(now_ms)
-        is_changed = (status.doubtful, status.checkpoint) != (
-            self._saved_progress.doubtful,
+        is_changed = (status.possible_duplicates, status.checkpoint) != (
+            self._saved_progress.possible_duplicates,
             self._saved_progress.checkpoint,
         )
         is_urgent = is_changed or self._link is None or status.remaining is not None
@@ -141,7 +141,7 @@ class Instance:
     def _progress(self) -> LinkProgress:
         status = self.status
         return LinkProgress(
-            status.forwarded, status.doubtful, status.dropped, status.remaining, status.checkpoint
+            status.forwarded, status.possible_duplicates, status.dropped, status.remaining, status.checkpoint
         )
 
     @property
@@ -150,7 +150,7 @@ class Instance:
         checkpoint = "" if status.checkpoint == saved.checkpoint else status.checkpoint
         return LinkProgress(
             status.forwarded - saved.forwarded,
-            status.doubtful - saved.doubtful,
+            status.possible_duplicates - saved.possible_duplicates,
             status.dropped - saved.dropped,
             status.remaining,
             checkpoint,

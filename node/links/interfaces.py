@@ -90,7 +90,7 @@ class Status:
         reason: why it is blocked or has failed now; or why it has stopped as `DELETED` without cleaning up.
         last_error: the newest such reason, which stays.
         forwarded: messages that the destination has confirmed.
-        doubtful: those of them that it may have got twice.
+        possible_duplicates: those of them that it may have got twice.
         dropped: messages that an MQTT bridge has given up, or that a stream has dropped before they were read.
         pending: messages that the link holds. Their source still has them.
         backlog: messages that are ready at the source. None: unknown.
@@ -108,7 +108,7 @@ class Status:
     last_error: str = ""
     last_error_ms: int = 0
     forwarded: int = 0
-    doubtful: int = 0
+    possible_duplicates: int = 0
     dropped: int = 0
     pending: int = 0
     backlog: int | None = None

@@ -96,14 +96,14 @@ class Link:
         self._open_source, self._open_destination = open_source, open_destination
         self._options = options
         self._source: Source | None = None
-        self._suspended: Source | None = None  # from shedding until the next source delivers
+        self._suspended_source: Source | None = None  # from shedding until the next source delivers
         self._destination: Destination | None = None
         delays_ms = (options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
         self._to_source, self._to_destination = _Attempts(Backoff(*delays_ms)), _Attempts(Backoff(*delays_ms))
-        self._held: deque[Message] = deque()  # all that is not acknowledged, in order
+        self._unacked: deque[Message] = deque()  # all that is not acknowledged, in order
         self._held_bytes = 0
         self._moved_ms = 0  # when it last began to hold messages, or one arrived
-        self._unsent: deque[Message] = deque()  # the end of `_held`
+        self._unsent: deque[Message] = deque()  # the end of `_unacked`
         self._in_flight: set[Message] = set()
         self._window = 1  # most messages in flight
         self._must_rewind = False
@@ -111,7 +111,8 @@ class Link:
             None  # if there is one, it is all that is held, and its source has it back
         )
         self._arrived_probe: Message | None = None  # until its source delivers it again
-        self._recovered = SLOW_START_MAX  # messages that have arrived since the source failed in a stall
+        # Messages that have arrived since the source failed in a stall.
+        self._slow_start_count = SLOW_START_MAX
         self._prefetch = SLOW_START_MAX
         self._refusal = ""  # until a message arrives again
         self._refusals = Backoff(*REFUSAL_BACKOFF_MS)
@@ -131,10 +132,10 @@ class Link:
         if self._status.state is State.STOPPED:
             return
         now_ms = self._context.now_ms()
-        if self._held and self._context.budget.is_short and self._may_shed(now_ms):
+        if self._unacked and self._context.budget.is_short and self._may_shed(now_ms):
             self._shed(now_ms)
         self._open_ends(now_ms)
-        for end in (self._suspended, self._source, self._destination):
+        for end in (self._suspended_source, self._source, self._destination):
             if end is not None:
                 end.tick()
         source = self._source
@@ -152,12 +153,16 @@ class Link:
         """A backlog lacks what is assigned to the link, so a source may only seem empty while links wait for memory."""
         source = self._source
         has_work = (
-            self._held or source is None or not source.is_open or (source.backlog and self._wants_more())
+            self._unacked or source is None or not source.is_open or (source.backlog and self._wants_more())
         )
         awaits_limit = (
-            has_work and not self._held and source is not None and source.is_consuming and source.is_limited
+            has_work
+            and not self._unacked
+            and source is not None
+            and source.is_consuming
+            and source.is_limited
         )
-        if (has_work and not awaits_limit) or self._suspended is not None:
+        if (has_work and not awaits_limit) or self._suspended_source is not None:
             self._waited_ms = now_ms
         else:
             self._content_ms = now_ms
@@ -170,7 +175,7 @@ class Link:
         ):
             if self._options.ends_with_backlog:
                 self._status.remaining = 0
-            if self._suspended is not None:  # somebody else has taken its messages
+            if self._suspended_source is not None:  # somebody else has taken its messages
                 self._close_suspended()
                 self._refusal = ""
 
@@ -190,7 +195,7 @@ class Link:
         source, destination = self._source, self._destination
         status = replace(
             self._status,
-            pending=len(self._held),
+            pending=len(self._unacked),
             backlog=None if source is None else source.backlog,
             stalled_ms=max(self._waited_ms - self._content_ms, 0),
             is_connected=source is not None and source.is_open,
@@ -219,22 +224,22 @@ class Link:
 
     def delivered(self, messages: list[Message]) -> None:
         assert self._source is not None
-        if not self._held:
+        if not self._unacked:
             self._moved_ms = self._context.now_ms()
-            if self._suspended is not None:
+            if self._suspended_source is not None:
                 self._close_suspended()
         if (rewrite := self._options.rewrite) is not None:
             skipped = dict.fromkeys([message for message in messages if not _rewritten(message, rewrite)])
             if skipped:
                 self._source.ack(list(skipped), is_oldest=False)
-                self._content_ms = self._content_ms if self._held else self._context.now_ms()
+                self._content_ms = self._content_ms if self._unacked else self._context.now_ms()
                 messages = [message for message in messages if message not in skipped]
         if self._arrived_probe is not None:
             messages = self._without_arrived(messages, self._arrived_probe)
         for message in messages:
             message.size_bytes = MESSAGE_BYTES + len(message.header) + len(message.body)
         self._charge(sum([message.size_bytes for message in messages]))
-        self._held += messages
+        self._unacked += messages
         self._unsent += messages
         self.changed()
 
@@ -270,7 +275,7 @@ class Link:
 
     def _acknowledge(self, messages: list[Message]) -> None:
         assert self._source is not None
-        held = self._held
+        held = self._unacked
         left, overtaken = set(messages), []
         while left:
             if (oldest := held.popleft()) in left:
@@ -278,8 +283,8 @@ class Link:
             else:
                 overtaken.append(oldest)
         held.extendleft(reversed(overtaken))
-        self._recovered += len(messages)
-        if 2 * self._prefetch <= min(self._recovered, SLOW_START_MAX) and self._source.is_consuming:
+        self._slow_start_count += len(messages)
+        if 2 * self._prefetch <= min(self._slow_start_count, SLOW_START_MAX) and self._source.is_consuming:
             self._source.cancel()  # AMQP cannot change the prefetch of a consumer
         self._source.ack(messages, is_oldest=not overtaken)
         self._charge(-sum([message.size_bytes for message in messages]))
@@ -287,7 +292,7 @@ class Link:
 
     def _count_forwarded(self, messages: list[Message]) -> None:
         status, may_repeat = self._status, self._destination is None or not self._destination.is_numbered
-        status.doubtful += sum(
+        status.possible_duplicates += sum(
             [each.is_redelivered or (may_repeat and each.is_in_doubt) for each in messages]
         )
         status.forwarded += len(messages)
@@ -308,22 +313,22 @@ class Link:
         if self._stop is not None:
             self._end("" if is_clean else f"source: {reason}")
             return
-        is_overdue = self._held and self._waited_ms - self._content_ms >= STALLED_MS
+        is_overdue = self._unacked and self._waited_ms - self._content_ms >= STALLED_MS
         probe = self._probe
         if self._status.state is State.BLOCKED or is_overdue:
-            self._recovered = 0
-            if self._held and self._source is not None and not self._source.is_numbered:
-                probe = self._held[0]
+            self._slow_start_count = 0
+            if self._unacked and self._source is not None and not self._source.is_numbered:
+                probe = self._unacked[0]
         self._drop_source(probe)
         if self._in_flight:  # its answers would be for messages that the next source does not know
             self._drop_destination()
-        self._failed(self._to_source, f"source: {reason}")
+        self._on_failed(self._to_source, f"source: {reason}")
 
     def destination_failed(self, reason: str) -> None:
         if self._in_flight:  # one of them may be the cause, so a new connection is no cure yet
             self._refusal = reason
         self._drop_destination()
-        self._failed(self._to_destination, f"destination: {reason}")
+        self._on_failed(self._to_destination, f"destination: {reason}")
 
     # -- the ends
 
@@ -333,7 +338,7 @@ class Link:
         if self._destination is None and self._stop is None and self._to_destination.backoff.is_due(now_ms):
             self._destination = self._open_destination(self, self._to_destination.count)
 
-    def _failed(self, attempts: _Attempts, error: str) -> None:
+    def _on_failed(self, attempts: _Attempts, error: str) -> None:
         now_ms = self._context.now_ms()
         if not attempts.error and now_ms > attempts.backoff.due_ms + attempts.backoff.max_ms:
             attempts.backoff.reset()  # it has been open for long
@@ -357,9 +362,9 @@ class Link:
         self._destination, self._must_rewind = None, True
 
     def _close_suspended(self) -> None:
-        if self._suspended is not None:
-            self._suspended.close()
-        self._suspended = None
+        if self._suspended_source is not None:
+            self._suspended_source.close()
+        self._suspended_source = None
 
     # -- the messages
 
@@ -379,17 +384,17 @@ class Link:
     def _shed(self, now_ms: int) -> None:
         assert self._source is not None
         reason = self._refusal or (self._destination.blocked_reason if self._destination else "")
-        self._suspended, self._source, self._recovered = self._source, None, 0
+        self._suspended_source, self._source, self._slow_start_count = self._source, None, 0
         self._hold_only(None)
         self._refusal = reason
-        self._suspended.suspend()
+        self._suspended_source.suspend()
         self._to_source.backoff.start(now_ms)
         if self._in_flight:
             self._drop_destination()
 
     def _hold_only(self, probe: Message | None) -> None:
         kept = [] if probe is None else [probe]
-        self._probe, self._held, self._unsent = probe, deque(kept), deque(kept)
+        self._probe, self._unacked, self._unsent = probe, deque(kept), deque(kept)
         self._charge(sum([message.size_bytes for message in kept]) - self._held_bytes)
         if probe is None:
             self._refusal = ""
@@ -400,23 +405,23 @@ class Link:
 
     def _wants_more(self) -> bool:
         remaining = self._status.remaining
-        is_short = remaining is None or remaining > len(self._held)
+        is_short = remaining is None or remaining > len(self._unacked)
         return self._stop is None and is_short and self._options.has_demand()
 
     def _control(self, source: Source) -> None:
         if not self._wants_more():
             if source.is_consuming:
                 source.cancel()
-        elif not (source.is_consuming or self._held) and self._destination and self._destination.is_open:
+        elif not (source.is_consuming or self._unacked) and self._destination and self._destination.is_open:
             source.consume(self._next_prefetch())
         budget = self._context.budget
         has_room = self._held_bytes < HELD_BYTES_MAX and budget.held_bytes < budget.bytes_max
-        source.set_reading(is_reading=has_room or not self._held)
+        source.set_reading(is_reading=has_room or not self._unacked)
 
     def _next_prefetch(self) -> int | None:
         """None: as many as the source likes."""
         remaining = self._status.remaining
-        self._prefetch = min(1 << max(self._recovered.bit_length() - 1, 0), SLOW_START_MAX)
+        self._prefetch = min(1 << max(self._slow_start_count.bit_length() - 1, 0), SLOW_START_MAX)
         return (
             remaining
             if self._prefetch == SLOW_START_MAX
@@ -430,20 +435,20 @@ class Link:
         if self._must_rewind:
             if self._in_flight or not self._refusals.is_due(self._context.now_ms()):
                 return
-            self._unsent, self._window, self._must_rewind = self._held.copy(), 1, False
+            self._unsent, self._window, self._must_rewind = self._unacked.copy(), 1, False
         unsent, remaining = self._unsent, self._status.remaining
         window = self._window if remaining is None else min(self._window, remaining)
         messages = []
         for _ in range(min(window - len(self._in_flight), len(unsent))):
             # A destination keeps the order only within a sequence, so the next one waits.
-            if unsent[0].sequence != self._held[0].sequence or unsent[0].fault:
+            if unsent[0].sequence != self._unacked[0].sequence or unsent[0].fault:
                 break
             if not (destination.is_numbered or self._options.may_send(unsent[0])):
                 break
             messages.append(unsent.popleft())
         if messages:
             self._in_flight.update(messages)
-            destination.send(messages, self._held[0].number)
+            destination.send(messages, self._unacked[0].number)
 
     # -- the state
 
@@ -474,7 +479,7 @@ class Link:
         The newest comes first, so the order holds however many of them reach the source.
         """
         returned: list[Message] = []
-        for message in reversed(self._held) if self._stop is not Stop.HANDED_OVER else ():
+        for message in reversed(self._unacked) if self._stop is not Stop.HANDED_OVER else ():
             if message.is_in_doubt or message is self._probe:
                 break
             returned.append(message)
@@ -488,14 +493,14 @@ class Link:
                 attempts.error = ""
         if error := self._to_source.error or self._to_destination.error:
             self._show(State.FAILED, error)
-        elif self._suspended is not None and self._refusal:
+        elif self._suspended_source is not None and self._refusal:
             self._show(State.BLOCKED, f"destination: {self._refusal}")
         elif destination is None or not all(is_open):
             self._show(State.STARTING)
         elif source is not None and source.wait_reason:
             self._show(State.STARTING, f"source: {source.wait_reason}")
-        elif self._held and self._held[0].fault:
-            self._show(State.BLOCKED, f"source: {self._held[0].fault}")
+        elif self._unacked and self._unacked[0].fault:
+            self._show(State.BLOCKED, f"source: {self._unacked[0].fault}")
         elif reason := self._refusal or destination.blocked_reason:
             self._show(State.BLOCKED, f"destination: {reason}")
         else:

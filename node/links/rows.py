@@ -48,7 +48,7 @@ def link_row(
         "source": "" if spec is None else spec.source,
         "destination": "" if spec is None else spec.destination,
         "forwarded": saved.forwarded + unsaved.forwarded,
-        "doubtful": saved.doubtful + unsaved.doubtful,
+        "doubtful": saved.possible_duplicates + unsaved.possible_duplicates,
         "dropped": saved.dropped + unsaved.dropped,
         "pending": status.pending,
         "backlog": status.backlog,

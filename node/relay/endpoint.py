@@ -136,14 +136,16 @@ class RelayEndpoint:
             return
         try:
             excerpts = (
-                [] if self._is_spent else list(read_excerpts(self._read, group, spans, self.frames.outlines))
+                []
+                if self._is_spent
+                else list(read_excerpts(self._read, group, spans, self.frames.block_indexes))
             )
         except DECODE_ERRORS as error:
             raise PeerProtocolError(
                 f"a request for records that group {group} never had: {error!r}"
             ) from error
-        if self.frames.outlines is not None and spans[len(excerpts) :]:
-            self.frames.outlines.prefetch(group, spans[len(excerpts) :])
+        if self.frames.block_indexes is not None and spans[len(excerpts) :]:
+            self.frames.block_indexes.prefetch(group, spans[len(excerpts) :])
         if self._is_spent or (not excerpts and self._is_cold(group, spans[0].index)):
             if len(self._waiting_for_disk) < WAITING_MAX:
                 self._waiting_for_disk[key] = request

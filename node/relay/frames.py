@@ -18,7 +18,7 @@ from node.message import codec
 from node.relay import effect_codec, payload
 from node.relay.payload import Excerpt, Span
 from node.relay.record_cache import RecordCache
-from node.session.delivery.outlines import Outlines
+from node.session.delivery.block_indexes import BlockIndexes
 
 DATA_BYTES_MAX = 1 << 20
 """Messages in one frame or one answer to a fetch. The last excerpt may exceed it."""
@@ -31,8 +31,8 @@ DECODE_ERRORS = (ValueError, LookupError, StopIteration, struct.error, commands.
 class FrameCodec:
     """Implements `RelayInterface`. `cache` has the messages that have come; the counts of bytes are for the metrics."""
 
-    def __init__(self, outlines: Outlines | None = None) -> None:
-        self.outlines = outlines
+    def __init__(self, block_indexes: BlockIndexes | None = None) -> None:
+        self.block_indexes = block_indexes
         self.cache = RecordCache()
         self.sent_bytes = self.received_bytes = 0
 
@@ -42,7 +42,7 @@ class FrameCodec:
         if slices and read is not None:
             # The consumers of a fanout get the same messages.
             spans = dict.fromkeys([Span._make(piece[:4]) for piece in slices])
-            excerpts = read_excerpts(read, group, spans, self.outlines)
+            excerpts = read_excerpts(read, group, spans, self.block_indexes)
             excerpts = takewhile(lambda excerpt: len(excerpt[1]) <= PUSHED_BYTES_MAX, excerpts)
         packed = payload.pack(numbers, excerpts, blobs)
         self.sent_bytes += len(packed)
@@ -61,7 +61,7 @@ class FrameCodec:
 
 
 def read_excerpts(
-    read: ReadEntry, group: int, spans: Iterable[Span], outlines: Outlines | None = None
+    read: ReadEntry, group: int, spans: Iterable[Span], block_indexes: BlockIndexes | None = None
 ) -> Iterator[Excerpt]:
     """The records of the first spans, up to `DATA_BYTES_MAX` or an entry that is being repaired."""
     size = 0
@@ -71,9 +71,9 @@ def read_excerpts(
         index, command_offset, record, count = span
         try:
             if (
-                outlines
-                and outlines.by_entry
-                and (found := outlines.find(group, index, command_offset << 32 | record, count))
+                block_indexes
+                and block_indexes.by_entry
+                and (found := block_indexes.find(group, index, command_offset << 32 | record, count))
             ):
                 yield span, memoryview(found[0]), found[1]
                 size += len(found[0])
@@ -84,8 +84,8 @@ def read_excerpts(
         except KeyError:
             yield span, memoryview(b""), 0
             continue
-        if outlines and type(entry) is UncachedEntry:
-            outlines.count_read(group, entry, count)
+        if block_indexes and type(entry) is UncachedEntry:
+            block_indexes.count_read(group, entry, count)
         if data[:3] == MAGIC or is_placeholder(data, span.command_offset):
             for excerpt in _hollow_excerpts(data, ts, span):
                 yield excerpt

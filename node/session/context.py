@@ -38,13 +38,13 @@ from node.session.monitoring.sender import BoundedSender
 from node.session.monitoring.taps import Taps
 from node.session.pending_requests import PendingRequests
 from node.session.publishing.router import Router
-from node.session.topology.cohorts import RequestBatcher
 from node.session.topology.metadata_sync import MetadataSync
 from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
+from node.session.topology.request_batcher import RequestBatcher
 from node.session.topology.watchers import QueueWatchers
-from node.session.tracing.deliveries import DeliveryNotes
-from node.session.tracing.publishes import PublishNotes
+from node.session.tracing.deliveries import DeliveryTracer
+from node.session.tracing.publishes import PublishTracer
 from node.session.tracing.tracer import Tracer
 
 assert FREEZE_MS_MAX + FAILOVER_MS_MAX < REQUEST_TIMEOUT_MS, "a backup and an election fail no request"
@@ -88,11 +88,46 @@ class SessionContext:
     """One for each node. `sessions` is a live view of all connected clients, by connection."""
 
     __slots__ = (
-        "channel_counts", "closes", "cohorts", "consumers", "counters", "dirty", "events", "expansions", "faults",
-        "firehose", "input_budget", "lag_control", "local_transient", "locator", "memory", "metadata_sync", "moves",
-        "node", "options", "output_budget", "outputs", "pressure", "publish_notes", "queue_creator", "queue_watchers",
-        "readers", "requests", "router", "stalled", "stopwatch", "stream_names", "successions", "taps", "throttles",
-        "tickets", "timers", "topics", "tracer", "transactions", "windows",
+        "batcher",
+        "channel_counts",
+        "closes",
+        "consumers",
+        "counters",
+        "dirty",
+        "events",
+        "expansions",
+        "faults",
+        "firehose",
+        "input_budget",
+        "lag_control",
+        "local_transient",
+        "locator",
+        "memory",
+        "metadata_sync",
+        "moves",
+        "node",
+        "options",
+        "output_budget",
+        "outputs",
+        "pressure",
+        "publish_tracer",
+        "queue_creator",
+        "queue_watchers",
+        "readers",
+        "requests",
+        "router",
+        "stalled",
+        "stopwatch",
+        "stream_names",
+        "successions",
+        "taps",
+        "throttles",
+        "tickets",
+        "timers",
+        "topics",
+        "tracer",
+        "transactions",
+        "windows",
     )  # fmt: skip
 
     def __init__(
@@ -110,7 +145,7 @@ class SessionContext:
         self.taps = Taps(node, self.timers)
         self.readers = Readers()
         self.tracer = Tracer(node)
-        self.publish_notes = PublishNotes(node, self.tracer)
+        self.publish_tracer = PublishTracer(node, self.tracer)
         self.counters: NodeCounters = NodeCounters(
             node.now_ms,
             lambda: self.router.flush_counts(),  # noqa: PLW0108 - it comes later
@@ -137,7 +172,7 @@ class SessionContext:
             options.budget_bytes_max, sessions, self.stalled, self.outputs, self.timers
         )
         self.stopwatch = Stopwatch(node, self.counters)
-        notes = DeliveryNotes(node, self.tracer)
+        notes = DeliveryTracer(node, self.tracer)
         self.consumers = Consumers(
             node,
             self.locator,
@@ -151,7 +186,7 @@ class SessionContext:
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(self.requests, self.consumers)
         self.stream_names = StreamNames(self.requests, self.memory, self.moves)
-        self.cohorts = RequestBatcher(node)
+        self.batcher = RequestBatcher(node)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)

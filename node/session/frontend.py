@@ -274,8 +274,8 @@ class Frontend:
         if self._withheld_output.conns:
             self._settle_withheld()
         context.memory.tick()
-        if context.consumers.fed or self.lag_control.unread.by_uid:
-            self.lag_control.watch(context.consumers.fed, now_ms)
+        if context.consumers.assigned_since_tick or self.lag_control.unread.by_uid:
+            self.lag_control.watch(context.consumers.assigned_since_tick, now_ms)
         context.windows.tick()
         if context.consumers.is_busy:
             context.consumers.tick()
@@ -308,7 +308,7 @@ class Frontend:
     def admit(self, conn: int) -> None:
         """A client has had to wait before its first bytes are read. The time for its handshake begins only now."""
         if (session := self._sessions.get(conn)) is not None:
-            session.core.excuse(self._node.now_ms())
+            session.core.restart_timeout(self._node.now_ms())
 
     def is_bare_handshake(self, conn: int, data: bytes) -> bool:
         session = self._sessions.get(conn)
@@ -340,7 +340,7 @@ class Frontend:
         if reason is None:
             self._context.events.sender.shortage_bytes = self._context.firehose.sender.shortage_bytes = 0
         if not is_low_on_memory:
-            self._context.memory.relieved.fire()
+            self._context.memory.alarm_ended.fire()
 
     def set_headroom(self, own: Room, of_peers: list[Room]) -> None:
         """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""
@@ -513,7 +513,7 @@ class Frontend:
         if self._node.metadata.accounts.change_count != self._revocation.seen:
             self._revocation.follow_accounts()
         answer = self._context.requests.answer
-        consumers, fed = self._context.consumers.by_id, self._context.consumers.fed
+        consumers, fed = self._context.consumers.by_id, self._context.consumers.assigned_since_tick
         for effect in effects:
             kind = type(effect)
             try:

@@ -20,7 +20,7 @@ from node.broker.queues.streams.commands import Seek
 from node.config.addresses import Address
 from node.errors import InternalError
 from node.session.access.remote_grant import Question
-from node.session.delivery.outlines import Outlines
+from node.session.delivery.block_indexes import BlockIndexes
 
 
 class Lease(Protocol):
@@ -58,7 +58,7 @@ class NodeInterface(Protocol):
         """The shards that no local replica serves now."""
 
     @property
-    def outlines(self) -> Outlines: ...
+    def block_indexes(self) -> BlockIndexes: ...
 
     @property
     def shard_count(self) -> int: ...

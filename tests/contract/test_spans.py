@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from tests.contract.broker import Broker
 from tests.contract.driver import Dialect
 
@@ -18,7 +18,7 @@ FEWER = {
 
 
 def test_publish_wait_and_delivery_are_exported_once(start: Callable[..., Broker], dialect: Dialect) -> None:
-    broker, notes = start(3), list[Note]()
+    broker, notes = start(3), list[TraceNote]()
     for core in broker.cores.values():
         core.frontend.context.tracer.subscribe(notes.append, 1)
     subscriber = broker.subscriber(node=3)

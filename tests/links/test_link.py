@@ -72,7 +72,12 @@ def test_carries_all_in_order():
     status = link.status()
     assert scene.b.bodies("out") == [*BODIES, b""]
     assert scene.a.counts("in") == (0, 0, 1)
-    assert (status.state, status.forwarded, status.doubtful, status.backlog) == (State.RUNNING, 61, 0, 0)
+    assert (status.state, status.forwarded, status.possible_duplicates, status.backlog) == (
+        State.RUNNING,
+        61,
+        0,
+        0,
+    )
 
 
 @pytest.mark.parametrize("fault", ["destination", "source", "owner", "second owner"])
@@ -89,7 +94,7 @@ def test_message_without_a_confirm_arrives_once(fault):
     scene.wait(4)
     assert scene.b.bodies("out") == BODIES
     assert scene.a.counts("in") == (0, 0, 1)
-    assert (link.status().doubtful, link.status().is_exactly_once) == (0, True)
+    assert (link.status().possible_duplicates, link.status().is_exactly_once) == (0, True)
 
 
 @pytest.mark.usefixtures("foreign")
@@ -101,7 +106,7 @@ def test_repeats_with_other_brokers_are_counted(host):
     scene.wait(4)
     arrived = scene.b.bodies("out")
     assert set(arrived) == set(BODIES)
-    assert 0 < len(arrived) - len(BODIES) <= link.status().doubtful <= 20
+    assert 0 < len(arrived) - len(BODIES) <= link.status().possible_duplicates <= 20
 
 
 @pytest.mark.usefixtures("either")
@@ -117,7 +122,11 @@ def test_unroutable_messages_wait_at_the_source_without_spinning():
     scene.admin.send(1, methods.QueueBind(queue="out", exchange="amq.direct", routing_key="key"))
     scene.wait(9)
     assert scene.b.bodies("out") == BODIES
-    assert (link.status().state, link.status().stalled_ms, link.status().doubtful) == (State.RUNNING, 0, 0)
+    assert (link.status().state, link.status().stalled_ms, link.status().possible_duplicates) == (
+        State.RUNNING,
+        0,
+        0,
+    )
 
 
 def test_nothing_overtakes_an_unroutable_message():

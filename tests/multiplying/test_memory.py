@@ -64,13 +64,13 @@ WITHOUT_A_ROW = {
         *(RowKind.AUDIT_SECTION, RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY, RowKind.AUDIT_MIXED_TALLY),
     },
     "it is a cache or a backlog with a bound of its own": {
-        "cohorts",
+        "batcher",
         "events",
         "firehose",
         "locator",
         "topics",
         "tracer",
-        "publish_notes",
+        "publish_tracer",
     },
 }
 """Entries of the code's tables that nobody can multiply, by the reason."""

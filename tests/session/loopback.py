@@ -27,7 +27,7 @@ from node.protocols.amqp091.session.session import AmqpSession
 from node.session.access.token_scopes import Identity
 from node.session.clients.client import SessionFactory
 from node.session.context import SessionOptions
-from node.session.delivery.outlines import Outlines
+from node.session.delivery.block_indexes import BlockIndexes
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX
 from node.session.frontend import Frontend
 from node.session.interfaces import (
@@ -82,7 +82,7 @@ class Loopback:
         self._conns = 0
         self.lease = SimpleNamespace(is_valid=True)
         no_store: Any = None
-        self.outlines = Outlines(no_store)
+        self.block_indexes = BlockIndexes(no_store)
         self.frontend = Frontend(SessionOptions(**bounds), self)
         context = self.frontend.context
         no_directory: Any = None

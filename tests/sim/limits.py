@@ -46,7 +46,7 @@ import node.session.publishing.route_cache
 import node.session.publishing.router
 from cluster.raft.core import RaftOptions
 from node.protocols.mqtt.options import MqttOptions
-from node.session.topology import cohorts
+from node.session.topology import request_batcher
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.compactor, "CHECKPOINT_ENTRIES", (1, 3, 10, 40, 20_000)),
@@ -219,8 +219,12 @@ class Limits:
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in BUDGETS]
         crowds = random.Random(str(rng.getstate()[1][:5]))
         limits.constants += [
-            (cohorts, "BATCHING_REQUESTS_MIN", crowds.choice((1, 2, cohorts.BATCHING_REQUESTS_MIN))),
-            (cohorts, "BATCH_REQUESTS_MAX", crowds.choice((2, cohorts.BATCH_REQUESTS_MAX))),
+            (
+                request_batcher,
+                "BATCHING_REQUESTS_MIN",
+                crowds.choice((1, 2, request_batcher.BATCHING_REQUESTS_MIN)),
+            ),
+            (request_batcher, "BATCH_REQUESTS_MAX", crowds.choice((2, request_batcher.BATCH_REQUESTS_MAX))),
         ]
         limits.constants += [(owner, name, apart.choice(values)) for owner, name, values in FANOUTS]
         limits.fault_ms = rng.choice((10, 30, 80))

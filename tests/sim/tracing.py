@@ -16,7 +16,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import TRACE_RULE
 from node.broker.version import Behaviour
 from node.message.properties import BasicProperties, decode_header
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import NoteRing, Source
 from node.session.tracing.rules import Rule
 from node.session.tracing.tracer import Tracer
@@ -32,8 +32,8 @@ _DEATHS = ("expired", "maxlen", "delivery_limit", "rejected")
 class Tracing(Part):
     def __init__(self, run: Any) -> None:
         super().__init__(run)
-        self._notes: list[Note] = []
-        self._exported: list[Note] = []
+        self._notes: list[TraceNote] = []
+        self._exported: list[TraceNote] = []
         self._has_gaps = False  # some node has skipped notes of a queue
 
     @contextmanager
@@ -45,8 +45,8 @@ class Tracing(Part):
                 args = (*args[:4], _with_id(int(found[1]), int(found[2]), *args[4:]))
             return publish(client, *args, **keywords)
 
-        def keep(kept: list[Note], original: Any) -> Any:
-            def kept_too(tracer: Tracer, each: Note, **keywords: Any) -> None:
+        def keep(kept: list[TraceNote], original: Any) -> Any:
+            def kept_too(tracer: Tracer, each: TraceNote, **keywords: Any) -> None:
                 node: Any = tracer._node
                 if self.run.cluster.cores.get(node.node_id) is node:  # a part may have another cluster
                     kept.append(each)
@@ -97,7 +97,7 @@ class Tracing(Part):
         run.changes["notes of timelines"] += sum([bool(note.order) for note in self._notes])
         run.changes["notes of losses"] += sum([not note.order for note in self._notes])
 
-    def _check_answer(self, note: Note, message: Message) -> None:
+    def _check_answer(self, note: TraceNote, message: Message) -> None:
         history = self.run.history
         queues = history.targets.get(message, ())
         if not queues or not all(each in self.run.homes for each in queues):
@@ -112,7 +112,7 @@ class Tracing(Part):
         elif note.event == "confirmed" and len(queues) == 1:  # each copy of a message has its own answer
             _require(message not in history.refused, note, "a nack came")
 
-    def _check_outcome(self, note: Note, message: Message) -> None:
+    def _check_outcome(self, note: TraceNote, message: Message) -> None:
         history, key = self.run.history, (note.queue, message)
         is_finished = key in history.settled and note.queue not in history.takes_back
         if note.event in ("acked", "rejected"):
@@ -135,14 +135,14 @@ class Tracing(Part):
 
     def _check_timelines(self) -> None:
         """All nodes tell the same of a step. A message arrives first, and leaves its queue at most once."""
-        steps: dict[tuple[int, ...], Note] = {}
+        steps: dict[tuple[int, ...], TraceNote] = {}
         for note in self._notes:
             if note.order and note.queue:
                 same = steps.setdefault(note.order, note)
                 _require(
                     same._replace(span=None) == note._replace(span=None), note, f"another node has {same}"
                 )
-        exits: dict[tuple[int, ...], Note] = {}
+        exits: dict[tuple[int, ...], TraceNote] = {}
         for order, note in sorted(steps.items()):
             _require((note.event == "arrived") == (order[-1] == 1), note, "that is not how a timeline begins")
             left = exits.get(order[:-1])
@@ -165,7 +165,7 @@ class Tracing(Part):
                 raise Violation("missing note", f"{message} has come to {queue}")
 
     def _check_spans(self) -> None:
-        by_id: dict[bytes, Note] = {}
+        by_id: dict[bytes, TraceNote] = {}
         for note in self._exported:
             if note.span is not None:
                 _require(0 < note.span.since_ms <= note.at_ms, note, "its span is negative")
@@ -183,11 +183,11 @@ def _with_id(channel: int, number: int, given: bytes | BasicProperties = PERSIST
     return replace(properties, message_id=properties.message_id or f"sim-{channel}-{number}", headers=headers)
 
 
-def _message_of(note: Note) -> Message | None:
+def _message_of(note: TraceNote) -> Message | None:
     found = re.fullmatch(r"sim-(\d+)-(\d+)", note.ids.message_id)
     return (int(found[1]), int(found[2])) if found else None
 
 
-def _require(holds: object, note: Note, text: str) -> None:
+def _require(holds: object, note: TraceNote, text: str) -> None:
     if not holds:
         raise Violation("wrong note", f"{text}: {note}")

@@ -18,7 +18,7 @@ from node.message import codec
 from node.message.reference import RECORD_HEAD
 from node.relay.frames import read_excerpts
 from node.relay.payload import Span
-from node.session.delivery import outlines
+from node.session.delivery import block_indexes
 from node.session.delivery.locator import Locator
 from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, Harness, entry
@@ -42,7 +42,7 @@ class Node:
     """Its caches hold two of the twelve entries."""
 
     def __init__(self, path: Path, monkeypatch: pytest.MonkeyPatch, source: str) -> None:
-        monkeypatch.setattr(outlines, "DATA_BYTES_MAX", 500_000)
+        monkeypatch.setattr(block_indexes, "DATA_BYTES_MAX", 500_000)
         self.harness = Harness(path, cache_bytes_max=500_000, segment_bytes=4 << 20)
         self.harness.store.form(1, FIRST)
         self.harness.write(GroupWrite(1, entries=[batch(index) for index in INDEXES]))
@@ -54,7 +54,7 @@ class Node:
         whole, part = schema.checked_entry, self.store.unchecked_range
         monkeypatch.setattr(schema, "checked_entry", lambda *args: whole(*args[:3], self._counted(args[3])))
         monkeypatch.setattr(self.store, "unchecked_range", lambda *args: self._counted(part(*args)))
-        self.outlines = outlines.Outlines(self.store)
+        self.block_indexes = block_indexes.BlockIndexes(self.store)
         self.lease, self.relayed, self.entry_nowait = (
             SimpleNamespace(is_valid=True),
             (),
@@ -81,7 +81,7 @@ class Node:
 
     def relay(self, index: int, number: int) -> tuple[bytes, int]:
         ((_, records, due_ms),) = read_excerpts(
-            self.entry_nowait, 1, [Span(index, AT, number, 1)], self.outlines
+            self.entry_nowait, 1, [Span(index, AT, number, 1)], self.block_indexes
         )
         return bytes(records), due_ms
 
@@ -111,15 +111,15 @@ def test_message_costs_a_block_and_not_its_entry(node: Node, reader: Any, is_shu
     assert node.read_bytes / sum([len(record(*place)) for place in places]) < 13
 
 
-def test_backlog_in_order_is_read_once_and_gets_no_outline(node: Node) -> None:
+def test_backlog_in_order_is_read_once_and_gets_no_block_index(node: Node) -> None:
     delivered = sum([len(node.locate(index, number)[0]) for index in INDEXES for number in range(RECORDS)])
     assert node.read_bytes < 1.01 * delivered
-    assert not node.outlines.by_entry
+    assert not node.block_indexes.by_entry
 
 
 def test_slices_may_span_blocks(node: Node) -> None:
     node.take_turns(range(0, RECORDS, 16), count=16)
-    assert len(node.outlines.by_entry) == len(INDEXES)
+    assert len(node.block_indexes.by_entry) == len(INDEXES)
 
 
 def test_damaged_block_is_not_served(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -129,7 +129,7 @@ def test_damaged_block_is_not_served(node: Node, monkeypatch: pytest.MonkeyPatch
     node.take_turns(range(5, 10))
 
 
-def test_entry_may_become_hollow_under_its_outline(node: Node) -> None:
+def test_entry_may_become_hollow_under_its_block_index(node: Node) -> None:
     node.take_turns(range(5))
     node.keep_even_messages()
     node.take_turns(range(6, 30, 2))
@@ -137,11 +137,15 @@ def test_entry_may_become_hollow_under_its_outline(node: Node) -> None:
         node.locate(1, 31)
 
 
-def test_outlines_keep_to_their_budget_and_go_when_unused(node: Node) -> None:
-    node.outlines.tick(0, 20_000)
+def test_block_indexes_keep_to_their_budget_and_go_when_unused(node: Node) -> None:
+    node.block_indexes.tick(0, 20_000)
     node.take_turns(range(10))
-    assert 0 < len(node.outlines.by_entry) < len(INDEXES)
-    assert node.outlines.outline_bytes + node.outlines.data_bytes < 20_000
+    assert 0 < len(node.block_indexes.by_entry) < len(INDEXES)
+    assert node.block_indexes.index_bytes + node.block_indexes.data_bytes < 20_000
     for sweep in (1, 2):
-        node.outlines.tick(sweep * outlines.SWEEP_MS, 20_000)
-    assert (node.outlines.by_entry, node.outlines.reads, node.outlines.outline_bytes) == ({}, {}, 0)
+        node.block_indexes.tick(sweep * block_indexes.SWEEP_MS, 20_000)
+    assert (node.block_indexes.by_entry, node.block_indexes.reads, node.block_indexes.index_bytes) == (
+        {},
+        {},
+        0,
+    )

@@ -308,7 +308,7 @@ class LinkProgress(NamedTuple):
     """Of one link, under all its owners. See `node.links.interfaces.Status`."""
 
     forwarded: int = 0
-    doubtful: int = 0
+    possible_duplicates: int = 0
     dropped: int = 0
     remaining: int | None = None
     checkpoint: str = ""

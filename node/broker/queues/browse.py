@@ -102,7 +102,7 @@ def first_waiting(queue: Queue) -> Run | None:
     Read-ahead was in the queue a moment ago. So it counts only if nothing else waits.
     """
     if queue.ready_count:
-        return min([run for lane in queue.fronts if (run := lane.first_run)])
+        return min([run for lane in queue.ready_sources if (run := lane.first_run)])
     ahead = [
         run for consumer in queue.consumers.reading_ahead.values() if (run := _first_read_ahead(consumer)[1])
     ]

@@ -78,7 +78,7 @@ class EffectBuffer:
         items: for the local node.
         others: for the nodes in `relayed`.
         deliveries: by consumer, the slices of its `Deliver`, unless a `DeliverMany` has followed that.
-        dates: by reader, the times of its `DeliveryTimes`.
+        delivery_times: by reader, the times of its `DeliveryTimes`.
         delivered: the messages for the consumers of all nodes since `QueueMachine.take_traffic`.
         late: ready messages had to wait until this consumer settled others.
         unreported_overflows: nodes whose messages queues have rejected, in a command that asked for no reply. It is
@@ -91,7 +91,7 @@ class EffectBuffer:
         self.items: list[QueueEffect] = []
         self.others: dict[int, list[QueueEffect]] = {}
         self.deliveries: dict[ConsumerKey, list[Slice]] = {}
-        self.dates: dict[ConsumerKey, list[tuple[int, int]]] = {}
+        self.delivery_times: dict[ConsumerKey, list[tuple[int, int]]] = {}
         self.delivered = new_counts()
         self.now = 0
         self.late: Consumer | None = None
@@ -187,16 +187,16 @@ class EffectBuffer:
 
     def date(self, reader: Consumer, ts: int, end: int) -> None:
         """Call this before the next run is delivered to a reader. `end` is that of its stream."""
-        if reader.key not in self.dates:
-            times = self.dates[reader.key] = [(reader.next_id, ts)]
+        if reader.key not in self.delivery_times:
+            times = self.delivery_times[reader.key] = [(reader.next_id, ts)]
             self.add(reader.key[0], DeliveryTimes(reader.key[1], end, times))
-        elif (times := self.dates[reader.key])[-1][1] != ts:
+        elif (times := self.delivery_times[reader.key])[-1][1] != ts:
             times.append((reader.next_id, ts))
 
     def rewound(self, key: ConsumerKey) -> None:
         self.deliveries.pop(key, None)
-        if key in self.dates:
-            del self.dates[key]
+        if key in self.delivery_times:
+            del self.delivery_times[key]
         self.add(key[0], Rewound(key[1]))
 
     def cancel(self, consumer: Consumer) -> None:

@@ -53,7 +53,7 @@ class Engine:
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
         sealed: queues that are leaving for another shard. They keep their messages until that has them, but neither
             commands nor time change them, and their consumers are in no index.
-        departed: uids of queues that have moved to another shard.
+        moved_away_uids: uids of queues that have moved to another shard.
         timers: by uid. Between entries, a queue whose `next_due()` is not 0 has `0 < due_ts <= next_due()`. In a busy
             queue the next deadline moves later all the time, and the queue keeps its old timer, which then fires early.
             So replicas may differ in their timers, and a timer alone must change nothing.
@@ -67,7 +67,7 @@ class Engine:
         queue_changes: it grows when a queue comes, goes or gets other arguments. It is not replicated.
         upgraded_to: no queue awaits an upgrade to this version; see `QueueConfig.awaits_upgrade`.
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
-        starved: queues in which a consumer waits for messages that are in another's read-ahead.
+        starved_queues: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
         enqueued: the new messages since `QueueMachine.take_enqueued`, once for each queue.
@@ -77,7 +77,7 @@ class Engine:
     def __init__(self, effects: EffectBuffer, inbox: Inbox | None) -> None:
         self.effects = effects
         self.inbox = inbox
-        self.departed: set[int] = set()
+        self.moved_away_uids: set[int] = set()
         self.dirty = DirtyQueues()
         self.observer = effects.observer
         self.exit_observers: ExitObservers[Queue] = self.observer.exit_observers
@@ -127,7 +127,7 @@ class Engine:
         self.targets: dict[int, dict[int, None]] = {}
         for queue in queues.values():
             self.add_target(queue, queue.sources)
-        self.starved: dict[int, None] = {}
+        self.starved_queues: dict[int, None] = {}
         self.unsaved_runs = 0
         self.enqueued = 0
         self.published, self.effects.delivered = new_counts(), new_counts()
@@ -153,7 +153,7 @@ class Engine:
     def begin(self, now: int, version: int, incarnation: int) -> bool:
         """Start an entry. Returns whether `catch_up` must follow."""
         effects = self.effects
-        effects.items, effects.deliveries, effects.dates, self.observer.flagged = [], {}, {}, None
+        effects.items, effects.deliveries, effects.delivery_times, self.observer.flagged = [], {}, {}, None
         self.now = effects.now = self.exit_observers.now = now
         self.version, self.incarnation, self.has_refused = version, incarnation, False
         self.fanout_offset, self.settling = -1, None
@@ -261,12 +261,12 @@ class Engine:
 
     def recall_read_ahead(self) -> None:
         """Recall the read-ahead messages that other consumers could have at once."""
-        for uid in self.starved:
+        for uid in self.starved_queues:
             if uid in self.queues and (queue := self.queues[uid]).kind.is_starved(queue):
                 self.effects.recall(
                     queue.consumers.reading_ahead, needs_reply=bool(queue.consumers.pending_gets)
                 )
-        self.starved = {}
+        self.starved_queues = {}
 
     def _release_blocks(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:

@@ -21,7 +21,7 @@ def read_levels(machine: QueueMachine) -> Iterator[tuple[list[Level], list[int]]
     """
     engine = machine.state_of(Engine)
     queues = list(engine.queues.values())
-    yield [], [uid for uid in engine.departed if uid not in engine.queues]
+    yield [], [uid for uid in engine.moved_away_uids if uid not in engine.queues]
     for start in range(0, len(queues), BATCH_QUEUES):
         levels, others = [], []
         for queue in queues[start : start + BATCH_QUEUES]:

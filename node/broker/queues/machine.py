@@ -206,7 +206,7 @@ class QueueMachine:
     def _finish_entry(self) -> list[QueueEffect]:
         engine = self._engine
         self.changes += 1
-        if engine.starved:
+        if engine.starved_queues:
             engine.recall_read_ahead()
         if engine.retimed:
             engine.rearm()
@@ -329,7 +329,7 @@ class QueueMachine:
 
     def _sealed_queue(self, uid: int) -> Queue | None:
         """A queue as it has left for another shard. Readers ask here until the metadata names that one."""
-        exported = uid in self._engine.departed and self.state_of(MoveStates).get(uid).exported
+        exported = uid in self._engine.moved_away_uids and self.state_of(MoveStates).get(uid).exported
         return import_queue(uid, exported) if exported else self._engine.sealed.get(uid)
 
     def _readable(self, uid: int) -> Queue | None:

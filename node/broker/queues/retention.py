@@ -47,7 +47,7 @@ def truncate(queue: Queue, history: History, position: int, reason: Exit | None)
     before, acked_bytes = history.count, history.acked_bytes
     runs, blocks = history.drop_before(position)
     if reason is not None:
-        queue.book(reason, before - history.count, runs, blocks)
+        queue.count_exit(reason, before - history.count, runs, blocks)
     queue.gone += runs
     if blocks:
         queue.drop_blocks(blocks, acked_bytes - history.acked_bytes - size_of(runs))

@@ -65,7 +65,7 @@ def _index_bytes(queue: Queue) -> int:
     runs += len(queue.dirty_delayed) + len(queue.dirty_dead_letters)
     size_bytes = (RUN_BYTES + PAIR_BYTES) * runs
     blocks = [each.block for each in delayed.blocks.values()] + [block for _, block in outbox.blocks]
-    for front in queue.fronts:
+    for front in queue.ready_sources:
         size_bytes += front.unpacked_bytes
         blocks += front.blocks()
     if history is not None:

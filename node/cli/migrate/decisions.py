@@ -93,7 +93,7 @@ class Shovel:
     state: str = "running"
     reason: str = ""
     forwarded: int = 0
-    doubtful: int = 0
+    possible_duplicates: int = 0
     pending: int = 0
     is_held: bool = False
     dropped: int = 0

@@ -10,7 +10,7 @@ from typing import Final
 
 from node.cli.http_client import Unavailable
 from node.links.amqp.client import DATA, AmqpClient, Script
-from node.links.amqp.declarations import ACCESS_REFUSED, nothing
+from node.links.amqp.declarations import ACCESS_REFUSED, declare_nothing
 from node.links.amqp.stream_tail import Tail, TailSearch
 from node.links.ends import Message
 from node.links.interfaces import LinkContext, Receiver
@@ -57,7 +57,7 @@ class Probe(AmqpClient):
             ) from None
         except (DialError, UnicodeError) as error:
             raise Unavailable(f"{uri}: {error}") from None
-        self._complete(nothing(self))
+        self._complete(declare_nothing(self))
 
     def count(self, queues: Sequence[str]) -> list[QueueDeclareOk | None]:
         """For each queue its counts, or None if it is gone or down. The question counts as a use for x-expires.
@@ -97,7 +97,7 @@ class Probe(AmqpClient):
         while not search.is_done:
             self._wire.read(may_idle=True)
             search.tick()
-            self._complete(nothing(self))
+            self._complete(declare_nothing(self))
         return search.end
 
     @property

@@ -61,7 +61,7 @@ class Report:
             if set(numbers := _numbers(survey, name)) != {"0"} or name in differing
         ]
         left = sum(queue.messages for queue in survey.old.values()) + survey.delayed
-        if any(each.doubtful for each in survey.shovels.values()):
+        if any(each.possible_duplicates for each in survey.shovels.values()):
             print_note(
                 "a doubtful message may have arrived twice; if a node has died, more have moved than are counted"
             )
@@ -72,7 +72,7 @@ class Report:
 
 def totals(shovels: Mapping[Name, Shovel]) -> str:
     forwarded = sum(each.forwarded for each in shovels.values())
-    return f"moved {forwarded:,}, doubtful {sum(each.doubtful for each in shovels.values()):,}"
+    return f"moved {forwarded:,}, doubtful {sum(each.possible_duplicates for each in shovels.values()):,}"
 
 
 def _is_open(survey: Survey, name: Name, decision: Decision) -> bool:
@@ -96,7 +96,8 @@ def _state(survey: Survey, name: Name, decision: Decision) -> str:
 def _numbers(survey: Survey, name: Name) -> list[str]:
     shovel = survey.shovels.get(name, Shovel())
     return [
-        f"{each:,}" for each in (survey.old.get(name, Queue()).messages, shovel.forwarded, shovel.doubtful)
+        f"{each:,}"
+        for each in (survey.old.get(name, Queue()).messages, shovel.forwarded, shovel.possible_duplicates)
     ]
 
 

@@ -79,7 +79,7 @@ class Shovels:
                 row.get("state", "starting"),
                 row.get("reason", ""),
                 forwarded=row.get("forwarded") or 0,
-                doubtful=row.get("doubtful") or 0,
+                possible_duplicates=row.get("doubtful") or 0,
                 pending=row.get("pending") or 0,
                 is_held=row.get("state") == "paused" and ("paused", *name) not in self._ledger,
                 dropped=row.get("dropped") or 0,

@@ -23,7 +23,7 @@ class CopyMemory:
             return set()
         return {*handle.configuration.voters, *handle.configuration.learners, *handle.configuration.outgoing}
 
-    def alarmed(self) -> set[int]:
+    def nodes_low_on_memory(self) -> set[int]:
         health = self._host.health
         shortages = {health.detector.node: health.shortage} | health.detector.shortages()
         return {node for node, shortage in shortages.items() if Health.LOW_ON_MEMORY in shortage}
@@ -35,7 +35,7 @@ class CopyMemory:
             own_bytes: what this node needs to send it. It may do so during its alarm, which the move may end.
             needs: the shard and the missing bytes of this copy, and of the others that are being sent.
         """
-        by_node, alarmed = dict.fromkeys(sorted(self.replicas(target)), 0), self.alarmed()
+        by_node, alarmed = dict.fromkeys(sorted(self.replicas(target)), 0), self.nodes_low_on_memory()
         for shard, size_bytes in needs:
             for node in by_node.keys() & self.replicas(shard):
                 by_node[node] += size_bytes

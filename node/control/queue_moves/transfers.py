@@ -145,7 +145,10 @@ class Transfers:
         self.has_more = bool(self.running) and self._jobs.budget <= 0
 
     def _relieve_memory(self) -> None:
-        alarmed, run_ms = sorted(self.memory.alarmed()) if self._due_plans else [], self.host.clock.run_ms
+        alarmed, run_ms = (
+            sorted(self.memory.nodes_low_on_memory()) if self._due_plans else [],
+            self.host.clock.run_ms,
+        )
         keys = [(*key, node) for node in alarmed for due in self._due_plans.values() for key in due]
         self._alarm_ms = {key: self._alarm_ms.get(key, run_ms) for key in keys}
         for uid, plan, node in keys:

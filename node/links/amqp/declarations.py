@@ -15,7 +15,7 @@ Setup = Callable[[AmqpClient], Script]
 """Runs on each new connection of an end. It may keep the client, to run more scripts until that `is_closed`."""
 
 
-def nothing(_client: AmqpClient) -> Script:
+def declare_nothing(_client: AmqpClient) -> Script:
     yield from ()
 
 

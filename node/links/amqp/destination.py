@@ -1,7 +1,7 @@
 """Any AMQP 0-9-1 broker as the destination of a link: it publishes with confirms, and to Warren with numbers.
 
 A returned message has no tag, and is confirmed all the same. So each confirmed message with its address and body counts
-as refused. Should one of them have been routed, it arrives twice, and counts as doubtful.
+as refused. Should one of them have been routed, it arrives twice, and counts as a possible duplicate.
 """
 
 import struct
@@ -12,7 +12,7 @@ from itertools import takewhile
 from typing import Final
 
 from node.links.amqp.client import DATA, AmqpClient, Script
-from node.links.amqp.declarations import Setup, nothing
+from node.links.amqp.declarations import Setup, declare_nothing
 from node.links.ends import DestinationEvents, Message
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
@@ -41,7 +41,7 @@ class DestinationOptions:
     uris: Sequence[Uri]
     exchange: str | None = None
     routing_key: str | None = None
-    setup: Setup = nothing
+    setup: Setup = declare_nothing
     is_mandatory: bool = True
     is_verbatim: bool = False
 

@@ -18,7 +18,7 @@ from typing import Final
 from cluster.replication import incarnations
 from node.errors import AmqpError
 from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
-from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, nothing
+from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, declare_nothing
 from node.links.amqp.source_lock import SourceLock
 from node.links.amqp.stream_cursor import StreamCursor, rename_offset_header
 from node.links.amqp.stream_tail import StreamError, Tail, TailSearch
@@ -58,8 +58,8 @@ class SourceOptions:
 
     uris: Sequence[Uri]
     queue: str
-    setup: Setup = nothing
-    cleanup: Setup = nothing
+    setup: Setup = declare_nothing
+    cleanup: Setup = declare_nothing
     prefetch: int = 1_000
     consumer_tag: str = "link"
     arguments: Table = field(default_factory=dict)
@@ -85,7 +85,7 @@ class AmqpSource(AmqpClient):
         self._lock: SourceLock | None = None  # from the first `consume` on
         self._is_finishing = self._is_suspended = False
         self._polled_ms = self._delivered_ms = 0
-        self._next = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
+        self._next_deliveries = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
         self._delivered: list[Message] = []  # in this read
         self.run(self._open())
 
@@ -214,7 +214,7 @@ class AmqpSource(AmqpClient):
         self.write(b"".join([methods.method_frame(DATA, each) for each in acks]))
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
-        return message.body == earlier.body and _lasting_part(message) == _lasting_part(earlier)
+        return message.body == earlier.body and _stable_fields(message) == _stable_fields(earlier)
 
     def suspend(self) -> None:
         """The consumer of a queue stays until its successor ends it: in 1.0 an auto-delete queue would go with it."""
@@ -277,10 +277,14 @@ class AmqpSource(AmqpClient):
         if self._cursor is not None:
             self._on_stream_messages(self._cursor, messages)
             return
-        sequence, first, is_inherited = self._next.sequence, self._next.first, self._next.inherited
+        sequence, first, is_inherited = (
+            self._next_deliveries.sequence,
+            self._next_deliveries.first,
+            self._next_deliveries.inherited,
+        )
         for number, message in enumerate(messages, first):
             message.sequence, message.number, message.is_in_doubt = sequence, number, is_inherited
-        self._next = LinkDeliveries(sequence, first + len(messages), is_inherited)
+        self._next_deliveries = LinkDeliveries(sequence, first + len(messages), is_inherited)
         self._delivered += messages
 
     def _on_stream_messages(self, cursor: StreamCursor, messages: list[Message]) -> None:
@@ -303,7 +307,7 @@ class AmqpSource(AmqpClient):
 
     def on_method(self, method: methods.Method) -> None:
         if isinstance(method, LinkDeliveries):
-            self._next = method
+            self._next_deliveries = method
         elif isinstance(method, methods.BasicCancelOk):
             self.on_read()
             self.is_consuming = False
@@ -325,7 +329,7 @@ class AmqpSource(AmqpClient):
             self._link.source_failed(reason, is_clean=self.close_code in (REPLY_SUCCESS, NOT_FOUND))
 
 
-def _lasting_part(message: Message) -> object:
+def _stable_fields(message: Message) -> object:
     """What is the same in each delivery of a message, beside its body."""
     try:
         properties = decode_header(message.header)[1]

@@ -84,7 +84,7 @@ def records_of(messages: Sequence[Message]) -> bytes:
     return b"".join(parts)
 
 
-def lasting_part(message: Message) -> object:
+def stable_fields(message: Message) -> object:
     """What is the same in each delivery of a message."""
     if message.fault:
         return message

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from node.links.amqp.client import PREFETCH_MAX
 from node.links.amqp.source import BUSY_POLL_MS, IDLE_POLL_MS
 from node.links.amqp10.client import HANDLE, OUTCOMES, UNSETTLED_STATE, Terminus
-from node.links.amqp10.messages import Decoder, lasting_part
+from node.links.amqp10.messages import Decoder, stable_fields
 from node.links.amqp10.transfers import TransferReader
 from node.links.ends import Message, Source, SourceEvents
 from node.links.interfaces import LinkContext
@@ -101,7 +101,7 @@ class Amqp10Source(TransferReader):
         self._renew_credit()
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
-        return message.body == earlier.body and lasting_part(message) == lasting_part(earlier)
+        return message.body == earlier.body and stable_fields(message) == stable_fields(earlier)
 
     def suspend(self) -> None:
         raise AssertionError("only a numbered source is suspended")

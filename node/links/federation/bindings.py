@@ -12,7 +12,7 @@ from node.broker.exchanges.federation_upstream import Site, path_in
 from node.broker.metadata.machine import MetadataMachine
 from node.links.amqp.client import ChannelError, Script
 from node.links.amqp.declarations import NOT_FOUND
-from node.links.federation.federated import Federated
+from node.links.federation.federated import FederatedResource
 from node.message.field_types import Short
 from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeUnbind
 
@@ -36,7 +36,7 @@ class BindingCopies:
     def __init__(
         self,
         metadata: MetadataMachine,
-        federated: Federated,
+        federated: FederatedResource,
         target: str,
         *,
         own: Site,

@@ -29,7 +29,7 @@ from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import IDLE_POLL_MS, AmqpSource, SourceOptions
 from node.links.federation import headers
 from node.links.federation.bindings import BindingCopies
-from node.links.federation.federated import INTERNAL, Federated
+from node.links.federation.federated import INTERNAL, FederatedResource
 from node.links.interfaces import State, Status, Stop
 from node.links.link import Link, LinkOptions
 from node.links.spec import LinkStart
@@ -49,7 +49,7 @@ PRECONDITION_FAILED: Final = 406
 _MAIN, _SPARE, _LOCK = " A", " B", " L"
 
 
-def _buffer_name(federated: Federated) -> str:
+def _buffer_name(federated: FederatedResource) -> str:
     """RabbitMQ's form. The cluster's name is not in it: that can change, and two downstreams can share it."""
     suffix = f" {federated.key:016x}"
     text = f"federation: {federated.upstream_name} -> warren:{federated.vhost}:{federated.name}"
@@ -60,13 +60,13 @@ def _buffer_name(federated: Federated) -> str:
 class ExchangeLink:
     """A `RunningLink`."""
 
-    def __init__(self, federated: Federated, start: LinkStart) -> None:
+    def __init__(self, federated: FederatedResource, start: LinkStart) -> None:
         context, upstream = start.context, federated.upstream
         self._federated = federated
         self._metadata = start.node.metadata
         self._now_ms, self._random_bytes = context.now_ms, context.random_bytes
         self._site = federated.own_site(start)
-        self._announced = federated.announced_site(start)
+        self._announced_site = federated.announced_site(start)
         self._buffer = _buffer_name(federated)
         self._hop: Table = {}
         self._client: AmqpClient | None = None  # the latest
@@ -180,7 +180,7 @@ class ExchangeLink:
             self._metadata,
             self._federated,
             self._buffer + suffix,
-            own=self._announced,
+            own=self._announced_site,
             upstream=site,
             nonce=nonce,
         )
@@ -223,7 +223,7 @@ class ExchangeLink:
         )
         arguments: Table = {
             MAX_HOPS: Long(self._federated.upstream.hops_max),
-            **dict(zip(DOWNSTREAM, self._announced, strict=True)),
+            **dict(zip(DOWNSTREAM, self._announced_site, strict=True)),
             **INTERNAL,
         }
         has_type, self._upstream_has_type = self._upstream_has_type, False

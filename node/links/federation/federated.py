@@ -13,7 +13,7 @@ INTERNAL: Final[Table] = {PURPOSE: "federation"}
 
 
 @dataclass(slots=True, frozen=True)
-class Federated:
+class FederatedResource:
     """The exchange or queue `name` here, which pulls from `upstream_name` there. `key`: see `LinkContext`."""
 
     vhost: str

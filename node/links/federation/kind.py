@@ -11,7 +11,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.exchange import ExchangeLink
-from node.links.federation.federated import Federated
+from node.links.federation.federated import FederatedResource
 from node.links.federation.permissions import authors_of
 from node.links.federation.queue import QueueLink
 from node.links.federation.upstreams import (
@@ -68,7 +68,9 @@ def _spec(
         errors="ignore"
     )
     key = parameter.key_for(noun, name, upstream_name)
-    federated = Federated(record.vhost, name, upstream, upstream_name, upstream.consumer_tag or tag, key)
+    federated = FederatedResource(
+        record.vhost, name, upstream, upstream_name, upstream.consumer_tag or tag, key
+    )
     # Another host may be another node of the same cluster, whose buffer must not be deleted.
     places = [(str(uri) if is_queue else uri.vhost, key) for uri in upstream.sources]
     return LinkSpec(

@@ -15,7 +15,7 @@ from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, SourceEvents
 from node.links.federation import headers
 from node.links.federation.demand import LINK_PRIORITY, Demand
-from node.links.federation.federated import Federated
+from node.links.federation.federated import FederatedResource
 from node.links.interfaces import LinkContext, Status, Stop
 from node.links.link import Link, LinkOptions
 from node.links.rabbitmq.stream_source import StreamSource
@@ -65,7 +65,7 @@ class _MeteredSource(StreamSource):
 class QueueLink:
     """A `RunningLink`."""
 
-    def __init__(self, federated: Federated, start: LinkStart) -> None:
+    def __init__(self, federated: FederatedResource, start: LinkStart) -> None:
         context, upstream = start.context, federated.upstream
         self._federated = federated
         self._start = start

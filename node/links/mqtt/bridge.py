@@ -118,7 +118,7 @@ class Bridge:
             last_error=_printable(self._status.last_error),
             forwarded=sum([each.forwarded for each in links])
             - sum([each.destination.skipped for each in sessions]),
-            doubtful=sum([each.doubtful for each in links]),
+            possible_duplicates=sum([each.possible_duplicates for each in links]),
             pending=sum([each.pending for each in links])
             + sum([len(each.source.inbox) for each in sessions]),
             stalled_ms=max(self._unreached_ms, *[each.stalled_ms for each in links]),

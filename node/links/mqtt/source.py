@@ -52,8 +52,8 @@ class MqttSource:
         self._is_finished = self._has_ignored = False
         self._receipts: dict[int, Receipt] = {}  # by packet id, until PUBACK or PUBCOMP
         self._unanswered: OrderedDict[int, Receipt] = OrderedDict()  # on this connection
-        self._overtaking: list[int] = []  # their PUBREC is due
-        self._unrepeated: dict[int, Receipt] = {}  # of earlier connections
+        self._pubrecs_due: list[int] = []  # their PUBREC is due
+        self._awaiting_resend: dict[int, Receipt] = {}  # of earlier connections
         self.ended: dict[int, None] = {}
         self.releases: OrderedDict[int, Receipt | None] = OrderedDict()
         self.orphans: set[Receipt] = set()
@@ -110,14 +110,14 @@ class MqttSource:
         receipt.is_taken = True
         if self._unanswered.get(packet_id) is receipt:
             del self._unanswered[packet_id]
-            self._overtaking.append(packet_id)
+            self._pubrecs_due.append(packet_id)
 
     def withholds(self, packet_ids: Iterable[int]) -> bool:
         """Whether PUBREC for each of them waits behind a message that the link has yet to forward."""
         oldest = next(iter(self._unanswered.values()), None)
         if oldest is None or oldest.is_forwarded:
             return False
-        return all(each in self._unanswered or each in self._unrepeated for each in packet_ids)
+        return all(each in self._unanswered or each in self._awaiting_resend for each in packet_ids)
 
     # -- for its session
 
@@ -127,9 +127,9 @@ class MqttSource:
 
     def connected(self, *, is_present: bool) -> None:
         self._unanswered.clear()
-        self._overtaking.clear()
+        self._pubrecs_due.clear()
         self.releases.clear()
-        self._has_ignored, self._unrepeated = False, dict(self._receipts)
+        self._has_ignored, self._awaiting_resend = False, dict(self._receipts)
         if not is_present:
             self._end_unrepeated()
             self._receipts.clear()
@@ -144,7 +144,7 @@ class MqttSource:
             return
         if self._has_ignored:
             return
-        if self._unrepeated and not message.is_redelivered:
+        if self._awaiting_resend and not message.is_redelivered:
             self._end_unrepeated()
         checksum = zlib.crc32(message.body, zlib.crc32(message.head.topic.encode()))
         receipt = self._receipts.get(packet_id)
@@ -160,7 +160,7 @@ class MqttSource:
                 return
             receipt = message.receipt = self._receipts[packet_id] = Receipt(qos, checksum)
             self._keep(message)
-        self._unrepeated.pop(packet_id, None)
+        self._awaiting_resend.pop(packet_id, None)
         self._unanswered[packet_id] = receipt
         if receipt.is_taken:
             self.taken(packet_id, receipt)
@@ -173,7 +173,7 @@ class MqttSource:
         receipt = self.releases[packet_id] = self._receipts.get(packet_id)
         if receipt is not None:
             receipt.is_released = True
-        self._unrepeated.pop(packet_id, None)
+        self._awaiting_resend.pop(packet_id, None)
         self.ended[packet_id] = None
 
     def write(self, client: MqttClient, is_free: Callable[[int], bool]) -> None:
@@ -183,9 +183,9 @@ class MqttSource:
             if answered.qos == 1:
                 self._receipts.pop(packet_id, None)
             client.write(acks(PacketType.PUBACK if answered.qos == 1 else PacketType.PUBREC, [packet_id], 0))
-        if self._overtaking:
-            client.write(acks(PacketType.PUBREC, self._overtaking, 0))
-            self._overtaking = []
+        if self._pubrecs_due:
+            client.write(acks(PacketType.PUBREC, self._pubrecs_due, 0))
+            self._pubrecs_due = []
         while self.releases:
             packet_id, receipt = next(iter(self.releases.items()))
             if not (is_free(packet_id) and (receipt is None or receipt.is_forwarded)):
@@ -208,7 +208,7 @@ class MqttSource:
 
     def _end_unrepeated(self) -> None:
         """A broker repeats its open exchanges before it begins new ones (4.4, 4.6)."""
-        unrepeated, self._unrepeated = self._unrepeated, {}
+        unrepeated, self._awaiting_resend = self._awaiting_resend, {}
         for packet_id, receipt in unrepeated.items():
             self._lose(packet_id, receipt)
 

@@ -70,7 +70,7 @@ class _Window:
         kept: deliveries of AMQP 1.0 that the link holds.
         fresh: the tags of first deliveries over AMQP 0-9-1, which go back for a preview.
         acks: they wait for the cancel, because each would bring a message without a preview.
-        is_blind: the preview has failed.
+        has_preview_failed: the preview has failed.
     """
 
     prefetch: int
@@ -85,7 +85,7 @@ class _Window:
     acks: list[Message] = field(default_factory=list)
     heard_ms: int = 0
     ends_with_return: bool = False
-    is_blind: bool = False
+    has_preview_failed: bool = False
 
 
 class WholeSource(StreamSource):
@@ -203,7 +203,7 @@ class WholeSource(StreamSource):
             while receiver.deliveries:
                 self._preview(window, receiver.deliveries.popleft())
             if receiver.has_crashed and not window.kept:  # as it does for a header with a decimal
-                self._receiver, window.is_blind = None, True
+                self._receiver, window.has_preview_failed = None, True
                 self._note_loss(NO_PREVIEW)  # now, because the link may be stopping when the window ends
                 self._move(window, len(window.ids) + receiver.credit)
                 return
@@ -271,7 +271,7 @@ class WholeSource(StreamSource):
             return
         for message in messages:
             message.header = without_original(message.header)
-            if message.is_redelivered or window.is_blind:
+            if message.is_redelivered or window.has_preview_failed:
                 window.waiting.append(message)
             else:  # it has overtaken the window, or has taken the place of a missing one
                 window.fresh.append(message.tag)
@@ -284,10 +284,10 @@ class WholeSource(StreamSource):
 
     def on_method(self, method: methods.Method) -> None:
         if isinstance(method, methods.BasicCancelOk) and (window := self._window) is not None:
-            self._end(window)
+            self._end_window(window)
         super().on_method(method)
 
-    def _end(self, window: _Window) -> None:
+    def _end_window(self, window: _Window) -> None:
         """Unsure twins get a second preview, but no third, so that the link advances."""
         self._window, returned = None, window.fresh
         self._was_unsure = window.previews.forget_unsure(window.waiting) and not self._was_unsure

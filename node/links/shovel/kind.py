@@ -9,7 +9,7 @@ from typing import Final
 
 from node.broker.metadata.machine import MetadataMachine
 from node.links.amqp.client import AmqpClient, Script
-from node.links.amqp.declarations import Setup, ensure_queue, nothing
+from node.links.amqp.declarations import Setup, declare_nothing, ensure_queue
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import SourceOptions
 from node.links.amqp10.client import Terminus
@@ -81,8 +81,8 @@ def _source(shovel: Shovel, start: LinkStart, checkpointer: Checkpointer) -> Ope
     options = SourceOptions(
         end.uris,
         queue,
-        setup=nothing if start.is_cleanup else setup,
-        cleanup=partial(_delete_tap, queue) if is_tap else nothing,
+        setup=declare_nothing if start.is_cleanup else setup,
+        cleanup=partial(_delete_tap, queue) if is_tap else declare_nothing,
         prefetch=settings.prefetch,
         consumer_tag=settings.consumer_tag or "shovel",
         arguments=settings.consumer_arguments,
@@ -124,7 +124,7 @@ def _source_queue(shovel: Shovel) -> str:
 
 def _declaration(end: ShovelEnd) -> Setup:
     if (queue := end.queue) is None or end.is_predeclared:
-        return nothing
+        return declare_nothing
     return lambda _client: ensure_queue(queue, end.queue_arguments)
 
 

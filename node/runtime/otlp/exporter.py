@@ -20,7 +20,7 @@ from node.runtime.otlp.answers import rejected_count
 from node.runtime.otlp.settings import OtlpSettings, UnusableSettings, read_settings
 from node.runtime.otlp.spans import encode_request, is_sampled
 from node.runtime.otlp.transports import ExportFailed, GrpcTransport, HttpTransport
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from node.session.tracing.tracer import Tracer
 
 logger = logging.getLogger(__name__)
@@ -67,7 +67,7 @@ class Exporter:
         self._transport = GrpcTransport(settings) if settings.is_grpc else HttpTransport(settings)
         own = {"service.name": "warren", "service.version": __version__, "service.instance.id": node_name}
         self._resource = own | settings.resource
-        self._unexported_spans: deque[Note] = deque()  # a span stays here until its request has ended
+        self._unexported_spans: deque[TraceNote] = deque()  # a span stays here until its request has ended
         self._has_work, self._closing = asyncio.Event(), asyncio.Event()
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
         self._throttled_until_s = self._report_s = 0.0
@@ -94,7 +94,7 @@ class Exporter:
                 len(self._unexported_spans),
             )
 
-    def _add(self, note: Note) -> None:
+    def _add(self, note: TraceNote) -> None:
         if not is_sampled(note):
             return
         if len(self._unexported_spans) < WAITING_MAX:
@@ -123,7 +123,7 @@ class Exporter:
             if not (waiting or self._closing.is_set()):
                 self._has_work.clear()
 
-    async def _export(self, batch: list[Note]) -> int:
+    async def _export(self, batch: list[TraceNote]) -> int:
         """Returns how many spans the collector has taken. A repeated request has the same ids."""
         request, loop, waited_ms = encode_request(self._resource, batch), self._task.get_loop(), 0.0
         while waited_ms < RETRY_MS_MAX:

@@ -9,7 +9,7 @@ from typing import Final
 
 from node import __version__
 from node.message.field_types import shown_text
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 
 Attributes = Mapping[str, str | int | bool]
 
@@ -29,19 +29,19 @@ _VARINT, _FIXED64, _BYTES = 0, 1, 2
 _NS_PER_MS: Final = 1_000_000
 
 
-def is_sampled(note: Note) -> bool:
+def is_sampled(note: TraceNote) -> bool:
     """Whether the producer records the trace. If not, the parent of the span would be missing."""
     return bool(note.ids.traceparent) and bool(int(note.ids.traceparent[-2:], 16) & 1)
 
 
-def encode_request(resource: Attributes, notes: Iterable[Note]) -> bytes:
+def encode_request(resource: Attributes, notes: Iterable[TraceNote]) -> bytes:
     """Each note must end a span, and be sampled."""
     scope = _field(1, _field(1, "warren") + _field(2, __version__))
     spans = b"".join([_field(2, _span(note)) for note in notes])
     return _field(1, _field(1, _attributes(1, resource)) + _field(2, scope + spans))
 
 
-def _span(note: Note) -> bytes:
+def _span(note: TraceNote) -> bytes:
     span, ids = note.span, note.ids
     assert span is not None, "the tracer exports no other notes"
     operation, kind = _OPERATIONS[span.kind]

@@ -225,9 +225,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.attaching = None  # otherwise both objects keep each other in memory
         groups, self.groups = self.groups, {}
         session.context.moves.diversions.sessions.pop(self.id, None)
-        for stand_in in [group for group in leaving if group < 0]:
-            session.context.consumers.submit_settlements(stand_in)
-            session.node.submit(stand_in, tuple(leaving[stand_in]))
+        for placeholder_group in [group for group in leaving if group < 0]:
+            session.context.consumers.submit_settlements(placeholder_group)
+            session.node.submit(placeholder_group, tuple(leaving[placeholder_group]))
         for group in groups:
             session.context.consumers.submit_settlements(group)
             if is_awaited:

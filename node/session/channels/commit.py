@@ -276,7 +276,7 @@ class _Replies:
         """Tell the timelines of the traced messages how the commit has ended for them."""
         trace_flags, self._trace_flags = self._trace_flags, []
         for trace_flag in trace_flags:
-            self.session.context.publish_notes.answered(self.session, trace_flag, ok=not self.has_failed)
+            self.session.context.publish_tracer.answered(self.session, trace_flag, ok=not self.has_failed)
 
     def expired(self) -> None:
         """There is no deadline: a late commit is still a commit."""

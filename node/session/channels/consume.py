@@ -263,7 +263,7 @@ def _attach_in_turn(
         is_closed=consumer.may_be_scheduled and isinstance(channel.limit, ClientCredit),
     )
     successions = channel.session.context.successions
-    with successions.arriving(consumer.id) as newcomer:
+    with successions.register_newcomer(consumer.id) as newcomer:
         while True:
             group = consumer.group
             in_turn = not channel.is_silenced and successions.must_wait(newcomer, group)
@@ -271,7 +271,7 @@ def _attach_in_turn(
             request_id = channel.request(group)
             parts = command(request_id, uid=consumer.uid, in_turn=in_turn)
             channel.attaching = consumer
-            value = yield from channel.session.context.cohorts.submit(
+            value = yield from channel.session.context.batcher.submit(
                 group, request_id, parts, will_return=True
             )
             channel.attaching = None
@@ -336,7 +336,7 @@ def cancel(channel: ClientChannel, tag: str) -> Script:
         consumer.catch_up()
         channel.remove_consumer(consumer)
         record = auto_delete_record(channel.session, consumer.uid)
-        yield from channel.ask(consumer.group, consumer.detaching)  # the queue may have moved
+        yield from channel.ask(consumer.group, consumer.detach_commands)  # the queue may have moved
         if record is not None:
             yield from forget_if_ended(channel, channel.session, record)
         channel.evict_holders()

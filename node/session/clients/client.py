@@ -173,7 +173,7 @@ class ClientSession(ClientConnection):
     def on_timer(self, now_ms: int) -> None:
         """Send a heartbeat that is due, and check the timeouts."""
         if self.core.is_client_late(now_ms) and self.context.timers.has_unread(self.conn):
-            self.core.excuse(now_ms)
+            self.core.restart_timeout(now_ms)
         self.handle(self.core.tick(now_ms))
         self.set_timer()
 

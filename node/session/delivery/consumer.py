@@ -30,7 +30,7 @@ from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords,
 from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
-from node.session.tracing.deliveries import DeliveryNotes
+from node.session.tracing.deliveries import DeliveryTracer
 
 UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
@@ -141,7 +141,7 @@ class AckBatcher:
 
     __slots__ = ("_node", "_notes", "by_group")
 
-    def __init__(self, node: NodeInterface, notes: DeliveryNotes) -> None:
+    def __init__(self, node: NodeInterface, notes: DeliveryTracer) -> None:
         self._node = node
         self._notes = notes
         self.by_group: dict[int, dict[int, list[commands.Range]]] = {}
@@ -186,15 +186,29 @@ class Consumers:
         awaiting: consumers, or requests, whose next message must come from another node.
         blocked: consumers that lack shared credit, with their `sent_count` at the last tick; see `surplus.py`.
         due: consumers whose messages wait only for their turn; see `fanouts.py`.
-        resting: those that become due with a tick.
-        fed: consumers that were assigned messages since the last tick.
+        due_at_tick: those that become due with a tick.
+        assigned_since_tick: consumers that were assigned messages since the last tick.
         getters: getters that have read ahead, by their ids.
         waiting: consumers that may have read ahead.
     """
 
     __slots__ = (
-        "ack_batcher", "awaiting", "blocked", "by_id", "due", "faults", "fed", "getters", "locator", "node", "notes",
-        "output_budget", "resting", "stalled", "stopwatch", "waiting",
+        "ack_batcher",
+        "assigned_since_tick",
+        "awaiting",
+        "blocked",
+        "by_id",
+        "due",
+        "due_at_tick",
+        "faults",
+        "getters",
+        "locator",
+        "node",
+        "notes",
+        "output_budget",
+        "stalled",
+        "stopwatch",
+        "waiting",
     )  # fmt: skip
 
     def __init__(
@@ -205,7 +219,7 @@ class Consumers:
         stalled: dict[int, ClientConnection],
         stopwatch: Stopwatch,
         *,
-        notes: DeliveryNotes,
+        notes: DeliveryTracer,
         faults: Faults,
     ) -> None:
         self.faults = faults
@@ -220,8 +234,8 @@ class Consumers:
         self.awaiting: dict[int, Flushable] = {}
         self.blocked: dict[ClientConsumer, int | None] = {}
         self.due: dict[ClientConsumer, None] = {}
-        self.resting: dict[ClientConsumer, None] = {}
-        self.fed: dict[ClientConsumer, None] = {}
+        self.due_at_tick: dict[ClientConsumer, None] = {}
+        self.assigned_since_tick: dict[ClientConsumer, None] = {}
         self.getters: dict[int, BufferedGetter] = {}
         self.waiting: dict[ClientConsumer, None] = {}
 
@@ -233,7 +247,7 @@ class Consumers:
             or self.blocked
             or self.getters
             or self.awaiting
-            or self.resting
+            or self.due_at_tick
             or self.ack_batcher.by_group
         )
 
@@ -246,7 +260,7 @@ class Consumers:
         for getter in list(self.getters.values()):
             getter.tick(now_ms)
         for group in list(self.ack_batcher.by_group):
-            if group >= 0:  # those for a stand-in leave with its other commands; see diversion.py
+            if group >= 0:  # those for a placeholder leave with its other commands; see diversion.py
                 self.node.submit_background(group, self.ack_batcher.take(group))
         self.resume_awaiting()
 
@@ -462,7 +476,7 @@ class ClientConsumer:
         session = writer.session
         buffer, limit, portion = self.read_ahead, writer.limit, UNLIMITED
         if buffer.shared is not None:
-            if self not in self._consumers.resting:
+            if self not in self._consumers.due_at_tick:
                 self._consumers.due[self] = None
             return False
         if not self._consumers.output_budget.may_send(session) and not (portion := self._allowance(session)):
@@ -796,7 +810,7 @@ class ClientConsumer:
         """
         return () if self.depth or self.no_ack else commands.resize(self.id, 0)
 
-    def detaching(self, request_id: int) -> commands.Parts:
+    def detach_commands(self, request_id: int) -> commands.Parts:
         """Make the commands that end the consumer and return its unsent messages, also those in flight.
 
         The commands must be in one entry. Otherwise a new message could come while no consumer is active.
@@ -813,4 +827,4 @@ class ClientConsumer:
         """Make the commands that precede the end of the session, so that unsent messages do not count as failed."""
         # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next
         # single active consumer begins only when the messages that this client holds are back, too.
-        return self.detaching(0) if self.no_ack else self._with_rewind(commands.resize(self.id, 0), 0)
+        return self.detach_commands(0) if self.no_ack else self._with_rewind(commands.resize(self.id, 0), 0)

@@ -1,7 +1,7 @@
 """Carries the holders of a queue across its cutover: its consumers, also cancelled ones, and its getters.
 
 A node cannot tell whether a command would reach the source before the seal. So from its stop on, the holders have a
-**stand-in** for their group: a negative number, under which commands only gather, and no message can be read. The
+placeholder for their group: a negative number, under which commands only gather, and no message can be read. The
 commands go to the shard that has the queue afterwards. For a holder, the target's log thus continues the source's.
 
 The end of a session names no holder, and would overtake the acks that have gathered. So it waits for them.
@@ -35,7 +35,7 @@ class Diversion:
     """The holders of one queue on this node.
 
     Attributes:
-        group: their stand-in.
+        group: their placeholder.
         commands: those that have gathered under it.
         closes: the ends of their `sessions`, each with the arguments of `Diversions.submit_close`.
     """
@@ -125,8 +125,8 @@ class Diversions:
         self._by_group[diversion.group] = diversion
         diversion.redirect(diversion.group)
 
-    def submit(self, stand_in: int, parts: Parts) -> None:
-        self._by_group[stand_in].commands.append(parts)
+    def submit(self, placeholder_group: int, parts: Parts) -> None:
+        self._by_group[placeholder_group].commands.append(parts)
 
     def submit_close(self, sessions: Collection[int], group: int, close: Parts, leaving: Parts = ()) -> None:
         """Submit `close` behind all commands of the holders of these sessions. `leaving` goes before, and at once."""

@@ -58,7 +58,12 @@ class Fanouts:
         if new is None or new.group != group or new.slices != effect.slices:
             new = self._latest_slices = SharedSlices(group, effect.slices)
             self._extended_slices = {}
-        by_id, fed, due, extended = consumers.by_id, consumers.fed, consumers.due, self._extended_slices
+        by_id, fed, due, extended = (
+            consumers.by_id,
+            consumers.assigned_since_tick,
+            consumers.due,
+            self._extended_slices,
+        )
         resting = self._served_consumer_ids if self._is_pausing() else ()
         overdue = []
         for number, first_id in zip(effect.consumers, effect.first_ids, strict=True):
@@ -76,7 +81,7 @@ class Fanouts:
                     overdue.append(consumer)
             elif not buffer.count and consumer.takes_shared():
                 buffer.share(new, first_id, new)
-                (consumers.resting if number in resting else due)[consumer] = None
+                (consumers.due_at_tick if number in resting else due)[consumer] = None
             else:
                 try:
                     consumer.deliver(new.numbered(first_id), is_late=False)
@@ -89,8 +94,8 @@ class Fanouts:
         """End a rest that is over."""
         if self._served_consumer_ids and not (self._is_amid_wave() or self._is_pausing()):
             consumers = self._consumers
-            consumers.due.update(consumers.resting)
-            consumers.resting.clear()
+            consumers.due.update(consumers.due_at_tick)
+            consumers.due_at_tick.clear()
             self._served_consumer_ids.clear()
 
     def _is_amid_wave(self) -> bool:

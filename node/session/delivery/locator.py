@@ -1,7 +1,7 @@
 """The locator finds the messages of a slice in their log entry.
 
 A run is delivered in slices, and mostly in order. So the locator remembers where the last slice of each run ended. The
-next slice of the run usually begins there. Slices that are scattered over many entries are read by outlines.py.
+next slice of the run usually begins there. Slices that are scattered over many entries are read by block_indexes.py.
 """
 
 from collections.abc import Callable, Container, Iterator
@@ -37,12 +37,12 @@ class Locator:
         due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
     """
 
-    __slots__ = ("_decoded", "_entry", "_lease", "_node", "_outlines", "_runs", "due_ms", "lapsed")
+    __slots__ = ("_block_indexes", "_decoded", "_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self._lease = node.lease
-        self._outlines = node.outlines
+        self._block_indexes = node.block_indexes
         self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
@@ -58,7 +58,7 @@ class Locator:
         """Forget all places, because a recovery may give the indexes to other entries."""
         self.tick()
         self._runs.clear()
-        self._outlines.clear()
+        self._block_indexes.clear()
 
     def is_leased(self, group: int) -> bool:
         return self._lease.is_valid and group not in self.lapsed
@@ -67,7 +67,7 @@ class Locator:
         """Return bytes that hold the records of a slice, and the offset of the first.
 
         Raises:
-            RepairPending: the lease has lapsed, the group is a stand-in (diversion.py), or the entry must come from
+            RepairPending: the lease has lapsed, the group is a placeholder (diversion.py), or the entry must come from
                 another node. Try again after a tick.
             LostEntry: see `NodeInterface.entry_data`.
             PartlyLost: never for a single message.
@@ -81,9 +81,9 @@ class Locator:
             return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
         read_group, read_index, ts, data = self._entry
         if index != read_index or group != read_group:
-            outlines = self._outlines
-            if outlines.by_entry and (
-                found := outlines.find(group, index, command_offset << 32 | record, count)
+            block_indexes = self._block_indexes
+            if block_indexes.by_entry and (
+                found := block_indexes.find(group, index, command_offset << 32 | record, count)
             ):
                 data, self.due_ms = found
                 return _with_attempts(data, 0, count, attempts) if attempts else (data, 0)
@@ -95,7 +95,7 @@ class Locator:
                 raise InternalError(f"entry {index} of group {group} is missing") from missing
             self._entry = (group, index, ts, data)
             if type(entry) is UncachedEntry:
-                outlines.count_read(group, entry, count)
+                block_indexes.count_read(group, entry, count)
         if data[:3] == MAGIC:
             return self._in_hollow_entry(data, ts, piece)
         if data[command_offset] == KIND_ENQUEUE:

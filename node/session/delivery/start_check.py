@@ -52,7 +52,7 @@ class StartCheck:
 
     def on_timer(self, _now_ms: int) -> None:
         self._requests.timers.after(AGAIN_MS, self)
-        group = self._reader.group  # a stand-in, while the stream moves
+        group = self._reader.group  # a placeholder, while the stream moves
         if (
             group >= 0
             and not self._is_asking

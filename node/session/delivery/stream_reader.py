@@ -58,7 +58,7 @@ class StreamReader(ClientConsumer):
         if not (self._awaits_upgrade and self._consumers.node.has_version(self.group, Behaviour.RELEASE_1_0)):
             super().deliver(slices, is_late=is_late)
         elif self.writer is not None:
-            self._submit(self.detaching(0))
+            self._submit(self.detach_commands(0))
             self.writer.cancelled(self)
 
     def _stop_check(self) -> None:

@@ -28,7 +28,7 @@ class Newcomer:
 
     since_ms: int
     is_predecessor_alive: bool = False
-    vouched: Signal = field(default_factory=Signal)
+    liveness_confirmed: Signal = field(default_factory=Signal)
 
 
 class Successions:
@@ -49,7 +49,7 @@ class Successions:
     # The newcomer's node
 
     @contextmanager
-    def arriving(self, consumer_id: int) -> Iterator[Newcomer]:
+    def register_newcomer(self, consumer_id: int) -> Iterator[Newcomer]:
         newcomer = self._newcomers[consumer_id] = Newcomer(self._node.now_ms())
         try:
             yield newcomer
@@ -66,12 +66,14 @@ class Successions:
     def pause(self, script: Task, newcomer: Newcomer) -> Script:
         """Wait until the next attach is due. Each pause is about as long as all before it."""
         if not newcomer.is_predecessor_alive:
-            yield from script.wait(newcomer.vouched, PAUSES.bound(self._node.now_ms() - newcomer.since_ms))
+            yield from script.wait(
+                newcomer.liveness_confirmed, PAUSES.bound(self._node.now_ms() - newcomer.since_ms)
+            )
 
     def _on_liveness_confirmed(self, effect: LivenessConfirmed) -> None:
         if (newcomer := self._newcomers.get(effect.newcomer)) is not None:
             newcomer.is_predecessor_alive = True
-            newcomer.vouched.fire()
+            newcomer.liveness_confirmed.fire()
 
     # The predecessor's node
 

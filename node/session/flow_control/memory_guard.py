@@ -176,7 +176,7 @@ class MemoryGuard:
         own_room: as last measured.
         is_low_here: this node's own alarm. `BackPressure` knows whether any node has one.
         is_holding_back: the node's last process ran out of memory, so links and the readers of streams wait.
-        relieved: fires when no node has the alarm any more.
+        alarm_ended: fires when no node has the alarm any more.
     """
 
     __slots__ = (
@@ -185,10 +185,10 @@ class MemoryGuard:
         "_paused",
         "_pressure",
         "_requests",
+        "alarm_ended",
         "is_holding_back",
         "is_low_here",
         "own_room",
-        "relieved",
     )
 
     def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
@@ -196,7 +196,7 @@ class MemoryGuard:
         self._requests = requests
         self.is_low_here = self.is_holding_back = False
         self.own_room = UNMEASURED
-        self.relieved = Signal()
+        self.alarm_ended = Signal()
         self._paused: set[ClientConnection] = set()
         needs = (AlarmPolicy.ESSENTIAL, AlarmPolicy.GROWTH, AlarmPolicy.ELASTIC)
         self._by_kind = {(each, need): _Account(is_shared=each) for each in (False, True) for need in needs}
@@ -286,7 +286,7 @@ class MemoryGuard:
         while self.is_low(charge):
             if task.session is not None and task.session.ended:
                 raise NoReply(is_expired=False)
-            yield from task.wait(self.relieved)
+            yield from task.wait(self.alarm_ended)
 
     def is_low(self, charge: Charge) -> bool:
         """Whether an alarm concerns it."""

@@ -85,12 +85,12 @@ class Windows:
     @property
     def is_busy(self) -> bool:
         """Whether a cap may have to change with the next tick."""
-        return bool(self._capped_consumers or self._consumers.fed)
+        return bool(self._capped_consumers or self._consumers.assigned_since_tick)
 
     def tick(self) -> None:
         """Submit the caps that must change. Call this a few times a second."""
         consumers = self._consumers
-        if consumers.fed:
+        if consumers.assigned_since_tick:
             self._charge_fed()
         if len(self._capped_consumers) < len(consumers.by_id) and self._guard.is_exhausted(
             ASSIGNED_RUN, is_urgent=False
@@ -99,8 +99,8 @@ class Windows:
         self._busy_consumer_count = self._raise() if self._capped_consumers else 0
 
     def _charge_fed(self) -> None:
-        fed, runs, is_crowded = list(self._consumers.fed), 0, False
-        self._consumers.fed.clear()
+        fed, runs, is_crowded = list(self._consumers.assigned_since_tick), 0, False
+        self._consumers.assigned_since_tick.clear()
         for consumer in fed:
             runs += consumer.count_runs()
             is_crowded = is_crowded or consumer.read_ahead.count > SLICES_MAX  # it has no more slices

@@ -103,7 +103,7 @@ class Bundler:
             else:
                 traffic.drop_unroutable += count
         session = publisher.session
-        session.context.publish_notes.dropped(session, destination_of(packed)[0], count, lambda: packed)
+        session.context.publish_tracer.dropped(session, destination_of(packed)[0], count, lambda: packed)
         if plan is RETURN_PLAN:
             self._return(count, packed, size_bytes)
         else:
@@ -116,7 +116,7 @@ class Bundler:
     def submit(self) -> None:
         """Complete the open bundles. Submit them to their groups, or pass them to the open transaction."""
         session, transaction = self._publisher.session, self._publisher.transaction
-        sampled_below, notes = session.context.tracer.sampled_below, session.context.publish_notes
+        sampled_below, notes = session.context.tracer.sampled_below, session.context.publish_tracer
         for receipt in self._receipts_by_group() if self._by_queue else self._receipts:
             bundles: list[Bundle] = []
             for bundle in receipt.bundles:
@@ -157,7 +157,7 @@ class Bundler:
         idle = context.node.idle_consumer(plan.only)
         if idle is None:
             return False
-        vhost, notes = publisher.session.vhost, context.publish_notes
+        vhost, notes = publisher.session.vhost, context.publish_tracer
         has_id_flags = (
             codec.option_columns([packed], 0, sampled_below=context.tracer.sampled_below)
             or vhost in notes.rules

@@ -169,5 +169,7 @@ def _note_refused(publisher: Publisher, runs: list[PublishedRun], error: SoftErr
     """An error that closes the channel also ends the rest of the burst."""
     session, text = publisher.session, error.text
     for args, count, packed in runs:
-        session.context.publish_notes.dropped(session, exchange_of(args), count, partial(bytes, packed), text)
+        session.context.publish_tracer.dropped(
+            session, exchange_of(args), count, partial(bytes, packed), text
+        )
         text = "an earlier message has closed the channel"

@@ -140,7 +140,7 @@ class Receipt:
 
     def _note_answer(self, *, ok: bool) -> None:
         for position, trace_flag in self._trace_flags or ():
-            self.session.context.publish_notes.answered(
+            self.session.context.publish_tracer.answered(
                 self.session, trace_flag, ok=ok and self._is_taken(position)
             )
 

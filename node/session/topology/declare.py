@@ -380,7 +380,7 @@ def _change(
     """Submit a command to the metadata group and wait for the answer. Raises the error if the group refuses it."""
     request_id = script.request(METADATA_GROUP)
     parts = command(request_id, *args, **kwargs)
-    value = yield from script.session.context.cohorts.submit(
+    value = yield from script.session.context.batcher.submit(
         METADATA_GROUP, request_id, parts, will_return=True
     )
     if isinstance(value, AmqpError):

@@ -38,7 +38,7 @@ def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None,
     """Query a queue in its group, or where it has moved meanwhile. None: the group does not have it."""
     node = script.session.node
     value: object = Rejection.MOVED
-    if group >= 0:  # or it is a stand-in
+    if group >= 0:  # or it is a placeholder
         node.query_queue(group, uid, script.request(group))
         value = yield
     while value is Rejection.MOVED:

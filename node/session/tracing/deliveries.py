@@ -7,7 +7,7 @@ from node.broker.effects import Slice, TracedDelivery
 from node.broker.queues.commands.tracing import TraceFlag
 from node.session.clients.connection import ClientConnection
 from node.session.interfaces import NodeInterface
-from node.session.tracing.notes import Note, client_details, span_of
+from node.session.tracing.notes import TraceNote, client_details, span_of
 from node.session.tracing.tracer import Tracer
 
 DELIVERIES_MAX: Final = 8_192
@@ -18,12 +18,12 @@ _BEGINNINGS: Final = ("assigned", "read")
 @dataclass(slots=True)
 class _Delivery:
     assigned: TracedDelivery
-    sent: Note | None = None
+    sent: TraceNote | None = None
     acked_ms: int = 0
     has_moved: bool = False  # with its queue, so `assigned` has its former place
 
 
-class DeliveryNotes:
+class DeliveryTracer:
     """Attributes:
     by_holder: by the id of a consumer or getter, and the delivery id. Callers look here first.
     """
@@ -63,7 +63,9 @@ class DeliveryNotes:
             order = trace_flag.order(uid, place, step)
             details = client_details(session) | {"consumer": tag, "attempt": attempt}
             at_ms, span = max(self._node.cluster_ms(), ready_ms), span_of("wait", order, ready_ms)
-            delivery.sent = Note("delivered", at_ms, trace_flag.ids, *source[:2], details, (), order, span)
+            delivery.sent = TraceNote(
+                "delivered", at_ms, trace_flag.ids, *source[:2], details, (), order, span
+            )
             self._tracer.note(delivery.sent, is_sampled=trace_flag.is_sampled)
 
     def relocated(self, holder: int) -> None:

@@ -24,7 +24,7 @@ class Span(NamedTuple):
     since_ms: int
 
 
-class Note(NamedTuple):
+class TraceNote(NamedTuple):
     """Notes are in no replicated state. All replicas of a queue make the same ones, as they apply the same log.
 
     Args:

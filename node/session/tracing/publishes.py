@@ -13,7 +13,7 @@ from node.message.records import destination_of
 from node.session.clients.connection import ClientConnection
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import RoutePlan
-from node.session.tracing.notes import NO_DETAILS, Details, Note, client_details, span_of
+from node.session.tracing.notes import NO_DETAILS, Details, TraceNote, client_details, span_of
 from node.session.tracing.rules import Rule, matcher_of, stored_rules
 from node.session.tracing.tracer import Tracer
 
@@ -24,7 +24,7 @@ DROPPED_PER_S_MAX: Final = 500
 ERROR_SIZE_MAX: Final = 200
 
 
-class PublishNotes:
+class PublishTracer:
     """Attributes:
     rules: by vhost. Some may have ended.
     """
@@ -85,7 +85,7 @@ class PublishNotes:
             self._serial += 1
             name = (node.node_id, at_ms, self._serial)
             ids = ids._replace(exchange=exchange)
-            self._tracer.note(Note(event, at_ms, ids, session.vhost, "", details, name))
+            self._tracer.note(TraceNote(event, at_ms, ids, session.vhost, "", details, name))
             if at in trace_flags:
                 self._note(session, trace_flags[at], event, details, name)
 
@@ -133,7 +133,7 @@ class PublishNotes:
         is_end = event != "published"
         at_ms, order = max(self._node.cluster_ms(), trace_flag.sent_ms), (trace_flag.token, 0, 0, is_end)
         span = span_of("publish", order, trace_flag.sent_ms) if is_end else None
-        note = Note(
+        note = TraceNote(
             event,
             at_ms if is_end else trace_flag.sent_ms,
             trace_flag.ids,

@@ -5,7 +5,7 @@ from collections import deque
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 
 NOTE_BYTES: Final = 800
 """The objects of a note without its texts. A source takes twice as much."""
@@ -31,7 +31,7 @@ class SourceNotes:
         at_ms: the time of its last news.
     """
 
-    notes: deque[Note] = field(default_factory=deque)
+    notes: deque[TraceNote] = field(default_factory=deque)
     since_ms: int = 0
     skipped: int = 0
     skipped_at_ms: int = 0
@@ -51,7 +51,7 @@ class NoteRing:
         self.by_source: dict[Source, SourceNotes] = {}
         self.size_bytes = self.since_ms = 0
 
-    def add(self, source: Source, note: Note) -> None:
+    def add(self, source: Source, note: TraceNote) -> None:
         self._touch(source, note.at_ms).notes.append(note)
         self.size_bytes += _size_of(note)
 
@@ -96,5 +96,5 @@ class NoteRing:
                 self.since_ms = max(self.since_ms, at_ms)
 
 
-def _size_of(note: Note) -> int:
+def _size_of(note: TraceNote) -> int:
     return NOTE_BYTES + 2 * sum(map(len, note.ids))

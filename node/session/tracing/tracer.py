@@ -6,7 +6,7 @@ from typing import Final
 
 from node.broker.metadata.records import QueueRecord
 from node.session.interfaces import NodeInterface
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import NoteRing, Source
 
 LOSSES_BYTES_MAX: Final = 8 << 20
@@ -34,24 +34,24 @@ class Tracer:
         self._node = node
         self._started_ms = node.now_ms()
         self.deleted: OrderedDict[int, tuple[str, str, int]] = OrderedDict()  # with the time
-        self._listener: Callable[[Note], None] | None = None
+        self._listener: Callable[[TraceNote], None] | None = None
         self.sampled_below = 0
         self.losses = NoteRing(LOSSES_BYTES_MAX)
         self.timelines = NoteRing(TIMELINES_BYTES_MAX)
         self.sampled = NoteRing(TIMELINES_BYTES_MAX)
 
-    def subscribe(self, listener: Callable[[Note], None], share: float) -> None:
+    def subscribe(self, listener: Callable[[TraceNote], None], share: float) -> None:
         """Have the notes that end a span passed to an exporter, and trace this share of the sampled messages."""
         self._listener = listener
         self.sampled_below = round(share * (1 << 32))
 
-    def note(self, note: Note, *, is_sampled: bool = False) -> None:
+    def note(self, note: TraceNote, *, is_sampled: bool = False) -> None:
         vhost, queue = note.vhost, note.queue
         source = Source(vhost, queue) if queue else self.source_at(vhost, note.ids.exchange)
         (self.losses if not note.order else self.sampled if is_sampled else self.timelines).add(source, note)
         self.export(note)
 
-    def export(self, note: Note) -> None:
+    def export(self, note: TraceNote) -> None:
         if note.span is not None and self._listener is not None:
             self._listener(note)
 

@@ -127,7 +127,7 @@ def test_the_id_is_free_for_the_command_after_an_exit(reason, more):
 def test_the_books_free_an_id_for_every_reason_to_leave_the_queue(reason):
     shard = Shard()
     shard.run(jobs("a"))
-    shard.state.book(reason, 1, shard.state.unpacked_runs())
+    shard.state.count_exit(reason, 1, shard.state.unpacked_runs())
     assert shard.state.unique_ids.count == (reason >= Exit.FORWARDED or reason is Exit.DUPLICATE)
 
 

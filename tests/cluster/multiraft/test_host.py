@@ -350,7 +350,7 @@ def follower_with_unapplied_batch() -> tuple[Cluster, Group]:
         cluster.submit(groups[0].leader, 1)
         cluster.world.run(until_ms=cluster.world.now_ms + 5)
         for group in groups:
-            if group.applied + 1 < group.raft.log.handed:
+            if group.applied + 1 < group.raft.log.applying_index:
                 return cluster, group
     raise AssertionError("each entry was applied by itself")
 
@@ -358,7 +358,7 @@ def follower_with_unapplied_batch() -> tuple[Cluster, Group]:
 @pytest.mark.parametrize("cause", ["nothing", "tick", "barrier", "consumer", "full window"])
 def test_lazy_follower_gathers_committed_batches_until(cause: str) -> None:
     cluster, follower = follower_with_unapplied_batch()
-    host, committed = cluster.hosts[follower.node], follower.raft.log.handed
+    host, committed = cluster.hosts[follower.node], follower.raft.log.applying_index
     if cause == "tick":
         host.tick(host.clock.now_ms)
     elif cause == "barrier":
@@ -377,7 +377,7 @@ def test_lazy_follower_gathers_committed_batches_until(cause: str) -> None:
 def test_lazy_follower_applies_without_a_tick(cause: str, monkeypatch) -> None:
     cluster, follower = follower_with_unapplied_batch()
     monkeypatch.setattr(Group, "tick", lambda _: [])
-    committed = follower.raft.log.handed
+    committed = follower.raft.log.applying_index
     if cause == "large batch":
         cluster.hosts[follower.leader].submit(1, (bytes(LAZY_BYTES_MAX + 8),))
     for _ in range(2):

@@ -100,8 +100,8 @@ class Invariants:
 
     def _positions(self, member: Member) -> None:
         raft, log = member.raft, member.raft.log
-        assert log.first_index - 1 <= log.applied <= log.handed <= log.commit <= log.last_index
-        assert log.handed <= log.persisted or log.handed == log.first_index - 1
+        assert log.first_index - 1 <= log.applied <= log.applying_index <= log.commit <= log.last_index
+        assert log.applying_index <= log.persisted or log.applying_index == log.first_index - 1
         assert log.persisted <= log.written <= log.last_index
         assert log.last_term == log.term(log.last_index) <= raft.term
         assert raft.commit >= self.commits.get(member.id, 0), "commit index falls"

@@ -20,7 +20,7 @@ from node.session.access.token_scopes import ACTIONS, Grant, Identity, TokenScop
 from node.session.context import SessionOptions
 from node.session.interfaces import BAD_CREDENTIALS, Abort, CheckAccess, CheckLogin, Fault
 from node.session.service import Service
-from node.session.topology import cohorts
+from node.session.topology import request_batcher
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode
@@ -56,7 +56,7 @@ def draw_limits(rng: Random) -> Limits:
         (service, "READS_MAX", 1),
         (batch, "BATCH_RUNS_MAX", 2),
         (unpacking, "STEP_BYTES", 1_000),
-        (cohorts, "BATCHING_REQUESTS_MIN", 1),
+        (request_batcher, "BATCHING_REQUESTS_MIN", 1),
     )
     return Limits(
         constants=[bound for bound in bounds if rng.random() < 0.25],

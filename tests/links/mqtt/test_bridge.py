@@ -113,14 +113,17 @@ def test_faults_lose_nothing(fault, qos, seed):
             continue
         if fault == "pause":
             sites.stop()
-        doubtful += sites.status.doubtful + sites.status.pending
+        doubtful += sites.status.possible_duplicates + sites.status.pending
         sites.build(**keys)
     assert 0 < len(set(sites.far.payloads)) < len(sent), "the faults have come under load"
     sites.wait(12)
     for device in (sites.near, sites.far):
         is_exact = fault == "pause" or qos == 2
         assert (device.payloads if is_exact else list(dict.fromkeys(device.payloads))) == sent
-    assert len(sites.near.messages + sites.far.messages) - 2 * len(sent) <= doubtful + sites.status.doubtful
+    assert (
+        len(sites.near.messages + sites.far.messages) - 2 * len(sent)
+        <= doubtful + sites.status.possible_duplicates
+    )
 
 
 @VERSIONS

@@ -57,7 +57,7 @@ def test_the_owner_may_die_after_each_packet(version, uri):
         sites.build(**keys)
         sites.wait(1)
         assert sites.near.payloads == sites.far.payloads == sent
-        assert sites.status.doubtful == 0
+        assert sites.status.possible_duplicates == 0
 
 
 def test_a_restart_while_the_remote_broker_does_not_answer():
@@ -131,7 +131,7 @@ def test_during_an_upgrade_the_checkpoint_suits_1_0_and_nothing_is_inherited():
     assert json.loads(sites.status.checkpoint) == [[True, []], [True, ["#"]]]
     start()
     said(sites, puppet, wire.publish("t", b"new", qos=2, dup=True))
-    assert (sites.near.payloads, sites.status.doubtful) == ([b"old", b"new"], 1)
+    assert (sites.near.payloads, sites.status.possible_duplicates) == ([b"old", b"new"], 1)
 
 
 def test_a_release_by_a_broker_that_has_gone_back_frees_the_id_here():

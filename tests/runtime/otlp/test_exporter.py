@@ -17,13 +17,13 @@ from node.management.metrics.core import SpanCounts
 from node.message.ids import MessageIds
 from node.net.tls.ca import CertificateAuthority
 from node.runtime.otlp import exporter
-from node.session.tracing.notes import Note, Span
+from node.session.tracing.notes import Span, TraceNote
 from tests.runtime.otlp.receiver import Answer, Receiver, attributes_of
 from tests.session.loopback import Loopback
 
 TRACE_ID, PARENT_ID = "0af7651916cd43dd8448eb211c80319c", "b7ad6b7169203331"
 IDS = MessageIds("", "k\udc80", "m1", "", f"00-{TRACE_ID}-{PARENT_ID}-01")
-EXPIRED = Note(
+EXPIRED = TraceNote(
     "expired",
     3_000,
     IDS,
@@ -54,7 +54,7 @@ class Export:
         self.tracer, self.counts = Loopback().frontend.context.tracer, SpanCounts()
         self.exporter = exporter.start_export(variables, self.tracer, self.counts, "n1")
 
-    async def finish(self, *notes: Note, count: int = 0) -> tuple[int, int]:
+    async def finish(self, *notes: TraceNote, count: int = 0) -> tuple[int, int]:
         """Wait until `count` spans, or one for each note, are counted. Returns the exported and the dropped ones."""
         for note in notes:
             self.tracer.note(note)
@@ -115,7 +115,7 @@ def test_sampled_notes_become_spans_under_the_producers(
     unsampled = [
         EXPIRED._replace(ids=IDS._replace(traceparent=each)) for each in ("", IDS.traceparent[:-1] + "2")
     ]
-    confirmed = Note("confirmed", 999, IDS, "/", span=Span("publish", b"abcdefgh", 1_000))
+    confirmed = TraceNote("confirmed", 999, IDS, "/", span=Span("publish", b"abcdefgh", 1_000))
 
     async def scenario() -> None:
         async with receiver.grpc(credentials) if protocol == "grpc" else receiver.http(tls) as port:

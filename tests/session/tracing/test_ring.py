@@ -1,14 +1,14 @@
 """Notes stay within their bytes, and a noisy source pushes out only its own."""
 
 from node.message.ids import MessageIds
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import AGE_MS_MAX, NoteRing, Source
 
 BYTES_MAX = 100_000
 
 
 def lose(ring: NoteRing, queue: str, at_ms: int) -> None:
-    ring.add(Source("/", queue), Note("expired", at_ms, MessageIds("", queue, str(at_ms)), "/", queue))
+    ring.add(Source("/", queue), TraceNote("expired", at_ms, MessageIds("", queue, str(at_ms)), "/", queue))
 
 
 def test_noisy_queue_pushes_out_only_its_own_notes() -> None:

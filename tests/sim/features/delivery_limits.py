@@ -19,7 +19,7 @@ from node.broker.queues.ordering import fair_order, limits
 from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
-from node.session.delivery import outlines
+from node.session.delivery import block_indexes
 from node.session.topology.queue_creation import arguments_command
 from tests.amqp_client import Received
 from tests.sim.backups import Taken
@@ -42,7 +42,7 @@ RATE, KEY_RATE = "x-delivery-rate", "x-key-delivery-rate"
 NO_LIMITS: Table = dict.fromkeys(
     (RATE, KEY_RATE, "x-max-unacked", "x-key-max-unacked", "x-fair-by", "x-order-by")
 )
-SMALL_OUTLINES = {"BLOCK_BYTES": 64, "ENTRY_BYTES_MIN": 0, "READS_MIN": 1, "DATA_BYTES_MAX": 500}
+SMALL_BLOCK_INDEXES = {"BLOCK_BYTES": 64, "ENTRY_BYTES_MIN": 0, "READS_MIN": 1, "DATA_BYTES_MAX": 500}
 TENANTS = 4
 FLOODER = 0
 BACKLOG = 24
@@ -87,8 +87,8 @@ class DeliveryLimits(Plain):
             if self.run.seed % 2:  # messages are read as those of a deep backlog are
                 read = Disk.entry_nowait
                 patch.setattr(Disk, "entry_nowait", lambda *place: UncachedEntry(*read(*place)))
-                for name, value in SMALL_OUTLINES.items():
-                    patch.setattr(outlines, name, value)
+                for name, value in SMALL_BLOCK_INDEXES.items():
+                    patch.setattr(block_indexes, name, value)
             yield
 
     def arguments(self) -> Table:

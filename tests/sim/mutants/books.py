@@ -21,13 +21,13 @@ def rejected_messages_are_booked_as_acked(patch: Patch) -> None:
 
 
 def a_purge_is_not_booked(patch: Patch) -> None:
-    original = Queue.book
+    original = Queue.count_exit
 
     def book(queue: Queue, reason: Exit, *rest: Any, **flags: bool) -> None:
         if reason is not Exit.PURGED:
             original(queue, reason, *rest, **flags)
 
-    patch.setattr(Queue, "book", book)
+    patch.setattr(Queue, "count_exit", book)
 
 
 MUTANTS: list[tuple[Any, int]] = [(rejected_messages_are_booked_as_acked, 3), (a_purge_is_not_booked, 1)]

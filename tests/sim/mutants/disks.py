@@ -75,7 +75,7 @@ def damaged_entry_is_not_applied(patch: Patch) -> None:
     def take_committed(log: Any, bytes_max: int) -> Any:
         entries = original(log, bytes_max)
         if not entries:
-            log.handed += 1
+            log.applying_index += 1
         return entries
 
     patch.setattr(RaftLog, "take_committed", take_committed)

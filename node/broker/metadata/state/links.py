@@ -151,10 +151,12 @@ class Links(MetadataPart):
         self._context.rows.put(RowKind.LINK, uid, record)
 
     def _put_progress(self, entry: _Entry, link: str, uid: int, *values: Any) -> None:
-        forwarded, doubtful, dropped, left, checkpoint = values
+        forwarded, possible_duplicates, dropped, left, checkpoint = values
         entry.progress[link] = (
             uid,
-            LinkProgress(forwarded, doubtful, dropped, None if left == NO_COUNT else left, checkpoint),
+            LinkProgress(
+                forwarded, possible_duplicates, dropped, None if left == NO_COUNT else left, checkpoint
+            ),
         )
         self._context.rows.put(RowKind.LINK_PROGRESS, uid, (*entry.record[:3], link, *values))
 

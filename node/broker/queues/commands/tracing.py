@@ -31,7 +31,7 @@ class TraceFlag(NamedTuple):
     first_place: tuple[int, ...] = ()
 
     def order(self, uid: int, place: Sequence[int], step: int) -> tuple[int, ...]:
-        """See `Note.order`."""
+        """See `TraceNote.order`."""
         return (self.token, self.hop, uid, *(self.first_place or place), step)
 
     def pack(self) -> bytes:

@@ -142,7 +142,7 @@ def _drop_oldest(engine: Engine, queue: Queue) -> None:
         engine.follow_up(queue)
     else:
         runs = [queue.take_from(queue.base, 1)]
-        queue.book(_MAXLEN, 1, runs)
+        queue.count_exit(_MAXLEN, 1, runs)
         engine.refcounts.release(queue, runs)
 
 

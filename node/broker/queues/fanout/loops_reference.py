@@ -137,6 +137,6 @@ def release(engine: Engine, consumer: Consumer, queue: Queue, ranges: Ranges) ->
     """Dispose of acknowledged deliveries, and return their number."""
     held = consumer.unacked
     runs = engine.release(consumer, queue, ranges)
-    queue.book(Exit.AUTO_ACKED if consumer.no_ack else Exit.ACKED, held - consumer.unacked, runs)
+    queue.count_exit(Exit.AUTO_ACKED if consumer.no_ack else Exit.ACKED, held - consumer.unacked, runs)
     engine.refcounts.release(queue, runs)
     return held - consumer.unacked

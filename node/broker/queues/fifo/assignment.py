@@ -5,7 +5,7 @@ messages, each of m consumers gets up to ceil(n / m), in turn. If none has credi
 as read-ahead; see `read_ahead`. bench/micro/queue.py measures this module.
 
 Messages that differ in their expiry or size are runs of their own. Those of one command are shared and delivered
-together all the same, as a stretch (`Lane.stretch_count`).
+together all the same, as adjacent runs (`Lane.adjacent_count`).
 """
 
 from collections.abc import Callable
@@ -21,7 +21,13 @@ OnAssigned = Callable[[Consumer, Run, int, int], None]
 
 
 def assign(
-    queue: Queue, slices_max: int, now: int, assigned: OnAssigned, *, allow_read_ahead: bool, by_stretch: bool
+    queue: Queue,
+    slices_max: int,
+    now: int,
+    assigned: OnAssigned,
+    *,
+    allow_read_ahead: bool,
+    joins_adjacent: bool,
 ) -> int:
     """Give ready messages to consumers until one of both runs out. Returns the number of runs given.
 
@@ -30,7 +36,7 @@ def assign(
         slices_max: stop after about so many runs. Without it, a long backlog would block the node.
         now: time of the entry. Messages that have expired by then are discarded.
         assigned: called once for each slice, in order.
-        by_stretch: the group is at `Behaviour.RELEASE_0_5`.
+        joins_adjacent: the group is at `Behaviour.RELEASE_0_5`.
     """
     slice_count = 0
     with_credit, with_read_ahead_credit = queue.consumers.with_credit, queue.consumers.with_read_ahead_credit
@@ -48,15 +54,15 @@ def assign(
         assert run is not None
         left = run_count = run[COUNT]
         rank, expires_at, size = run[TRAITS]
-        if (rank or expires_at or (size and is_cut_by_size)) and by_stretch and not lane.returned:
-            left = _stretch_count(lane, rotation, now, is_read_ahead=is_read_ahead)
-        is_stretch, share = left > run_count, -(-left // len(rotation))
+        if (rank or expires_at or (size and is_cut_by_size)) and joins_adjacent and not lane.returned:
+            left = _adjacent_count(lane, rotation, now, is_read_ahead=is_read_ahead)
+        spans_runs, share = left > run_count, -(-left // len(rotation))
         while left and rotation:
             consumer = rotation[0]
             credit = consumer.window - consumer.unacked + (consumer.read_ahead if is_read_ahead else 0)
             count = min(share, left, credit)
-            if is_stretch:
-                runs = queue.take_stretch(lane, count)
+            if spans_runs:
+                runs = queue.take_adjacent(lane, count)
                 run, first_id = first_part(runs[0], count), consumer.hold_all(runs)
                 slice_count += len(runs)
             else:
@@ -85,8 +91,8 @@ def assign(
     return slice_count
 
 
-def _stretch_count(lane: Lane, rotation: list[Consumer], now: int, *, is_read_ahead: bool) -> int:
+def _adjacent_count(lane: Lane, rotation: list[Consumer], now: int, *, is_read_ahead: bool) -> int:
     """The messages to share. Looking further than the first consumer's credit reaches would not change its share."""
     first = rotation[0]
     credit = first.window - first.unacked + (first.read_ahead if is_read_ahead else 0)
-    return lane.stretch_count(credit * len(rotation), now + EXPIRY_MS_MIN if is_read_ahead else now)
+    return lane.adjacent_count(credit * len(rotation), now + EXPIRY_MS_MIN if is_read_ahead else now)

@@ -93,14 +93,14 @@ class FifoKind(ReplayableKind):
                     engine.now,
                     deliver if queue.unique_ids is None else partial(deliver, is_ordered=True),
                     allow_read_ahead=allow_read_ahead and read_ahead.is_worthwhile(queue, queue.ready_count),
-                    by_stretch=engine.version >= Behaviour.RELEASE_0_5,
+                    joins_adjacent=engine.version >= Behaviour.RELEASE_0_5,
                 )
         if (
             consumers.reading_ahead
             and not queue.ready_count
             and (consumers.with_credit or consumers.pending_gets)
         ):
-            engine.starved[queue.uid] = None
+            engine.starved_queues[queue.uid] = None
         return bool((queue.ready_count or replay.remaining) and consumers.with_credit)
 
     def is_unfinished(self, queue: Queue) -> bool:
@@ -155,7 +155,7 @@ class FifoKind(ReplayableKind):
         held = consumer.unacked
         runs = engine.release(consumer, queue, ranges)
         count = held - consumer.unacked
-        queue.book(_AUTO_ACKED if consumer.no_ack else _ACKED, count, runs)
+        queue.count_exit(_AUTO_ACKED if consumer.no_ack else _ACKED, count, runs)
         engine.settled[queue.uid] += count
         if runs and (queue.keeps_acked or self.kept_ms):
             self.keep(queue, runs, engine.now)

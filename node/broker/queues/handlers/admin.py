@@ -29,7 +29,7 @@ STEP_QUEUES_MAX = 64
 def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     request_id, uid, config = decode_create_queue(data, body, end)
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
-    if uid not in engine.queues and uid not in engine.expired and uid not in engine.departed:
+    if uid not in engine.queues and uid not in engine.expired and uid not in engine.moved_away_uids:
         config = config.with_arguments(config.arguments, engine.version)
         created = Queue(uid, config, kind_for(config.settings), engine.version >= Behaviour.RELEASE_0_4)
         if uid in engine.ended:  # its deletion has not reached the metadata
@@ -212,4 +212,4 @@ def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
 
 def _absence(engine: Engine, uid: int) -> Rejection:
     """For the requests whose senders answer NO_QUEUE by deleting the queue from the metadata."""
-    return Rejection.MOVED if uid in engine.departed else Rejection.NO_QUEUE
+    return Rejection.MOVED if uid in engine.moved_away_uids else Rejection.NO_QUEUE

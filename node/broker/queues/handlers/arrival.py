@@ -80,12 +80,12 @@ def answer(
         taken, effects = engine.inbox.receive(uids, data, command_offset, options)
         engine.effects.items += effects
         missing -= taken
-    if missing and not engine.departed.isdisjoint(uids):
+    if missing and not engine.moved_away_uids.isdisjoint(uids):
         engine.has_refused = True
         if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
             engine.effects.reply(meta, request_id, Rejection.MOVED)
         else:
-            moved = [(0, count - 1, uid, False) for uid in uids if uid in engine.departed]
+            moved = [(0, count - 1, uid, False) for uid in uids if uid in engine.moved_away_uids]
             engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, moved))
     elif rejected or meta.origin in engine.effects.unreported_overflows:
         engine.has_refused = True

@@ -216,7 +216,7 @@ def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: 
     indexes = sorted({index for index, _ in by_command})
     first, last, stored_bytes = indexes[0], indexes[-1], queue.stored_bytes
     step = Rewrite(recompute, first, last, _floors(queue, first))
-    for front in queue.fronts:
+    for front in queue.ready_sources:
         front.rewrite(step)
     queue.ready_bytes += queue.stored_bytes - stored_bytes
     for due, run in sorted(queue.delayed.take_of(indexes, may_match=step.may_change)):

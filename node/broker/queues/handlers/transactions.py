@@ -34,7 +34,7 @@ def prepare(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         found = engine.consumers.by_key.get((meta.origin, number))
         if found is not None and 0 < found[0].first_held(delivery_id) == delivery_id:
             held.append((*found, delivery_id))
-        elif uid in engine.queues or uid in engine.departed:
+        elif uid in engine.queues or uid in engine.moved_away_uids:
             engine.effects.reply(meta, request_id, Rejection.TAKEN_BACK)
             raise ConditionFailed(size_bytes)
     settled: set[tuple[int, ...]] = set()

@@ -1,6 +1,6 @@
 """x-message-deduplication: a message is dropped while another with its x-deduplication-header is in the queue.
 
-A message takes its id when it is admitted or backfilled, and `Queue.book` frees it. A replayed message has none.
+A message takes its id when it is admitted or backfilled, and `Queue.count_exit` frees it. A replayed message has none.
 """
 
 from collections.abc import Iterator, Sequence

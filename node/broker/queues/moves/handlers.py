@@ -110,7 +110,9 @@ def import_copy(states: MoveStates, _origin: int, uid: int, move: int, rest: byt
     engine, token, copy = states.engine, decode_one(rest, 0, len(rest)), states.incoming.by_uid.get(uid)
     if move <= states.get(uid).move or copy is None or copy.head.token != token:
         return
-    if (queue := (yield from import_rows(uid, copy.rows, copy.loose, copy.ids, copy.unique_ids))) is not None:
+    if (
+        queue := (yield from import_rows(uid, copy.rows, copy.unpacked_rows, copy.ids, copy.unique_ids))
+    ) is not None:
         runs = queue.unpacked_runs()
         for start in range(0, len(runs), BLOCK_RUNS):
             engine.refcounts.add(runs[start : start + BLOCK_RUNS])

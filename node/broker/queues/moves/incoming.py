@@ -54,14 +54,14 @@ class IncomingCopy:
 
     Args:
         rows: all but the names of a stream, which are in the tables of `names`.
-        loose: by key, the decoded rows of held and returned runs.
+        unpacked_rows: by key, the decoded rows of held and returned runs.
         ids: the rows of deduplication ids, indexed ahead. That is local to a replica.
     """
 
     head: Head = field(default_factory=Head)
     places: PlaceTable = field(default_factory=PlaceTable)
     rows: dict[bytes, bytes] = field(default_factory=dict)
-    loose: dict[bytes, list[Any]] = field(default_factory=dict)
+    unpacked_rows: dict[bytes, list[Any]] = field(default_factory=dict)
     ids: DigestLog = field(default_factory=DigestLog)
     unique_ids: UniqueIds = field(default_factory=UniqueIds)
     names: StreamKind = field(default_factory=StreamKind)
@@ -111,11 +111,11 @@ class IncomingCopies:
                 copy.names.read_row(key, value)
         elif value is None:
             copy.rows.pop(key, None)
-            copy.loose.pop(key, None)
+            copy.unpacked_rows.pop(key, None)
         else:
             copy.rows[key] = value
             if rows.is_unpacked(key):
-                copy.loose[key] = rows.decode_unpacked(key, value)
+                copy.unpacked_rows[key] = rows.decode_unpacked(key, value)
 
     def drop_rows(self, uid: int) -> Steps[None]:
         copy = self.by_uid[uid]

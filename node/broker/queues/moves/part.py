@@ -58,7 +58,7 @@ class MovePart(ShardPart):
 
     def restore(self, _version: int, rows: StoredRows) -> Steps[None]:
         self.state = MoveStates(self._engine)
-        self._engine.departed.clear()
+        self._engine.moved_away_uids.clear()
         for key, value in sorted(rows):
             yield
             if key.startswith(incoming.PREFIX):

@@ -44,7 +44,7 @@ class MoveStates:
 
     `vacated_bytes` counts what has left with queues since this state was loaded. It is not replicated.
 
-    Invariant: `Engine.departed` has the uids of the sealed states, and `Engine.sealed` no others.
+    Invariant: `Engine.moved_away_uids` has the uids of the sealed states, and `Engine.sealed` no others.
     """
 
     __slots__ = ("by_uid", "dirty", "engine", "incoming", "vacated_bytes")
@@ -62,9 +62,9 @@ class MoveStates:
     def put(self, uid: int, state: MoveState) -> None:
         self.by_uid[uid] = state
         if state.stage is Stage.SEALED:
-            self.engine.departed.add(uid)
+            self.engine.moved_away_uids.add(uid)
         else:
-            self.engine.departed.discard(uid)
+            self.engine.moved_away_uids.discard(uid)
             self.drop_sealed(uid)
         self.dirty.add(uid)
 
@@ -78,7 +78,7 @@ class MoveStates:
 
     def drop(self, uid: int) -> None:
         self.drop_sealed(uid)
-        self.engine.departed.discard(uid)
+        self.engine.moved_away_uids.discard(uid)
         if self.by_uid.pop(uid, None) is not None:
             self.dirty.add(uid)
 

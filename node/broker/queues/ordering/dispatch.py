@@ -130,7 +130,7 @@ def _park_all(queue: Queue, order: FairOrder, count_max: int) -> int:
     count = 0
     while count < count_max and (lane := selection.lane_to_park(queue, order)):
         room = max(order.parked.by_key.room(selection.PARKED_KEYS_MAX, count_max - count), 1)
-        runs = [] if order.rekeying else lane.take_stretch(room)
+        runs = [] if order.rekeying else lane.take_adjacent(room)
         while order.rekeying and room and selection.next_keyed(queue, order, lane):
             runs.append(lane.take_new(room))
             room -= runs[-1][COUNT]
@@ -173,7 +173,7 @@ def _take_head(queue: Queue, schedule: Schedule, count: int, now: int, expired: 
         returned = [lane for lane in queue.in_order if lane.returned and schedule.order.is_ordered]
         runs.append(queue.take_from(returned[0] if returned else queue.top(), count))
         count -= runs[-1][COUNT]
-    runs += queue.take_stretch(queue.base, count)
+    runs += queue.take_adjacent(queue.base, count)
     expired += [run for run in runs if run[TRAITS][EXPIRES_AT] and has_expired(run, now)]
     if expired:
         runs = [run for run in runs if not has_expired(run, now)]

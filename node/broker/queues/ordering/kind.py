@@ -202,4 +202,4 @@ def reschedule(queue: Queue, before: Settings, now: int, version: int, *, has_me
         new.count_keys(queue, now)
     else:
         queue.kind = FifoKind(old)
-    queue.list_fronts()
+    queue.refresh_ready_sources()

@@ -283,7 +283,7 @@ class Lane:
         self.pack()
         self.head, self.is_head_taken = self.end, True
         blocks, count = list(self.packed), len(self.packed)
-        for at in reversed(step.among(self.blocks())):
+        for at in reversed(step.affected_blocks(self.blocks())):
             number, block = blocks[at]
             changed = step.apply(block)
             if isinstance(changed, bytes):
@@ -301,10 +301,10 @@ class Lane:
                 blocks[at] = (blocks[at - 1][0] + 1, blocks[at][1])
         self.packed = blocks
 
-    def stretch_count(self, count_max: int, expiry_min: int) -> int:
-        """Return the number of messages in the next stretch, which ends before one that expires before `expiry_min`.
+    def adjacent_count(self, count_max: int, expiry_min: int) -> int:
+        """Return the number of messages in the next adjacent runs, up to one that expires before `expiry_min`.
 
-        A stretch is runs that follow each other in one command: only their traits keep them apart. The next run must
+        Adjacent runs follow each other in one command: only their traits keep them apart. The next run must
         be one that was never delivered. Counting stops at the first run that reaches `count_max`.
         """
         runs = self.runs() if self.packed else iter(self.ready)
@@ -322,8 +322,8 @@ class Lane:
             count += run[COUNT]
         return count
 
-    def take_stretch(self, count: int) -> list[Run]:
-        """Remove and return up to `count` of the messages that were never delivered, such as those of a stretch."""
+    def take_adjacent(self, count: int) -> list[Run]:
+        """Remove and return up to `count` of the messages that were never delivered, such as those of adjacent runs."""
         runs: list[Run] = []
         while count and (self.ready or self.packed):
             if not self.ready:

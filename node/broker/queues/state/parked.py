@@ -159,7 +159,7 @@ class ParkedRuns:
         """Like `Lane.rewrite`. The runs keep their positions, and must keep their keys."""
         self._tail = {slot: step.change(run)[0] for slot, run in self._tail.items()}
         numbers = list(self.packed)
-        for at in step.among(self.blocks()):
+        for at in step.affected_blocks(self.blocks()):
             runs, slots = self.packed[numbers[at]]
             changed = step.apply(runs)
             assert isinstance(changed, bytes), "a run of one message is not cut"

@@ -67,7 +67,7 @@ class Queue(CountedByOwner):
 
     Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
 
-    Whatever leaves the queue or its outbox passes `book`. Runs that nothing needs any more go to `gone` or
+    Whatever leaves the queue or its outbox passes `count_exit`. Runs that nothing needs any more go to `gone` or
     `gone_blocks`, from where the engine releases them.
 
     Most queues are idle, so they share the parts that they do not use: see `unused`, and methods like `own_outbox`.
@@ -88,7 +88,8 @@ class Queue(CountedByOwner):
     base: Lane = field(init=False)  # the lane of priority 0; most queues have no other
     by_priority: dict[int, Lane] = EMPTY_DICT  # the other lanes
     in_order: Sequence[Lane] = ()  # all lanes, highest priority first
-    fronts: Sequence[Lane | ParkedRuns] = ()  # all places of ready messages: `in_order`, and the parked ones
+    # All places of ready messages: `in_order`, and the parked ones.
+    ready_sources: Sequence[Lane | ParkedRuns] = ()
     ready_count: int = 0  # messages in all of them
     ready_bytes: int = 0  # bytes of their bodies; see `Traits`
     stored_bytes: int = 0  # bytes of all bodies that the queue still needs, as far as it has counted them
@@ -121,9 +122,9 @@ class Queue(CountedByOwner):
 
     def __post_init__(self) -> None:
         self.base = Lane(0)
-        self.fronts = self.in_order = (self.base,)
+        self.ready_sources = self.in_order = (self.base,)
         if self.kind.parked:
-            self.list_fronts()
+            self.refresh_ready_sources()
         self.use(self.config)
 
     def use(self, config: QueueConfig) -> None:
@@ -141,9 +142,9 @@ class Queue(CountedByOwner):
         if self.by_priority:
             self._sort_lanes()
 
-    def list_fronts(self) -> None:
+    def refresh_ready_sources(self) -> None:
         """Call this when the lanes or the kind have changed."""
-        self.fronts = [*self.kind.parked, *self.in_order] if self.kind.parked else self.in_order
+        self.ready_sources = [*self.kind.parked, *self.in_order] if self.kind.parked else self.in_order
 
     # --- parts that exist only while they are used ---
 
@@ -192,7 +193,7 @@ class Queue(CountedByOwner):
     def open_books(self, now: int) -> None:
         self.books = Books(max(now, 1), self.held_count, self.outbox.message_count)
 
-    def book(
+    def count_exit(
         self,
         reason: Exit,
         count: int,
@@ -234,7 +235,7 @@ class Queue(CountedByOwner):
 
     def drop(self, runs: list[Run], reason: Exit) -> None:
         """Dispose of runs that were taken from their place."""
-        self.book(reason, sum(map(count_of, runs)), runs)
+        self.count_exit(reason, sum(map(count_of, runs)), runs)
         self.gone += runs
 
     def drop_blocks(self, blocks: Sequence[bytes], size_bytes: int) -> None:
@@ -249,9 +250,9 @@ class Queue(CountedByOwner):
             runs += self._delivered_runs()
         elif (history := self.kind.history) is not None:
             runs, blocks = runs + history.unpacked_runs(), blocks + history.blocks()
-        self.book(Exit.DELETED, self.held_count, runs, blocks)
+        self.count_exit(Exit.DELETED, self.held_count, runs, blocks)
         outbox = self.outbox
-        self.book(
+        self.count_exit(
             Exit.ABANDONED, outbox.message_count, outbox.unpacked_runs(), [each for _, each in outbox.blocks]
         )
 
@@ -276,7 +277,7 @@ class Queue(CountedByOwner):
             [self.base, *self.by_priority.values()], key=lambda each: -self.urgency(each.priority)
         )
         self.is_plain_fifo = False
-        self.list_fronts()
+        self.refresh_ready_sources()
 
     def urgency(self, priority: int) -> int:
         """Orders the lanes. It is negative for those below `base`; see node/broker/priorities.py."""
@@ -321,8 +322,8 @@ class Queue(CountedByOwner):
         """Remove and return the next run, or its first `limit` (>= 1) messages. The queue must not be empty."""
         return self.take_from(self.top(), limit)
 
-    def take_stretch(self, lane: Lane, count: int) -> list[Run]:
-        runs = lane.take_stretch(count)
+    def take_adjacent(self, lane: Lane, count: int) -> list[Run]:
+        runs = lane.take_adjacent(count)
         self.ready_count -= count
         if self.ready_bytes:
             self.ready_bytes -= size_of(runs)
@@ -337,12 +338,12 @@ class Queue(CountedByOwner):
         return run
 
     def drop_ready(self) -> None:
-        runs = [run for lane in self.fronts for run in lane.unpacked_runs()]
-        blocks = [block for lane in self.fronts for block in lane.blocks()]
-        self.book(Exit.PURGED, self.ready_count, runs, blocks)
+        runs = [run for lane in self.ready_sources for run in lane.unpacked_runs()]
+        blocks = [block for lane in self.ready_sources for block in lane.blocks()]
+        self.count_exit(Exit.PURGED, self.ready_count, runs, blocks)
         self.gone += runs
         self.drop_blocks(blocks, self.ready_bytes - size_of(runs))
-        for lane in self.fronts:
+        for lane in self.ready_sources:
             lane.clear()
         self.ready_count = self.ready_bytes = 0
 
@@ -365,12 +366,12 @@ class Queue(CountedByOwner):
 
     def _queued_runs(self) -> list[Run]:
         """The ready and the delayed ones that are not packed."""
-        return [run for lane in self.fronts for run in lane.unpacked_runs()] + [
+        return [run for lane in self.ready_sources for run in lane.unpacked_runs()] + [
             run for _, run in self.delayed.fresh
         ]
 
     def _queued_blocks(self) -> Iterator[bytes]:
-        for lane in self.fronts:
+        for lane in self.ready_sources:
             yield from lane.blocks()
         for remainder in self.delayed.blocks.values():
             yield remainder.as_block()
@@ -509,7 +510,7 @@ class Queue(CountedByOwner):
         Args:
             is_served: all consumers were served. So messages that expire at `now` are discarded too.
         """
-        for lane in self.fronts if self.ready_count else ():
+        for lane in self.ready_sources if self.ready_count else ():
             expired: list[Run] = []
             blocks: list[bytes] = []
             count = 0
@@ -525,7 +526,7 @@ class Queue(CountedByOwner):
                     break
                 expired.append(self.take_from(lane, run[COUNT]))
             if blocks:
-                self.book(Exit.EXPIRED, count, (), blocks, is_sent=self.settings.dead_letters)
+                self.count_exit(Exit.EXPIRED, count, (), blocks, is_sent=self.settings.dead_letters)
             if expired:
                 self.dead_letter(expired, DeathReason.EXPIRED, now)
 
@@ -572,7 +573,7 @@ class Queue(CountedByOwner):
                 excess = max(excess, -(-excess_bytes // size) if size else run[COUNT])
             dropped.append(self.take_from(lane, excess))
         if blocks:
-            self.book(Exit.MAXLEN, count, (), blocks, is_sent=settings.dead_letters)
+            self.count_exit(Exit.MAXLEN, count, (), blocks, is_sent=settings.dead_letters)
         if dropped:
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
 
@@ -584,7 +585,7 @@ class Queue(CountedByOwner):
     def _oldest_front(self) -> Lane | ParkedRuns:
         """The parked messages stand between the returned ones and the rest."""
         returned = [lane for lane in self.in_order if lane.returned]
-        return returned[0] if returned else next(front for front in self.fronts if not front.is_empty)
+        return returned[0] if returned else next(front for front in self.ready_sources if not front.is_empty)
 
     def capacity(self, size: int) -> int:
         """Return how many more messages of `size` bytes the limits of the queue allow."""
@@ -624,13 +625,13 @@ class Queue(CountedByOwner):
 
     def send(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
         """Put runs into the outbox; see `DeadLetter` for `target`."""
-        self.book(_EXITS[reason], sum(map(count_of, runs)), runs, is_sent=True)
+        self.count_exit(_EXITS[reason], sum(map(count_of, runs)), runs, is_sent=True)
         self._append_to_outbox(runs, reason, target, now)
 
     def refuse(self, run: Run, now: int, *, is_kept_by_sender: bool, is_dead_letter: bool) -> None:
         """Dispose of a new run for which there is no room."""
         if self.settings.dead_letters_rejected and self.settings.dead_letters and not is_kept_by_sender:
-            self.book(Exit.REFUSED, run[COUNT], (run,), is_sent=True)
+            self.count_exit(Exit.REFUSED, run[COUNT], (run,), is_sent=True)
             self._append_to_outbox([run], DeathReason.MAXLEN, 0, now)
         else:
             self.drop([run], Exit.SENT_BACK if is_kept_by_sender or is_dead_letter else Exit.REFUSED)
@@ -666,7 +667,7 @@ class Queue(CountedByOwner):
         dead_letters = self.outbox
         while dead_letters.run_count and not self.settings.dead_letters:
             if self.is_in_blocks and (block := dead_letters.take_untargeted_block()) is not None:
-                self.book(Exit.ABANDONED, packed.message_count(block), (), (block,))
+                self.count_exit(Exit.ABANDONED, packed.message_count(block), (), (block,))
                 self.drop_blocks((block,), packed.size_of(block))
                 continue
             first, dead_letter = dead_letters.peek()
@@ -685,7 +686,7 @@ class Queue(CountedByOwner):
     def next_due(self) -> int:
         """Return when time will change something here, 0: never. The answer is in the past if work was deferred."""
         due = self.delayed.next_due() if self.delayed.count else 0
-        for lane in self.fronts:
+        for lane in self.ready_sources:
             run = lane.next_run()
             expires_at = run[TRAITS][EXPIRES_AT] if run is not None else 0
             if expires_at and not 0 < due < expires_at and expires_at not in RANKED:

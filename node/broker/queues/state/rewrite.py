@@ -52,7 +52,7 @@ class Rewrite(NamedTuple):
     def may_change(self, block: bytes) -> bool:
         return self.floors.get(block, 0) <= self.last
 
-    def among(self, blocks: Iterable[bytes]) -> list[int]:
+    def affected_blocks(self, blocks: Iterable[bytes]) -> list[int]:
         """Return the positions of the blocks that it may change."""
         floors, last = self.floors, self.last
         return [at for at, block in enumerate(blocks) if floors.get(block, 0) <= last]

@@ -113,4 +113,4 @@ def _begin_incarnation(queue: Queue, stream: Stream, engine: Engine) -> None:
 def _add(stream: Stream, run: Run, now: int, size_bytes: int, *, is_even: bool, head_bytes: int) -> None:
     head_bytes *= run[COUNT]
     stream.history.append(run, now, size_bytes, is_even=is_even, head_bytes=head_bytes)
-    stream.unweighed -= merging.weight(run[COUNT], size_bytes)
+    stream.until_merge_check -= merging.weight(run[COUNT], size_bytes)

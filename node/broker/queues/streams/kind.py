@@ -29,7 +29,7 @@ from node.broker.version import Behaviour
 from node.sizes import PAIR_BYTES, Holder, Sizes
 
 _MERGE_STATE_LAYOUT: Final = struct.Struct(">Qq?")
-"""In the head of the history: `merged_end`, `unweighed`, `is_merge_due`. The incarnations follow."""
+"""In the head of the history: `merged_end`, `until_merge_check`, `is_merge_due`. The incarnations follow."""
 _OFFSET_VALUE: Final = struct.Struct(">QQ")
 _PUBLISHING_ID_VALUE: Final = struct.Struct(">?QQ")  # whether there is an id, and a `LastPublished`
 STREAM_BYTES = 2_300
@@ -113,7 +113,7 @@ class StreamKind(Kind[Queue, Engine]):
         ):
             overtaking.advance(queue, stream, engine.effects)
             engine.retimed[uid] = None
-        if history.start > stream.merged_end if stream.is_merge_due else stream.unweighed < 0:
+        if history.start > stream.merged_end if stream.is_merge_due else stream.until_merge_check < 0:
             merging.plan(stream)
         if stream.is_merge_due:
             engine.to_merge[uid] = None
@@ -187,12 +187,14 @@ class StreamKind(Kind[Queue, Engine]):
 
     def history_head(self) -> tuple[tuple[int, int], bytes]:
         stream = self.stream
-        rest = _MERGE_STATE_LAYOUT.pack(stream.merged_end, stream.unweighed, stream.is_merge_due)
+        rest = _MERGE_STATE_LAYOUT.pack(stream.merged_end, stream.until_merge_check, stream.is_merge_due)
         return (stream.overtaken_end, stream.overtaken_ts), rest + incarnations.pack(stream.incarnations)
 
     def read_history_head(self, queue: Queue, extension: tuple[int, int], rest: bytes) -> None:
         stream = self.stream
-        stream.merged_end, stream.unweighed, stream.is_merge_due = _MERGE_STATE_LAYOUT.unpack_from(rest)
+        stream.merged_end, stream.until_merge_check, stream.is_merge_due = _MERGE_STATE_LAYOUT.unpack_from(
+            rest
+        )
         stream.restore_incarnations(incarnations.unpack(rest[_MERGE_STATE_LAYOUT.size :]))
         stream.overtaken_end, stream.overtaken_ts = extension
         queue.is_timed = queue.is_timed or stream.overtaken_ts > 0

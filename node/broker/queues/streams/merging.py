@@ -42,13 +42,13 @@ def next_window(stream: Stream) -> tuple[list[Extent], int]:
 
 
 def plan(stream: Stream) -> None:
-    """Pass the windows that need no merging. Call this when `unweighed` is negative, or a merge has ended."""
+    """Pass the windows that need no merging. Call this when `until_merge_check` is negative, or a merge has ended."""
     stream.is_merge_due = False
     while not stream.is_merge_due:
-        window, stream.unweighed = next_window(stream)
-        if stream.unweighed >= 0:
+        window, stream.until_merge_check = next_window(stream)
+        if stream.until_merge_check >= 0:
             # Retention may keep a window almost full for ever. It must not be weighed again for each message.
-            stream.unweighed = max(stream.unweighed, WINDOW_WEIGHT // 8)
+            stream.until_merge_check = max(stream.until_merge_check, WINDOW_WEIGHT // 8)
             return
         stream.is_merge_due = len({extent.run[: OFFSET + 1] for extent in window}) >= COMMANDS_MIN
         stream.merged_end = window[0].start if stream.is_merge_due else window[-1].end

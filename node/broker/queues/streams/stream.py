@@ -44,7 +44,7 @@ class Stream(CountedByOwner):
         publishers_by_age: their times and names as of `sorted_ts`, the oldest last. Only `legacy.name_limits` has them.
         answers_due: by the name of a group, the `due_ts` of the member that is asked. It follows from the members.
         merged_end: the extents before this offset are merged, or need no merging.
-        unweighed: how much more the stream may take before it looks for something to merge; see `merging`.
+        until_merge_check: how much more the stream may take before it looks for something to merge; see `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
         overtaken_end, overtaken_ts: at this time, readers lose the messages before this offset. 0: they have.
         incarnations: those of its group in which it has taken messages, each with its first offset. If all disks go
@@ -61,7 +61,7 @@ class Stream(CountedByOwner):
     sorted_ts: int | None = None
     answers_due: dict[bytes, int] = field(default_factory=dict)
     merged_end: int = 0
-    unweighed: int = 0
+    until_merge_check: int = 0
     is_merge_due: bool = False
     overtaken_end: int = 0
     overtaken_ts: int = 0

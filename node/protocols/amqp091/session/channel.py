@@ -185,7 +185,7 @@ class AmqpChannel(ClientChannel):
             self.fail(error)
             return
         self.session.context.consumers.submit_settlements(consumer.group)
-        self.session.node.submit(consumer.group, consumer.detaching(0))
+        self.session.node.submit(consumer.group, consumer.detach_commands(0))
         self.cancelled(consumer)
 
     def cancelled(self, consumer: ClientConsumer) -> None:

@@ -107,7 +107,7 @@ class ConsumingLink(LinkChannel):
             if self._cancelled_consumer is not None:
                 self._lose_deliveries(self._cancelled_consumer)
         elif isinstance(method, Work):
-            self.run(method.attend(self))
+            self.run(method.await_discharge(self))
         else:
             self.run(self._after_cancel(method))
 

@@ -63,7 +63,7 @@ class CoordinatingLink(LinkChannel):
             self.handle(Request(self.wire, _Answer(event.seq, p.Declared(event.txn.id))))
         else:
             work = event.txn.work
-            work.summon()
+            work.on_discharge()
             self.handle(Request(self.wire, _Discharge(event.seq, work, event.verb is Verb.COMMIT)))
 
     def execute(self, method: _Answer | _Discharge, /) -> None:

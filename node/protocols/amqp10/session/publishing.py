@@ -149,7 +149,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
             case _Malformed(seq, outcome):
                 self._refuse(seq, seq, outcome)
             case Work():
-                self.run(method.attend(self))
+                self.run(method.await_discharge(self))
             case _Declare(path, last_seq):
                 self.run(self._declare(path, last_seq))
             case AmqpError():

@@ -43,7 +43,7 @@ class Wakeups:
 class Work(Transaction):
     """Whatever fails in it makes it rollback-only, and ends no link: the commit is then refused.
 
-    As the method of a `Request`, it asks a link to run `attend`.
+    As the method of a `Request`, it asks a link to run `await_discharge`.
     """
 
     __slots__ = ("_absent", "_ended", "_gathered", "_is_over", "_links", "_receivers", "_wakeups", "txn")
@@ -123,13 +123,13 @@ class Work(Transaction):
 
     # The discharge
 
-    def summon(self) -> None:
+    def on_discharge(self) -> None:
         """Call this when the discharge arrives, before any later event."""
         self._absent = dict.fromkeys(self._links)
         for link in list(self._links):
             link.handle(Request(link.wire, self))
 
-    def attend(self, link: LinkChannel) -> Script:
+    def await_discharge(self, link: LinkChannel) -> Script:
         self._arrive(link)
         if not self._is_over:
             yield from link.wait(self._ended)

@@ -215,7 +215,7 @@ def _open_session(
     stored_user = session.user if session.grant is None else None
     is_external = session.grant is not None and session.kind is not LINK
     vhost_uid = session.node.metadata.vhosts.uid_of(vhost)
-    opening = session.context.cohorts.ask(
+    opening = session.context.batcher.ask(
         task,
         session.home,
         mqtt_commands.open_session,
@@ -273,4 +273,4 @@ def end_connection(session: MqttClient, first_unsent: int) -> None:
     command = mqtt_commands.end_connection(
         0, session.id, uid, has_will=session.has_will, expiry_s=session.expiry_s, first_unsent=first_unsent
     )
-    session.node.submit(session.home, command, is_deferred=session.context.cohorts.is_crowded)
+    session.node.submit(session.home, command, is_deferred=session.context.batcher.is_crowded)

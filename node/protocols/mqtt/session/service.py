@@ -23,7 +23,7 @@ from node.session.context import SessionContext
 from node.session.frontend import Frontend
 from node.session.pending_requests import Script, Signal, Task
 from node.session.service import Service
-from node.session.topology.cohorts import RequestBatcher
+from node.session.topology.request_batcher import RequestBatcher
 from node.session.worker import Worker
 
 SESSION_DELETED: Final = "an operator has deleted the session"
@@ -56,8 +56,8 @@ class SessionOwner(Protocol):
 class RetainedReads:
     """Lets the reads of retained messages take turns, when very many clients subscribe at once."""
 
-    def __init__(self, cohorts: RequestBatcher) -> None:
-        self._request_batcher = cohorts
+    def __init__(self, batcher: RequestBatcher) -> None:
+        self._request_batcher = batcher
         self._in_flight = 0
         self._answered = Signal()
 
@@ -135,7 +135,7 @@ class MqttService(Service):
         self.subscription_count = 0
         self.interest = Interest(context)
         self.fan_out = FanOut(context, self.counters)
-        self.retained_reads = RetainedReads(context.cohorts)
+        self.retained_reads = RetainedReads(context.batcher)
         self.queue_expiry = QueueExpiry(context)
         self.system_metrics = SystemMetrics(context, self.sessions.values())
         self.queue_arguments = {"x-max-length": options.session_messages_max}

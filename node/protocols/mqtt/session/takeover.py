@@ -56,7 +56,7 @@ def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator
 
 def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, object]:
     successions, attempts = session.context.successions, 0
-    with successions.arriving(session.id) as newcomer:
+    with successions.register_newcomer(session.id) as newcomer:
         while True:
             if newcomer.is_predecessor_alive and session.has_hung_up:
                 return Rejection.PRECEDED

@@ -149,7 +149,7 @@ class Connection(ProtocolConnection[Event]):
                 error = PreconditionFailed(
                     "a queue has refused the message: it is full, or cannot be reached"
                 )
-                self.blame(error, min(wanting))
+                self.set_closing_error(error, min(wanting))
         self.send(self.receipts.done(ranges, self.agreement.version))
 
     def refuse(self, error: AmqpError, seq: int) -> None:
@@ -162,7 +162,7 @@ class Connection(ProtocolConnection[Event]):
     def is_failing(self) -> bool:
         return self._error is not None
 
-    def blame(self, error: AmqpError, seq: int) -> None:
+    def set_closing_error(self, error: AmqpError, seq: int) -> None:
         """Set the error for `finish`: that of the first frame from `seq` on which gets no answer. The earliest wins."""
         if self._error is None or (seq and not 0 < self._last_seq <= seq):
             self._error, self._last_seq = error, seq

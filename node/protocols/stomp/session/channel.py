@@ -74,7 +74,7 @@ class StompChannel(ClientChannel):
         self.leave = leave
         self.bound_tags: set[str] = set()
         self.transactions: dict[bytes, Transaction] = {}
-        self._seq = 0  # of the running event, for `Connection.blame`
+        self._seq = 0  # of the running event, for `Connection.set_closing_error`
         self._receipt_bytes = 0
         self._declared_destinations: set[bytes] = set()  # the destinations of its SENDs that name a queue
 
@@ -170,7 +170,7 @@ class StompChannel(ClientChannel):
         elif self.is_silenced or self.is_busy or isinstance(error, InternalError):  # busy: a timeout
             self.session.fail(error)
         else:
-            self.wire.blame(error, self._seq)
+            self.wire.set_closing_error(error, self._seq)
             self.leave()
 
     def _subject(self) -> str:
@@ -214,7 +214,7 @@ class StompChannel(ClientChannel):
     def _end_forbidden(self, consumer: ClientConsumer, error: AmqpError) -> None:
         consumer.suspend()
         if not self.wire.is_leaving:
-            self.wire.blame(error, 0)
+            self.wire.set_closing_error(error, 0)
             self.leave()
 
     def cancelled(self, consumer: ClientConsumer) -> None:
@@ -226,7 +226,7 @@ class StompChannel(ClientChannel):
         )
         subscription_id = self.subscriptions.by_prefix[consumer.head].id
         if not self.wire.is_leaving:
-            self.wire.blame(StompError("Server cancelled subscription", text, subscription_id), 0)
+            self.wire.set_closing_error(StompError("Server cancelled subscription", text, subscription_id), 0)
             self.leave()
 
 

@@ -64,7 +64,7 @@ class RequestChannel(StreamChannel):
     def add(self, request: ExecutableRequest | RequestBarrier) -> None:
         self.handle(Request(self.wire, request))
 
-    def passage(self) -> RequestBarrier:
+    def add_barrier(self) -> RequestBarrier:
         """For another channel, which must wait for the requests that have come so far."""
         self.add(passage := RequestBarrier())
         return passage

@@ -145,7 +145,7 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
         assert requests is not None
         self.charge(charge.size_bytes)  # a client can open and close any number of them while they wait
         try:
-            yield from requests.passage().awaited_by(channel)
+            yield from requests.add_barrier().awaited_by(channel)
             if refusal := (yield from self.context.memory.admit(channel, charge)):
                 raise ResourceError(refusal)
             channel.is_charged = True

@@ -87,7 +87,7 @@ class SubscriptionChannel(StreamChannel):
     def follow(self, requests: RequestChannel) -> None:
         """Its later events, and so its end, wait for what `requests` has now."""
         if self._is_member:
-            self.handle(Request(self.wire, requests.passage()))
+            self.handle(Request(self.wire, requests.add_barrier()))
 
     def _execute(self, request: CreditGranted | UpdateAnswered | RequestBarrier) -> None:
         assert self.reader is not None, "requests wait for `begin`"

@@ -10,7 +10,7 @@ from cluster.replication.origin import HELD_TICKS_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.queues.commands import sync_point
 from node.broker.version import Behaviour
-from node.session.topology import cohorts
+from node.session.topology import request_batcher
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.protocols.mqtt.session.test_succession import holding_back, home_of
@@ -67,7 +67,7 @@ def test_first_suback_waits_for_the_attach(fleet: Fleet) -> None:
 
 
 def test_devices_that_trickle_in_during_a_round_share_the_next(wide: Fleet) -> None:
-    slow, group = range(1, cohorts.BATCHING_REQUESTS_MIN), wide.cores[1].host.groups[SHARDS]
+    slow, group = range(1, request_batcher.BATCHING_REQUESTS_MIN), wide.cores[1].host.groups[SHARDS]
     before = group.pipeline.next_seq
     with holding_back(wide, 1, *slow):
         devices = arrive(wide, names_at(wide, slow))
@@ -84,7 +84,7 @@ def test_shards_that_do_not_answer_are_awaited_only_once(wide: Fleet, stuck: int
     names = names_at(wide, range(1, stuck + 1), 15)
     with holding_back(wide, 1, *range(1, stuck + 1)):
         arrive(wide, names[::3])
-        wide.wait(2 * (cohorts.ROUND_MS_MAX + TICK_MS))  # the first few were a cohort of their own
+        wide.wait(2 * (request_batcher.ROUND_MS_MAX + TICK_MS))  # the first few were a batch of their own
         for number, name in enumerate(names_at(wide, [SHARDS], 2), 1):
             arrive(wide, names[number::3])
             wide.wait(10)
@@ -106,8 +106,8 @@ def test_held_command_leaves_by_itself_and_delays_no_other(wide: Fleet, has_ack:
     assert not pipeline.has_gathered
 
 
-def test_crowd_of_many_cohorts_subscribes_and_returns(wide: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(cohorts, "BATCH_REQUESTS_MAX", 7)
+def test_crowd_of_many_batches_subscribes_and_returns(wide: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(request_batcher, "BATCH_REQUESTS_MAX", 7)
     publisher, names = wide.connect(node=2), names_at(wide, range(1, SHARDS + 1), 5)
     publisher.publish("t", b"retained", qos=1, retain=True)
     devices = arrive(wide, names)

@@ -9,7 +9,7 @@ from cluster.types import METADATA_GROUP
 from node.limits import RELEASE_TIMEOUT_MS
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
-from node.session.topology.cohorts import ROUND_MS_MAX
+from node.session.topology.request_batcher import ROUND_MS_MAX
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import KEPT, Device, Fleet, kinds

@@ -5,7 +5,7 @@ import pytest
 from node.broker.queues import stream_timelines
 from node.broker.queues.streams import merging
 from node.protocols.amqp10.wire.sections import Message, data_body, encode_message
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from tests.contract.broker import Broker
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
@@ -16,13 +16,13 @@ def traced(number: int) -> bytes:
     return encode_message(Message(application_properties={"traceparent": parent}, body=data_body(b"x")))
 
 
-def exported(broker: Broker, node: int = 1) -> list[Note]:
-    notes: list[Note] = []
+def exported(broker: Broker, node: int = 1) -> list[TraceNote]:
+    notes: list[TraceNote] = []
     broker.cores[node].frontend.context.tracer.subscribe(notes.append, 1)
     return notes
 
 
-def spans(notes: list[Note]) -> list[tuple[int, str, str]]:
+def spans(notes: list[TraceNote]) -> list[tuple[int, str, str]]:
     return [(int(each.ids.trace_id, 16), each.span.kind, each.event) for each in notes if each.span]
 
 

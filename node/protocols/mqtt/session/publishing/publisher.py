@@ -216,7 +216,7 @@ class Publishing:
                 continue
             session.service.counters.forbidden += len(run.payloads)
             read = partial(pack_records, run.header, run.payloads)
-            session.context.publish_notes.dropped(session, EXCHANGE, len(run.payloads), read, str(error))
+            session.context.publish_tracer.dropped(session, EXCHANGE, len(run.payloads), read, str(error))
             if (
                 refusal := refusal_of(session, error)
             ).is_temporary:  # nobody has forbidden it: it must come again
@@ -405,7 +405,7 @@ class Publishing:
         else:
             self.traffic.drop_unroutable += len(run.payloads)
             read = partial(pack_records, header, run.payloads)
-            session.context.publish_notes.dropped(session, EXCHANGE, len(run.payloads), read)
+            session.context.publish_tracer.dropped(session, EXCHANGE, len(run.payloads), read)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
         self._plans.count(header.topic, plan, len(run.payloads))
         self._count(header, run.payloads, plan, len(run.payloads), run.size_bytes)

@@ -246,7 +246,7 @@ class PersistentSubscriptions(Subscriptions):
             error = yield from session.decided(partial(queue_error, session, other.name, "configure"))
             if error:
                 raise refusal_of(session, error)
-        record = yield from session.context.cohorts.ask(
+        record = yield from session.context.batcher.ask(
             session.script,
             METADATA_GROUP,
             mqtt_changes.subscribe,
@@ -277,7 +277,7 @@ class PersistentSubscriptions(Subscriptions):
         if self._stale_ids is not None:
             consumer.stale_ids = StaleIdRelease(self.outbound, self._stale_ids)
         session.context.queue_creator.ensure(record, is_deferred=True)
-        reply = yield from session.context.cohorts.ask(
+        reply = yield from session.context.batcher.ask(
             script, session.home, mqtt_commands.attach_session, session.id, session.uid, record.uid, consumer.id,
             window=consumer.capped_window,
         )  # fmt: skip
@@ -299,7 +299,7 @@ class PersistentSubscriptions(Subscriptions):
         session = self.session
         assert self._consumer is not None, "there is a filter"
         if self._may_have_old_values:
-            yield from session.context.cohorts.ask(session.script, session.home, commands.sync_point)
+            yield from session.context.batcher.ask(session.script, session.home, commands.sync_point)
         read_after = session.node.applied_index(session.home)
         while not scan.is_done:
             # During an alarm, the client must take one page before the next is stored.
@@ -320,7 +320,7 @@ class PersistentSubscriptions(Subscriptions):
             if count:
                 self._consumer.expect_copies(count, read_after)
                 targets = commands.targets([self.queue_uid])
-                yield from session.context.cohorts.ask(
+                yield from session.context.batcher.ask(
                     session.script, session.home, commands.enqueue, targets, count, packed
                 )
 

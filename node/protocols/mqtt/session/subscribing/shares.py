@@ -101,7 +101,7 @@ class Shares:
             consumer.end()
             self._ended_consumers = [each for each in (*self._ended_consumers, consumer) if each.unacked]
             session.context.memory.release(session, charges.CONSUMER.times(1, len(share)))
-            yield from session.script.ask(consumer.group, consumer.detaching)
+            yield from session.script.ask(consumer.group, consumer.detach_commands)
             session.service.queue_expiry.suspect(consumer.uid)
 
     def _on_cancel(self, consumer: QueueConsumer) -> None:

@@ -15,7 +15,7 @@ from node.message.field_types import Table
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from node.session.tracing import publishes, tracer
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from tests.amqp_client import Received
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimClient, SimCluster
@@ -262,7 +262,7 @@ def test_new_vhost_shows_nothing_of_a_deleted_one(scene: Scene) -> None:
 
 
 def test_timeline_crosses_nodes_retries_and_dead_letters_and_outlives_a_node() -> None:
-    scene, spans = Scene(4), list[Note]()
+    scene, spans = Scene(4), list[TraceNote]()
     for core in scene.sim.cores.values():
         core.frontend.context.tracer.subscribe(spans.append, 0)
     scene.declare("dead")
@@ -323,7 +323,7 @@ def test_rule_ends_with_its_vhost(scene: Scene) -> None:
         assert scene.api("PUT", path, {}).status == 201
     assert [scene.api(method, "vhosts/v").status for method in ("DELETE", "PUT")] == [204, 201]
     assert [each["vhost"] for each in scene.api("GET", "trace/rules").json] == ["/"]
-    assert list(scene.core.frontend.context.publish_notes.rules) == ["/"]
+    assert list(scene.core.frontend.context.publish_tracer.rules) == ["/"]
 
 
 def test_key_is_matched_once_however_many_rules_there_are(scene: Scene) -> None:
@@ -381,7 +381,7 @@ def test_each_kind_of_queue_has_timelines(
 
 def test_delivery_from_a_stream_ends_with_the_answer_of_its_reader(scene: Scene) -> None:
     scene.declare("q", {"x-queue-type": "stream"})
-    exported: list[Note] = []
+    exported: list[TraceNote] = []
     scene.core.frontend.context.tracer.subscribe(exported.append, 0)
     scene.publish("q", "a", "b", "c", "unsent", headers=MARKED)
     scene.amqp.qos(1, 3)

@@ -17,7 +17,7 @@ from node.management.api.resources.messages.search import Filters, FoundMessage
 from node.management.stats.keys import read_held_by, read_key
 from node.message.ids import ids_of
 from node.session.clients.client import Row
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import NoteRing, Source, SourceNotes
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
@@ -67,7 +67,7 @@ async def answer_find(core: NodeCore, query: FindMessage) -> AsyncIterator[list[
     while core.observations.read():
         await yield_if_due()
     core.observations.count_skipped()
-    tracer, notes = core.frontend.context.tracer, list[Note]()
+    tracer, notes = core.frontend.context.tracer, list[TraceNote]()
     rings = (tracer.losses, tracer.timelines, tracer.sampled)
     for ring in rings:
         gaps: list[Row] = []
@@ -86,7 +86,7 @@ async def answer_find(core: NodeCore, query: FindMessage) -> AsyncIterator[list[
 
 def answer_losses(core: NodeCore, query: RecentLosses) -> Iterator[Row | None]:
     yield {"node": core.node_name}
-    notes: list[Note] = []
+    notes: list[TraceNote] = []
     for _, kept in islice(_sources(core.frontend.context.tracer.losses, query), SOURCES_MAX):
         losses = [note for note in islice(reversed(kept.notes), query.count) if note.is_loss]
         notes += losses[1:]
@@ -102,7 +102,7 @@ def _sources(ring: NoteRing, query: FindMessage | RecentLosses) -> Iterator[tupl
             yield source, kept
 
 
-def _pack(core: NodeCore, note: Note) -> Row:
+def _pack(core: NodeCore, note: TraceNote) -> Row:
     return {"note": (core.node_name, *note._replace(details=dict(note.details), span=None))}
 
 

@@ -25,7 +25,7 @@ from node.message.ids import MessageIds
 from node.session.access.access_control import access_error, topic_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.clients.client import Row
-from node.session.tracing.notes import Note
+from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import Source
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
@@ -233,7 +233,7 @@ class _Visibility:
             "trace_id": ids.trace_id or None,
         }
 
-    def _show(self, node: str, note: Note) -> Row:
+    def _show(self, node: str, note: TraceNote) -> Row:
         details = shown(dict(note.details))
         if "user" in details and not self._request.may_act_for(details["user"], Tag.MONITORING):
             details = {
@@ -255,17 +255,17 @@ class _Visibility:
         }
 
 
-def _unpack(row: list[Any]) -> tuple[str, Note]:
-    note = read_row(Note, row[1:])
+def _unpack(row: list[Any]) -> tuple[str, TraceNote]:
+    note = read_row(TraceNote, row[1:])
     return row[0], note._replace(
         ids=read_row(MessageIds, note.ids), name=tuple(note.name), order=tuple(note.order)
     )
 
 
-def _in_order(notes: list[tuple[str, Note]]) -> list[tuple[str, Note]]:
+def _in_order(notes: list[tuple[str, TraceNote]]) -> list[tuple[str, TraceNote]]:
     """Each fact once, by time. Clocks differ, so a step in a queue is never put before the step that it follows."""
     followed = {(note.name, note.event) for _, note in notes if note.order}
-    facts: dict[object, tuple[str, Note]] = {}
+    facts: dict[object, tuple[str, TraceNote]] = {}
     for node, note in notes:
         if note.order or (note.name, note.event) not in followed:
             facts.setdefault(note.order or (note.name, note.event, note.at_ms), (node, note))

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.cluster_time import TICK_MS
-from node.session.topology import cohorts
+from node.session.topology import request_batcher
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient
 from tests.sim.scenarios.test_metadata_lease import ROUND_MS, answer_ms, took_ms
@@ -41,7 +41,7 @@ def costs(count: int) -> tuple[int, int, int]:
 
 def test_crowd_shares_its_rounds_and_a_few_clients_never_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     crowd, few = costs(21), costs(9)
-    monkeypatch.setattr(cohorts, "BATCHING_REQUESTS_MIN", 1_000)
+    monkeypatch.setattr(request_batcher, "BATCHING_REQUESTS_MIN", 1_000)
     apart = costs(21)
     assert few == costs(9)
     assert crowd[0] < 0.9 * apart[0] and crowd[1] < 0.9 * apart[1]
@@ -57,4 +57,4 @@ def test_request_waits_at_most_once_for_clients_that_do_not_return() -> None:
     for number, ms_max in enumerate((TICK_MS + ROUND_MS, ROUND_MS, ROUND_MS)):
         other.amqp.declare(1, f"other{number}", durable=True)
         assert answer_ms(fleet, other) <= ms_max
-    assert not fleet.cores[1].frontend.context.cohorts.is_crowded
+    assert not fleet.cores[1].frontend.context.batcher.is_crowded

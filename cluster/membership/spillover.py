@@ -1,4 +1,4 @@
-"""Outlets: shards on the emptiest nodes, to which the queues of overfull nodes can move.
+"""Spillover shards: those on the emptiest nodes, to which the queues of overfull nodes can move.
 
 A queue can go only where a shard is, and the planner keeps the shards on few copysets. So while a node is overfull, one
 shard is held where it helps most. An empty one is put there if need be, which copies nothing.
@@ -14,11 +14,11 @@ Voters = tuple[int, ...]
 Crowding = Callable[[Roster, Collection[int]], tuple[int, int]]
 
 
-def find_outlets(
+def find_spillover_shards(
     roster: Roster, usage: Usage, able: Collection[int], crowding: Crowding
 ) -> dict[int, Voters]:
-    """The voters that each outlet should have, by shard. `able`: the members that could take a vote now."""
-    shares, outlets = DiskShares(roster, usage), dict[int, Voters]()
+    """The voters that each spillover shard should have, by shard. `able`: the members that could take a vote now."""
+    shares, spillover = DiskShares(roster, usage), dict[int, Voters]()
     shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid}
     able = sorted(set(able) - usage.backing_off, key=lambda node: (shares.fill_of([node]), node))
     for name in sorted(shares.overfull()):
@@ -42,14 +42,16 @@ def find_outlets(
             if crowding(roster, voters) <= crowding(roster, best)
         ]
         bytes_max = NEGLIGIBLE * min(map(shares.tolerance, shares.holders(best)))
-        empty = [gid for gid in shards if gid not in outlets and usage.stored.get(gid, bytes_max) < bytes_max]
+        empty = [
+            gid for gid in shards if gid not in spillover and usage.stored.get(gid, bytes_max) < bytes_max
+        ]
         if existing:
             gid = max(existing, key=usage.size_of)
-            outlets[gid] = shards[gid]
+            spillover[gid] = shards[gid]
         elif empty and not usage.unsettled:
             gid = min(empty, key=lambda gid: (usage.load.get(gid, 0), len({*best} - {*shards[gid]})))
-            outlets[gid] = shards[gid] = best
-    return outlets
+            spillover[gid] = shards[gid] = best
+    return spillover
 
 
 def _best_voters(

@@ -2,7 +2,7 @@
 
 A pipeline gathers commands only while its own batch is in flight. But such clients are spread over many groups, and
 drift apart, so nearly each request would cost an entry, envelopes and a flush of its own. While several are at work,
-their commands are therefore held until the last cohort is answered. Then they leave together, for all groups.
+their commands are therefore held until the last batch is answered. Then they leave together, for all groups.
 
 This only chooses when batches leave. The commands keep their order, and a message or an ack takes them along.
 """
@@ -35,7 +35,7 @@ class RequestBatcher:
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
         self.is_crowded = False
-        self._in_flight: dict[int, int] = {}  # the group of each request of the last cohort
+        self._in_flight: dict[int, int] = {}  # the group of each request of the last batch
         self._next_batch: dict[int, int] = {}  # and of the next one
         self._late_groups: set[int] = set()
         self._returning_client_count = 0  # clients that were answered, and have not asked again
@@ -64,7 +64,7 @@ class RequestBatcher:
         """Submit the command of an open request, and return its reply.
 
         Args:
-            will_return: the client is likely to send its next request at once, so the next cohort waits a moment.
+            will_return: the client is likely to send its next request at once, so the next batch waits a moment.
         """
         if owner_of(group):  # a transient group takes no round
             self._node.submit(group, command)
@@ -75,7 +75,7 @@ class RequestBatcher:
         if not self.is_crowded:
             self.send_if_due()
         elif not (self._in_flight or self._returning_client_count):
-            self._node.hurry(group)  # the cohort stays open until the turn that this causes
+            self._node.hurry(group)  # the batch stays open until the turn that this causes
         try:
             value = yield
         finally:  # nobody waits for a client that has gone

@@ -1,11 +1,11 @@
 """Reads single messages from the disk without the rest of their entries.
 
 A fair queue takes its messages from more entries at once than any cache holds, and the store has only one checksum for
-each entry. So an entry that is read again and again gets an outline: the places and checksums of its blocks of
+each entry. So an entry that is read again and again gets a block index: the places and checksums of its blocks of
 messages, taken from data that the store has verified. From then on, a message costs one block.
 
-A block fails its checksum if the entry is damaged, gone, or replaced by a hollow one. The outline is then dropped, and
-the caller reads the whole entry, which tells these cases apart.
+A block fails its checksum if the entry is damaged, gone, or replaced by a hollow one. The block index is then dropped,
+and the caller reads the whole entry, which tells these cases apart.
 """
 
 import struct
@@ -29,27 +29,27 @@ BLOCK_BYTES = 4096
 ENTRY_BYTES_MIN = 4 * BLOCK_BYTES
 ENTRY_BYTES_MAX: Final = 4 << 20
 READS_MIN = 3
-"""An outline takes about as long to make as so many reads of its entry."""
+"""A block index takes about as long to make as so many reads of its entry."""
 SLICE_COUNT_MAX: Final = 16
 """A larger slice is worth the read of its entry."""
 COUNTED_MAX: Final = 16_384
 """The reads of so many entries are counted."""
 BYTES_MAX = 16 << 20
-"""Of all outlines. None is evicted for a new one: in a cycle through more entries, each would go before its use."""
+"""Of all indexes. None is evicted for a new one: in a cycle through more entries, each would go before its use."""
 OVERHEAD_BYTES: Final = 500
 DATA_BYTES_MAX = 16 << 20
-"""The newest outlines keep the data of their entries."""
+"""The newest block indexes keep the data of their entries."""
 SWEEP_MS: Final = 5_000
-"""An outline goes if it was not used between two sweeps."""
+"""A block index goes if it was not used between two sweeps."""
 PREFETCHED_MAX: Final = 1_024
 
 _BLOCK: Final = struct.Struct("IIIQq")  # messages, start, end, checksum, when they were due
 _Key = tuple[int, int]
-_Outline = tuple["array[int]", bytes]
+_BlockIndex = tuple["array[int]", bytes]
 """For each block: the place of its first message, as `command_offset << 32 | record`, and a `_BLOCK`."""
 
 
-class Outlines:
+class BlockIndexes:
     """Shared by the consumers and the relay of a node. Test `by_entry` to save the call of `find`."""
 
     def __init__(self, store: LogStore) -> None:
@@ -59,14 +59,14 @@ class Outlines:
         self.clear()
 
     def clear(self) -> None:
-        self.by_entry: dict[_Key, _Outline] = {}
+        self.by_entry: dict[_Key, _BlockIndex] = {}
         self.reads: dict[_Key, int] = {}
         self._data: dict[_Key, bytes] = {}
         self._recently_used: dict[_Key, None] = {}
-        self.outline_bytes = self.data_bytes = 0
+        self.index_bytes = self.data_bytes = 0
 
     def tick(self, now_ms: int, budget_bytes: int) -> None:
-        """Call this while there are outlines or `reads`. `budget_bytes` bounds it further while memory is short."""
+        """Call this while there are indexes or `reads`. `budget_bytes` bounds it further while memory is short."""
         self._budget_bytes = budget_bytes
         self._evict_data()
         if now_ms - self._swept_ms >= SWEEP_MS:
@@ -116,12 +116,12 @@ class Outlines:
             if len(self.reads) < COUNTED_MAX:
                 self.reads[key] = reads
         elif (
-            self.outline_bytes < min(BYTES_MAX, self._budget_bytes // 2)
+            self.index_bytes < min(BYTES_MAX, self._budget_bytes // 2)
             and len(blocks := dict(_blocks(entry))) > 1
         ):
-            outline = self.by_entry[key] = (array("Q", list(blocks)), b"".join(blocks.values()))
+            block_index = self.by_entry[key] = (array("Q", list(blocks)), b"".join(blocks.values()))
             self._data[key], self._recently_used[key] = data, None
-            self.outline_bytes += _size_bytes(outline)
+            self.index_bytes += _size_bytes(block_index)
             self.data_bytes += len(data)
             self._evict_data()
 
@@ -134,12 +134,12 @@ class Outlines:
             self.data_bytes -= len(self._data.pop(next(iter(self._data))))
 
     def _drop(self, key: _Key) -> None:
-        self.outline_bytes -= _size_bytes(self.by_entry.pop(key))
+        self.index_bytes -= _size_bytes(self.by_entry.pop(key))
         self.data_bytes -= len(self._data.pop(key, b""))
 
 
-def _size_bytes(outline: _Outline) -> int:
-    places, blocks = outline
+def _size_bytes(block_index: _BlockIndex) -> int:
+    places, blocks = block_index
     return OVERHEAD_BYTES + places.itemsize * len(places) + len(blocks)
 
 
