@@ -142,6 +142,11 @@ class GroupLog:
     def snapshot_meta(self) -> SnapshotMeta:
         return self._snapshot
 
+    @property
+    def committed(self) -> int:
+        """The last entry that the store knows to be committed."""
+        return max(self._hard.commit, self._snapshot.index)
+
     # -- rows above and below the snapshot, and the snapshot ------------------------------------------
 
     def entry(self, index: int, prefetcher: Prefetcher | None = None) -> Entry:
@@ -444,7 +449,7 @@ class GroupLog:
         compacted, term = schema.decode_compacted(group, rows[2])
         self._starts, self._terms, self._last = [compacted], [term], compacted
         self._load_terms()
-        if self._last < max(self._hard.commit, self._snapshot.index):
+        if self._last < self.committed:
             # A replica that lost committed entries must not vote as if it had never had them.
             path = self._environment.path
             raise damaged(path, f"the log of group {group} ends at {self._last}, before what was committed")
@@ -470,9 +475,37 @@ class GroupLog:
                     self._last = index
                 more = cursor.next()
         compacted = self._starts[0]
-        for index in {self._last, *self._starts[1:], *(start - 1 for start in self._starts[1:])}:
-            if index > compacted:
-                self._read(index)
+        try:
+            for index in {self._last, *self._starts[1:], *(start - 1 for start in self._starts[1:])}:
+                if index > compacted:
+                    self._read(index)
+        except CorruptRow:
+            self._prove_terms()
+
+    def _prove_terms(self) -> None:
+        """Take the terms from intact rows only. Raises CorruptRow if that leaves one in doubt.
+
+        Terms never fall along a log, and never exceed that of the hard state. So a damaged entry between two equal
+        terms has that term. If it is committed, other members have the rest of it.
+        """
+        del self._starts[1:], self._terms[1:]
+        damage = None  # since the last intact row
+        for index in range(self.first_index(), self._last + 1):
+            try:
+                entry = self._read_log(index) if index <= self.committed else self._read(index)
+            except CorruptRow as error:
+                if index > self.committed:
+                    raise
+                damage = error
+                continue
+            if entry is None or (damage and entry.term != self._terms[-1]):
+                raise damage or CorruptRow(self._group, index, "log row")
+            if entry.term != self._terms[-1]:
+                self._starts.append(index)
+                self._terms.append(entry.term)
+            damage = None
+        if damage and self._terms[-1] != self._hard.term:
+            raise damage
 
     def _read_overlay(self, table: Overlay, index: int) -> Entry | None:
         if index not in table:
