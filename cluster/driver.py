@@ -17,7 +17,7 @@ from functools import partial
 from typing import Any, Protocol
 
 from cluster.cluster_time import SLEW_DIVISOR, TICK_MS
-from cluster.interfaces import GroupWrite
+from cluster.interfaces import GroupWrite, StoreDamage
 from cluster.pacer import Pacer
 from cluster.raft.lazy_followers import COMMIT_MS_MAX
 from cluster.replication.checksums import Divergence
@@ -323,7 +323,7 @@ class Driver:
         if self._on_failure is None:
             raise error
         self.stop()
-        if not isinstance(error, UnsupportedVersion):  # no fault of the core, and its text says everything
+        if not isinstance(error, UnsupportedVersion | StoreDamage):  # no faults of the core
             logger.error("the core of this node failed", exc_info=error)
         self._on_failure(error)
 

@@ -23,6 +23,10 @@ class Unavailable(Exception):
     """The index lies above the end of the log."""
 
 
+class StoreDamage(Exception):
+    """The store cannot return what it has stored. That is no bug, and the text says everything."""
+
+
 class DamagedRow(Exception):
     """The row of an entry is not what was written there, or is missing. Other members have the entry."""
 

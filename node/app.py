@@ -71,7 +71,7 @@ from node.runtime.rabbitmq_compat.image import (
 )
 from node.runtime.rabbitmq_compat.live_plugins import LivePlugins
 from node.runtime.resource_alarms import ResourceAlarms
-from node.runtime.resync import resync
+from node.runtime.resync import restart_after_bus_error, resync
 from node.runtime.roster_follower import RosterFollower, admit
 from node.runtime.scrub.repairs import NodeRepairs
 from node.runtime.scrub.scrubber import Scrubber
@@ -81,6 +81,7 @@ from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.startup import Resources, claim_resources
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import CheckLogin
+from node.storage.bus_errors import BUS_ERRORS
 from node.storage.data_directory import StartupError
 from node.storage.errors import DamagedStore, StoreError
 from node.storage.writer import Writer
@@ -110,6 +111,7 @@ def run(config: Config, reload: Callable[[], Config], orders: Orders | None = No
     resources = claim_resources(config, siblings)
     if siblings.is_first:
         publish_addresses(config)
+    BUS_ERRORS.catch(partial(restart_after_bus_error, is_supervised=siblings.is_supervised))
     node = Node(config, reload, resources, siblings)
     try:
         uvloop.run(node.main())
@@ -303,6 +305,8 @@ class Node:
             pacer=self._driver.pacer,
             overload=core.host.health.overload,
         )
+        loop = asyncio.get_running_loop()
+        core.frontend.context.faults.on_damage = lambda damage: loop.call_soon(self._fail, damage)
         self._ports = ClientPorts(
             config, self._listener, self._resources.tls, lambda now, port: sessions_of(now, core, port)
         )
@@ -417,7 +421,7 @@ class Node:
 
     def _build_scrubber(self) -> list[LocalAlarm]:
         environment, thread = self._environment, ThreadPoolExecutor(1, "scrub")
-        repairs = NodeRepairs(
+        repairs = self._repairs = NodeRepairs(
             self._core.host,
             environment,
             self._writer,
@@ -638,7 +642,8 @@ class Node:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
         if isinstance(error, MemoryError) or isinstance(error.__cause__, MemoryError):  # the store wraps it
             error = StartupError(self._out_of_memory.fail(self._holders.present))
-        logger.error("%s; this node stops", str(error) or type(error).__name__)
+        if not isinstance(error, DamagedStore):  # `resync` says what follows from that
+            logger.error("%s; this node stops", str(error) or type(error).__name__)
         self._failure = error
         self._driver.stop()
         self._stop.set()
@@ -686,7 +691,7 @@ class Node:
 
     def _on_resync(self, reason: str) -> None:
         """The other nodes have agreed that this one discards its store."""
-        self._fail(DamagedStore(reason))
+        self._fail(self._repairs.verdict(reason))
 
     def _check_login(self, request: CheckLogin) -> None:
         def result(conn: int, answer: Identity | str) -> None:

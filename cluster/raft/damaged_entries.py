@@ -9,7 +9,7 @@ A leader may lack an entry that others need, and may not reach the member that h
 lead: `blocks_followers` says so. The entry may also belong to a snapshot that the leader sends, and no longer to
 its log. The transfer reports that with `on_snapshot_unavailable`.
 
-An entry that is not known to be committed may be on this disk alone. If it is damaged, the whole store counts as
+An entry that is not known to be committed may be on this disk alone. If it is damaged, the whole replica counts as
 damaged.
 """
 

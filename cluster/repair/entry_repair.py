@@ -92,6 +92,8 @@ class EntryRepair:
         self._scanned = 0  # the metadata's log was searched for rosters up to this index
         self._logged: Roster | None = None  # the last one found
         self.lost: dict[tuple[int, int], int] = {}
+        self.former_entry: Callable[[int, int], Entry | None] = lambda _gid, _index: None
+        """A committed entry that a recovering replica had before it was emptied. It may be the last intact copy."""
         messenger.on(RepairRequest, self._receive_request)
         messenger.on(RepairReply, self._receive_reply)
 
@@ -233,6 +235,8 @@ class EntryRepair:
             return
         is_applied = request.index <= group.applied
         copy = self._intact_copy(request.group, request.index)
+        if not copy and group.raft.recovering and (former := self.former_entry(request.group, request.index)):
+            copy, is_applied = (former,), True
         # A member that may still get the entry does not say that it lacks it. But a new replica for a planned move
         # does: its snapshot waits until the entry is repaired or given up.
         is_incoming = group.gateway is not None and group.gateway.leader != 0

@@ -8,7 +8,10 @@ import struct
 from collections.abc import Callable, Iterable
 from pathlib import Path
 
+import lmdb
+
 from integration.harness import Node
+from node.storage.lmdb import schema
 
 BLOCK_BYTES = 4096
 _HEADER = re.compile(rb"wjr.(.{8})", re.DOTALL)
@@ -49,17 +52,39 @@ def truncate_table(node: Node, _rng: random.Random) -> None:
         file.truncate(file.seek(0, 2) // 2 // BLOCK_BYTES * BLOCK_BYTES)
 
 
-def flip_bodies(node: Node, bodies: Iterable[bytes]) -> int:
-    """One bit of each of these messages in LMDB's file; how many were found there."""
+def flip_bodies(node: Node, bodies: Iterable[bytes], name: str = "data.mdb") -> int:
+    """One bit of each of these messages in a file of the store; how many were found there."""
     found = 0
-    with (store_of(node) / "data.mdb").open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
+    with (store_of(node) / name).open("r+b") as file, mmap.mmap(file.fileno(), 0) as table:
+        data = table[:]  # in Python 3.11.2, `mmap.find` can read past the end
         for body in bodies:
-            at = table.find(body)
+            at = data.find(body)
             found += at >= 0
             while at >= 0:
                 table[at] ^= 1
-                at = table.find(body, at)
+                at = data.find(body, at + 1)
     return found
+
+
+def flip_checkpoint(node: Node, group: int) -> None:
+    """One bit of the first row of a group's checkpoint."""
+    prefix = schema.group_prefix(group)
+    with (
+        lmdb.open(str(store_of(node)), max_dbs=1, lock=False, map_size=1 << 40) as store,
+        store.begin(write=True) as txn,
+    ):
+        cursor = txn.cursor(store.open_db(b"rows", txn=txn))
+        assert cursor.set_range(prefix) and cursor.key().startswith(prefix), f"{group} has no checkpoint"
+        key, row = cursor.item()
+        cursor.put(key, row[:-1] + bytes([row[-1] ^ 1]))
+
+
+def checkpoint_position(node: Node, group: int) -> bytes:
+    """The row that says where a group's checkpoint stands. Only a start reads it."""
+    with lmdb.open(str(store_of(node)), max_dbs=1, lock=False, readonly=True) as store:
+        table = store.open_db(b"groups", create=False)
+        with store.begin(db=table) as txn:
+            return bytes(txn.get(schema.group_key(group, schema.SNAPSHOT)) or b"")
 
 
 def _newest_record(store: Path) -> tuple[Path, int]:

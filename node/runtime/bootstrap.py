@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from pathlib import Path
 
 from cluster.backup.restore import FOUNDER
 from cluster.membership.bootstrap import NO_STORE, DiscoveryReply, offered_store
@@ -40,7 +41,7 @@ from node.runtime.discovery import (
 from node.runtime.local_roster import LocalRoster
 from node.runtime.removal import set_store_aside, wait_until_welcome
 from node.runtime.restored_start import RestoredStart
-from node.runtime.resync import TRUST, ResyncTask, history_of
+from node.runtime.resync import TRUST, ResyncTask, history_of, rebuild_store
 from node.runtime.standby.blank_node import Promoted, Standby
 from node.storage import fsync, standby_copy
 from node.storage.cluster_records import ClusterRecords
@@ -309,6 +310,7 @@ class Bootstrap:
         for directory in quarantined(self._path):
             with contextlib.suppress(OSError):
                 release_reserve(directory)
+        rebuild_store(self._path, self._open_environment, self.local.roster)
         if self._history.is_trusted:
             logger.warning("%s is used as it is, because it has the file %r", self._path, TRUST)
             (self._path / FAULTS).unlink(missing_ok=True)
@@ -329,15 +331,17 @@ class Bootstrap:
                 )
 
     def _open_store(self) -> LmdbStore:
+        return LmdbStore(self._open_environment(self._path), self._config.cache_bytes_max)
+
+    def _open_environment(self, path: Path) -> Environment:
         config = self._config
-        environment = Environment(
-            self._path,
+        return Environment(
+            path,
             cluster=config.cluster_name,
             node=self._directory.identity.store_name,
             map_bytes=config.store_size_bytes_max,
             is_unclaimed=self._history.member_of is None,
         )
-        return LmdbStore(environment, config.cache_bytes_max)
 
     async def _apply_discovery(self, result: DiscoveryResult) -> None:
         """Continue above the boot and mark that peers remember, and create the groups that the store lacks."""

@@ -1,4 +1,4 @@
-"""A store that cannot be trusted: the node quarantines it, and resyncs into an empty one.
+"""A store that cannot be trusted: the node quarantines it, and resyncs into a new one.
 
 If the other nodes cannot supply the data, an operator can put the quarantined store back (ADR 27).
 """
@@ -6,21 +6,33 @@ If the other nodes cannot supply the data, an operator can put the quarantined s
 import asyncio
 import contextlib
 import logging
+import os
+import signal
 import time
 from collections.abc import Callable, Mapping
+from functools import partial
 from itertools import islice
+from pathlib import Path
 from typing import NoReturn
 
+from cluster.interfaces import LostEntry, RepairPending
 from cluster.membership.bootstrap import is_replaced
 from cluster.membership.peer import Peer
+from cluster.membership.placement import first_configuration_of
 from cluster.multiraft.replica_set import ReplicaSet
 from cluster.repair.entry_repair import EntryRepair
+from cluster.roster import Roster
+from cluster.types import Entry
 from node.config.settings import Config
+from node.runtime.processes.child import die_with_parent
+from node.storage import rebuild
 from node.storage.cluster_records import ClusterRecords
+from node.storage.crash_marker import record_bus_error
 from node.storage.data_directory import DataDirectory, DirectoryHistory, StartupError, stored_cluster_id
-from node.storage.errors import DamagedStore, DiskFull, StoreError
+from node.storage.environment import Environment
+from node.storage.errors import DamagedStore, DiskFull, ReadError, StoreError
 from node.storage.log_store import LmdbStore
-from node.storage.quarantine import cluster_of, discard, quarantine, quarantined
+from node.storage.quarantine import cluster_of, discard, protect, quarantine, quarantined
 from node.storage.salvage import salvage
 from node.system.restart import restart
 
@@ -31,7 +43,7 @@ RESYNC_INTERVAL_S_MIN = 30
 SAVE_MARKS_POLLS = 10
 """The peers' high-water marks are persisted once in so many polls."""
 SALVAGED_MAX = 16
-"""Damaged entries that one poll copies: each may have megabytes."""
+"""Damaged entries that one poll copies or reads: each may have megabytes."""
 TRUST = "trust"
 """An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
@@ -60,12 +72,18 @@ class ResyncTask:
             group.raft.recovering for group in replicas.groups.values()
         )
         self._work: asyncio.Future[None] | None = None
+        self._unrepaired = [key for each in quarantined(self._path) for key in rebuild.damaged_entries(each)]
+        repair.former_entry = self._former_entry
 
     def poll(self) -> None:
         self._polls += 1
         if self._work is not None and not self._work.done():
             return
-        if self._is_recovering and not (unrecovered := self._replicas.unrecovered()):
+        if self._unrepaired:
+            self._unrepaired[:SALVAGED_MAX] = [
+                key for key in self._unrepaired[:SALVAGED_MAX] if self._lacks(*key)
+            ]
+        if self._is_recovering and not self._unrepaired and not (unrecovered := self._replicas.unrecovered()):
             self._is_recovering = False
             logger.info("all %d groups of this node have recovered", len(self._replicas.groups))
             self._run_in_thread(self._end_quarantines, unrecovered)
@@ -77,6 +95,30 @@ class ResyncTask:
     def close(self) -> None:
         """Persist the final marks. No other thread may write any more."""
         self._save_marks()
+
+    def _lacks(self, gid: int, index: int) -> bool:
+        """Whether an entry still waits for its repair, which this read requests."""
+        if (group := self._replicas.groups.get(gid)) is None:
+            return False
+        if index > group.applied or group.machine.is_counting:
+            return True
+        try:
+            with contextlib.suppress(KeyError):  # nothing in it is live
+                self._repair.entry(gid, index)
+        except RepairPending:
+            return True
+        except LostEntry:
+            pass
+        if (gid, index) in self._repair.lost:
+            protect(self._path)
+        return False
+
+    def _former_entry(self, gid: int, index: int) -> Entry | None:
+        """A recovery may replace committed entries. It also takes the labels from the quarantines."""
+        record = self._records.bootstrap_record
+        assert record is not None
+        own = (each for each in quarantined(self._path) if cluster_of(each) == record.cluster)
+        return next(filter(None, (rebuild.kept_entry(each, gid, index) for each in own)), None)
 
     def _run_in_thread(self, work: Callable[..., None], *args: object) -> None:
         self._work = asyncio.get_running_loop().run_in_executor(None, work, *args)
@@ -129,6 +171,33 @@ def history_of(directory: DataDirectory) -> DirectoryHistory:
     return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST).exists())
 
 
+def restart_after_bus_error(store: Path, offset: int, *, is_supervised: bool) -> None:
+    """Runs on the thread that has failed. The next start says what has happened, and deals with it."""
+    if record_bus_error(store, offset):
+        if is_supervised:  # only the main thread has this setting, and `exec` ends all other threads
+            die_with_parent(os.getppid(), signal.SIGKILL)
+        restart()
+    logger.error("%s/data.mdb cannot be read, and its disk is full or takes no writes: check the disk", store)
+    logging.shutdown()
+
+
+def rebuild_store(store: Path, open_copy: Callable[[Path], Environment], roster: Roster) -> None:
+    """Begin a new store with the intact parts of the one that the last process has quarantined, if there is one."""
+    for directory in quarantined(store):
+        try:
+            rebuilt = rebuild.rebuild(directory, store, open_copy, partial(first_configuration_of, roster))
+        except Exception as error:  # noqa: BLE001 - damaged pages can cause any error, and the peers have the data
+            logger.info("nothing of %s is used again: %s", directory, error)
+            continue
+        if rebuilt is not None:
+            logger.info(
+                "the store is rebuilt from %s; the other nodes supply %d of its groups and %d of its entries",
+                directory,
+                len(rebuilt.emptied),
+                len(rebuilt.damaged_entries),
+            )
+
+
 def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
     """Quarantine the store, and re-execute this program.
 
@@ -136,18 +205,23 @@ def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
         StartupError: there is no other node that could help, the last time was a moment ago, or the disk refuses.
     """
     if is_alone:
+        retry = "start again when the disk works, or " if isinstance(damage, ReadError) else ""
         raise StartupError(
-            f"{damage}; no other node has a copy: restore the data directory from a backup"
+            f"{damage}; no other node has a copy: {retry}restore the data directory from a backup"
         ) from damage
     store = config.data / "store"
     # A quarantine may bear a time from the future, if the clock was wrong then.
-    ages_s = [abs(time.time() - directory.stat().st_mtime) for directory in quarantined(store)]
-    if any(age_s < RESYNC_INTERVAL_S_MIN for age_s in ages_s):
+    recent = [
+        each for each in quarantined(store) if abs(time.time() - each.stat().st_mtime) < RESYNC_INTERVAL_S_MIN
+    ]
+    # A rebuilt store may have inherited its damage. The limit of quarantines ends a series of those.
+    if not all((each / rebuild.DAMAGED_ENTRIES).exists() for each in recent):
         raise StartupError(f"{damage}, as it was a moment ago: check the disk of {config.data}") from damage
     try:
         (store / TRUST).unlink(missing_ok=True)
         directory = quarantine(store, stored_cluster_id(config.data))
     except (OSError, StoreError) as error:
         raise StartupError(f"{damage}; {error}") from error
+    rebuild.request(directory, damage)
     logger.warning("%s; this node resyncs from the other nodes, and keeps %s until then", damage, directory)
     restart()

@@ -9,6 +9,7 @@ from collections.abc import Callable
 from traceback import walk_tb
 from typing import ClassVar, Final, Protocol, TypeVarTuple
 
+from cluster.interfaces import DamagedRow, StoreDamage
 from node.errors import InternalError
 from node.session.interfaces import Fault, Output
 
@@ -31,15 +32,17 @@ class Faults:
     """Attributes:
     counts: of internal errors, by the kind of their owner.
     last: when the latest has happened, and its `Fault.place`.
+    on_damage: gets the damage of the store that a read has met. The next client would meet it again.
     """
 
-    __slots__ = ("_now_ms", "_outputs", "counts", "last")
+    __slots__ = ("_now_ms", "_outputs", "counts", "last", "on_damage")
 
     def __init__(self, now_ms: Callable[[], int], outputs: list[Output]) -> None:
         self._now_ms = now_ms
         self._outputs = outputs
         self.counts = dict.fromkeys(OWNER_KINDS, 0)
         self.last: tuple[int, str] | None = None
+        self.on_damage: Callable[[Exception], object] | None = None
 
     def guard(self, owner: Owner | None, work: Callable[[*Args], object], *args: *Args) -> None:
         """Call `work` within the boundary. The message path has a `try` of its own, which costs no call."""
@@ -68,6 +71,10 @@ class Faults:
         error = _internal_error(cause)
         if not error.is_reported:
             error.is_reported = True
+            root = error.__cause__
+            if self.on_damage and isinstance(root, StoreDamage) and not isinstance(root, DamagedRow):
+                self.on_damage(root)
+                return error
             self.counts[owner_kind] += 1
             self.last = self._now_ms(), _place_of(error.__cause__ or error)
             self._outputs.append(Fault(owner_kind, self.last[1], error))

@@ -4,6 +4,8 @@ LMDB does not check its pages, so a damaged page can kill the process by SIGSEGV
 `faulthandler` then writes the traceback into the data directory, and the next start reads it. Only crashes inside
 this package count. A signal from outside, even SIGKILL, writes nothing. Nor does SIGBUS count while the
 disk is full: that is how the kernel reports that it has no space for a mapped page.
+
+A node catches SIGBUS (bus_errors.py), and records its place instead. If that still cannot be read, one crash is enough.
 """
 
 import faulthandler
@@ -14,7 +16,8 @@ import shutil
 from pathlib import Path
 
 from node.storage.allocation import LEFT_BYTES
-from node.storage.errors import damaged
+from node.storage.bus_errors import BUS_ERRORS
+from node.storage.errors import damaged, unreadable
 
 FAULTS = "faults"
 FAULTS_MAX = 2
@@ -22,28 +25,37 @@ FAULTS_MAX = 2
 
 _logger = logging.getLogger(__name__)
 _FAULT = re.compile(r'Fatal Python error: (.+)\n\n.+\n  File "(.+)", line (\d+)')
+_BUS_ERROR = re.compile(r"Bus error at byte (\d+) of data\.mdb")
 
 
 class CrashMarker:
     """The file `faults` of a data directory, while the directory is open.
 
     Raises:
-        DamagedStore: the store has crashed its process twice since its last clean close.
+        DamagedStore: the store has crashed its process twice since its last clean close, or the place of a crash
+            cannot be read.
     """
 
     def __init__(self, path: Path) -> None:
         self._path = path / FAULTS
         text = self._path.read_text(errors="replace") if self._path.exists() else ""
         package = Path(__file__).parent
-        crashes = [fault for fault in _FAULT.findall(text) if Path(fault[1]).is_relative_to(package)]
-        if crashes and crashes[-1][0] == "Bus error" and shutil.disk_usage(path).free <= LEFT_BYTES:
+        crashes = [
+            f"{signal} in {Path(file).name}, line {line}"
+            for signal, file, line in _FAULT.findall(text)
+            if Path(file).is_relative_to(package)
+        ]
+        for found in _BUS_ERROR.finditer(text):
+            if (error := _read_error(path, int(found[1]))) is not None:
+                raise unreadable(path / "data.mdb", error)
+            crashes.append(found[0])
+        if crashes and crashes[-1].startswith("Bus error") and _is_full(path):
             _logger.warning(
                 "the last process ended by SIGBUS, and the disk of %s is full: free space there", path
             )
             os.truncate(self._path, 0)
         elif crashes:
-            signal, file, line = crashes[-1]
-            what = f"the process that used it ended by a signal ({signal} in {Path(file).name}, line {line})"
+            what = f"the process that used it ended by a signal ({crashes[-1]})"
             if len(crashes) >= FAULTS_MAX:
                 raise damaged(path, f"{what}, {len(crashes)} times")
             _logger.warning("data directory %s may be damaged: %s", path, what)
@@ -51,6 +63,7 @@ class CrashMarker:
         self._owns_handler = not faulthandler.is_enabled()
         if self._owns_handler:
             faulthandler.enable(self._file, all_threads=False)
+            BUS_ERRORS.install()
 
     def clear(self) -> None:
         """Drop earlier crashes, because this process used the store without harm."""
@@ -62,3 +75,26 @@ class CrashMarker:
         self._file.close()
         if not self._path.stat().st_size:
             self._path.unlink()
+
+
+def record_bus_error(path: Path, offset: int) -> bool:
+    """Returns whether the next start counts it. Only then a restart cannot go on for ever."""
+    try:
+        with (path / FAULTS).open("a") as file:
+            file.write(f"Bus error at byte {offset} of data.mdb\n")
+        return not _is_full(path) or _read_error(path, offset) is not None
+    except OSError:
+        return False
+
+
+def _is_full(path: Path) -> bool:
+    return shutil.disk_usage(path).free <= LEFT_BYTES
+
+
+def _read_error(path: Path, offset: int) -> OSError | None:
+    try:
+        with (path / "data.mdb").open("rb") as file:
+            os.pread(file.fileno(), 1, offset)
+    except OSError as error:
+        return error
+    return None

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import lmdb
 
-from cluster.interfaces import DamagedRow
+from cluster.interfaces import DamagedRow, StoreDamage
 from node.storage.allocation import LEFT_BYTES, available_bytes
 
 DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
@@ -26,14 +26,22 @@ class DiskFull(StoreError):
     """The disk, a quota or LMDB's map has no space for a write. What was durable before is unharmed."""
 
 
-class DamagedStore(StoreError):
+class DamagedStore(StoreError, StoreDamage):
     """The store may lack something that it acknowledged, or cannot be read.
 
     It must not vote as if it were intact: `quarantine` moves it out of the way, and the other nodes have what it held.
     """
 
 
-class CorruptRow(DamagedStore, DamagedRow):
+class ConfinedDamage(DamagedStore):
+    """Damage whose extent the checksums may show. The rest of the store is then used again (rebuild.py)."""
+
+
+class ReadError(ConfinedDamage):
+    """The disk has refused a read. The data may well be intact."""
+
+
+class CorruptRow(ConfinedDamage, DamagedRow):
     """A stored row does not match its checksum.
 
     If it is the row of a committed entry, this node gets the entry back from another member. If any other row is
@@ -50,8 +58,14 @@ class CorruptRow(DamagedStore, DamagedRow):
         self.index = index
 
 
-def damaged(path: Path, what: str) -> DamagedStore:
-    return DamagedStore(f"data directory {path} is damaged: {what}")
+def damaged(path: Path, what: str, kind: type[DamagedStore] = DamagedStore) -> DamagedStore:
+    return kind(f"data directory {path} is damaged: {what}")
+
+
+def unreadable(file: Path, error: OSError) -> DamagedStore:
+    return damaged(
+        file.parent, f"{file.name} cannot be read ({error.strerror}), so check the disk", ReadError
+    )
 
 
 def unknown_version(path: Path, what: str) -> UnknownVersion:

@@ -25,8 +25,10 @@ RETRY_S = 1.0
 """Retry interval of a write for which the disk had no space."""
 
 
-def replay_wal(environment: Environment) -> None:
+def replay_wal(environment: Environment, *, is_lenient: bool = False) -> None:
     """Replay the WAL into LMDB, durably, and begin an empty one. This must come before any log is read.
+
+    For `is_lenient`, see `Scan`.
 
     Raises:
         StoreError: the store is damaged, or the disk is full.
@@ -34,7 +36,7 @@ def replay_wal(environment: Environment) -> None:
     journal = environment.journal
     unflushed = UnflushedDeltas()
     last = journal.sequence
-    for sequence, segment, writes in journal.records():
+    for sequence, segment, writes in journal.records(is_lenient=is_lenient):
         unflushed.add(segment, sequence, writes)
         last = sequence
     writer = DeltaWriter(environment, journal.read)

@@ -16,6 +16,7 @@ from node.storage.errors import described
 from node.storage.flusher import replay_wal, skip_sequence
 from node.storage.group_log import GroupLog
 from node.storage.journal.record import Journaled
+from node.storage.lmdb.integrity import check_row_groups
 from node.storage.prefetcher import Prefetcher
 
 CACHE_BYTES_MAX = 16 << 20
@@ -56,7 +57,9 @@ class LmdbStore:
         self._times: dict[tuple[int, int], int] = {}
         try:
             replay_wal(environment)
-            for group in environment.groups():
+            groups = environment.groups()
+            check_row_groups(environment.path, environment.lmdb, environment.tables, groups)
+            for group in groups:
                 self._open(group)
         except Exception as error:
             environment.close()

@@ -31,6 +31,7 @@ from node.storage.environment import MAP_BYTES, Environment
 from node.storage.errors import DiskFull, StoreError, described
 
 FOLDER = STANDBY_COPY
+UNREADABLE = f"{FOLDER}.damaged"
 INCOMING = "incoming"
 STAGED_BYTES_MAX = 4 << 20
 """Beyond this, the staged rows, spans or hollow entries wait in a file."""
@@ -303,6 +304,20 @@ def delete(data: Path) -> None:
     """Delete the copy of a data directory, if it has one. It must be closed. Raises OSError."""
     if (data / FOLDER).exists():
         restored_store.discard(data / FOLDER)
+
+
+def set_aside(data: Path) -> None:
+    """Keep a closed copy that cannot be read: the error may pass, and the primary may be gone. Raises OSError."""
+    if (data / UNREADABLE).exists():  # so no later copy has become complete
+        delete(data)
+    else:
+        fsync.rename(data / FOLDER, data / UNREADABLE)
+
+
+def delete_unreadable(data: Path) -> None:
+    """Call this when a new copy is complete. Raises OSError."""
+    if (data / UNREADABLE).exists():
+        restored_store.discard(data / UNREADABLE)
 
 
 class _Stage:

@@ -14,6 +14,7 @@ from node.management.queries import Queries
 from node.management.scrubs import Scrub, ask_scrub
 from node.storage.allocation import available_bytes
 from node.storage.environment import Environment
+from node.storage.errors import ConfinedDamage, DamagedStore
 from node.storage.quarantine import quarantined
 from node.storage.scrub.segments import SEGMENT_NAMES
 from node.storage.scrub.state import Damage, Harm
@@ -32,7 +33,11 @@ def has_room_for_copy(environment: Environment) -> bool:
 
 
 class NodeRepairs:
-    """`attempt` is the scrubber's `Repair`. `wake` is `Driver.wake`."""
+    """`attempt` is the scrubber's `Repair`. `wake` is `Driver.wake`.
+
+    Attributes:
+        verdict: the error with which the node gives up its store once the peers agree. It decides what is kept.
+    """
 
     def __init__(
         self,
@@ -50,6 +55,7 @@ class NodeRepairs:
         self._queries = queries
         self._thread = thread
         self._wake = wake
+        self.verdict: type[DamagedStore] = DamagedStore
         self._strays: dict[Damage, float] = {}  # since when
         self._proof_since_s: float | None = None  # a peer's pass counts if it has begun later
 
@@ -97,7 +103,11 @@ class NodeRepairs:
             return f"this node serves, but may fail or not start again, and {obstacle}"
         self._wake()
         self._host.rest.note_activity()
-        self._host.consistency_check.resync_lock.reason = f"the scrub has found damage in {damage.text}"
+        lock = self._host.consistency_check.resync_lock
+        if not lock.reason:  # else a replica may have diverged, which no checksum of a row shows
+            lock.reason = f"the scrub has found damage in {damage.text}"
+            if damage not in self._strays:  # a copy would have that one again
+                self.verdict = ConfinedDamage
         return "this node rebuilds its store as soon as all others agree: keep them running"
 
     def _own_obstacle(self) -> str | None:

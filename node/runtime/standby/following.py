@@ -12,6 +12,7 @@ import uuid
 from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import TypeVar
 from urllib.parse import quote
 
@@ -27,7 +28,7 @@ from node.runtime.scrub.repairs import has_room_for_copy
 from node.runtime.scrub.scrubber import Scrubber
 from node.runtime.standby.primary_client import Json, PrimaryClient, PrimaryError
 from node.storage import standby_copy
-from node.storage.errors import DamagedStore, StoreError
+from node.storage.errors import DamagedStore, ReadError, StoreError
 from node.storage.scrub.state import Damage
 from node.storage.standby_copy import DiskCopy
 
@@ -171,7 +172,9 @@ class Following:
                 self._is_stopped |= isinstance(error, Refused)
                 self.note_error(str(error))
                 with contextlib.suppress(StoreError, OSError):  # the next round meets it again
-                    await self._in_thread(self._discard if isinstance(error, DamagedStore) else self._end)
+                    await self._in_thread(
+                        partial(self._discard, error) if isinstance(error, DamagedStore) else self._end
+                    )
                 self._choose_url(error)
                 return str(error)
             self._futile_attempts = 0
@@ -270,7 +273,7 @@ class Following:
                 self._copy = self._open_copy()
             except DamagedStore as damage:
                 logger.warning("%s; the standby takes a new copy", damage)
-                self._discard()
+                self._discard(damage)
                 self._copy = self._open_copy()
             self._follower = Follower(self._copy, newest=NEWEST, interval_ms=self._config.standby_interval_ms)
             self.instant, self._reader_id = self._copy.instant, uuid.uuid4().hex
@@ -303,6 +306,7 @@ class Following:
             self._is_in_round, self._retirement = False, retirement_of(self._copy)
             if outcome.has_metadata_changed:
                 self._metadata = None
+            standby_copy.delete_unreadable(self._config.data)
         return outcome
 
     def _end(self) -> None:
@@ -315,10 +319,13 @@ class Following:
             self._metadata = metadata_of(self._copy)
         return self._metadata
 
-    def _discard(self) -> None:
+    def _discard(self, damage: DamagedStore) -> None:
         self._close()
         self.instant = self._metadata = self._retirement = None
-        standby_copy.delete(self._config.data)
+        if isinstance(damage, ReadError):
+            standby_copy.set_aside(self._config.data)
+        else:
+            standby_copy.delete(self._config.data)
 
     def _close(self) -> None:
         if self._copy is not None:

@@ -13,6 +13,7 @@ half of the record's sequence. The upper half is a checksum of the full sequence
 sector is the first one of the record, the last one, or one between them.
 """
 
+import errno
 import os
 from collections.abc import Iterable, Sequence
 from itertools import chain, groupby
@@ -146,7 +147,9 @@ def read(fd: int, first: int, count: int) -> memoryview:
             for block in range(start, min(count, start + _BLOCKS_MAX))
             for view, size in zip(views, (DATA_BYTES, _TAIL_BYTES), strict=True)
         ]
-        os.preadv(fd, parts, (first + start) * BLOCK_BYTES)
+        offset = (first + start) * BLOCK_BYTES
+        if (done := os.preadv(fd, parts, offset)) < len(parts) // 2 * BLOCK_BYTES:
+            check_end(fd, offset + done)
     words, covered = (view.cast("Q") for view in views)
     for sector in range(_SECTORS - 1):
         words[sector * _WORDS + _WORDS - 1 :: DATA_BYTES // 8] = covered[sector :: _TAIL_BYTES // 8]
@@ -162,6 +165,12 @@ def unstamped(stamped: bytes) -> bytes:
     return b"".join([view[at : at + DATA_BYTES] for at in range(0, len(view), BLOCK_BYTES)])
 
 
+def check_end(fd: int, offset: int) -> None:
+    """Raise OSError unless a short read has stopped at the end of its file. It also stops before a bad block."""
+    if offset < os.fstat(fd).st_size:
+        raise OSError(errno.EIO, os.strerror(errno.EIO))
+
+
 class Stamps:
     """Reads the stamps of one data directory. Each has its own `seed`, so the stamps of others are invalid here."""
 
@@ -169,23 +178,37 @@ class Stamps:
         self._seed = seed
         self._last = BLANK, _check(seed, BLANK)  # the sequence that was read last, and its checksum
 
-    def written(self, pieces: Iterable[Buffer], above: int) -> list[Written]:
+    def written(self, pieces: Iterable[Buffer], above: int, *, is_lenient: bool = False) -> list[Written]:
         """What records with a sequence above `above` have written into these pieces of whole blocks, in their order.
+
+        With `is_lenient`, sectors may lack their stamps where they cannot hide a record: within one record, and behind
+        a sector that is blank or flushed. A segment is written from its beginning, and flushed as a whole.
 
         Raises:
             ValueError: a sector has no valid stamp, so no record of this directory wrote it.
         """
         runs: dict[int, list[_Run]] = {}  # by sequence
-        at = 0
+        at = valid_end = 0
+        previous: int | None = None  # the sequence of the last valid stamp
         stamps = (memoryview(piece).cast("Q")[_WORDS - 1 :: _WORDS].tolist() for piece in pieces)
         for stamp, equal in groupby(chain.from_iterable(stamps)):
-            count = len(list(equal))
+            start, at = at, at + len(list(equal))
             sequence, place = self._read(stamp, above)
             if place is None:
-                raise ValueError(f"the sector at byte {at * SECTOR_BYTES} bears no valid stamp")
+                if not is_lenient or previous is None:
+                    break
+                if previous <= above:
+                    valid_end = at
+                continue
+            if start > valid_end:
+                if sequence != previous:
+                    break
+                runs[sequence].append((_INNER, valid_end, start - valid_end))
             if sequence > above:
-                runs.setdefault(sequence, []).append((place, at, count))
-            at += count
+                runs.setdefault(sequence, []).append((place, start, at - start))
+            previous, valid_end = sequence, at
+        if valid_end < at:
+            raise ValueError(f"the sector at byte {valid_end * SECTOR_BYTES} bears no valid stamp")
         return [_written(sequence, own_runs, at) for sequence, own_runs in runs.items()]
 
     def _read(self, stamp: int, above: int) -> tuple[int, int | None]:
@@ -207,7 +230,7 @@ class Stamps:
 
 def _written(sequence: int, runs: list[_Run], end: int) -> Written:
     """`end` is how many sectors the file has."""
-    places = [place for place, _, _ in runs]
+    places = [place for place, _ in groupby(place for place, _, _ in runs)]
     first, (place, at, count) = runs[0][1], runs[-1]
     has_no_gap = at + count - first == sum(count for _, _, count in runs)
     is_cut_off = at + count == end and place != _LAST

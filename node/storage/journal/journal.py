@@ -22,7 +22,15 @@ from pathlib import Path
 
 from cluster.interfaces import GroupWrite
 from node.storage.checksum import Buffer
-from node.storage.errors import DamagedStore, StoreError, damaged, described, lacks_space
+from node.storage.errors import (
+    ConfinedDamage,
+    DamagedStore,
+    StoreError,
+    damaged,
+    described,
+    lacks_space,
+    unreadable,
+)
 from node.storage.fsync import sync_directory
 from node.storage.journal import blocks, codec, record
 from node.storage.journal.aio import AsyncWrite, PageMemory
@@ -252,10 +260,14 @@ class Journal:
     # -- reading -----------------------------------------------------------------------------------------
 
     def read(self, location: RowLocation) -> memoryview:
-        """Read the row at a location. Its checksum is not checked."""
+        """Read the row at a location. Its checksum is not checked. Raises ReadError."""
         first, start = divmod(location.offset, DATA_BYTES)
         count = -(-(start + location.length) // DATA_BYTES)
-        return blocks.read(self._readable[location.segment], first, count)[start : start + location.length]
+        try:
+            data = blocks.read(self._readable[location.segment], first, count)
+        except OSError as error:
+            raise unreadable(self._directory / f"journal.{location.segment}", error) from error
+        return data[start : start + location.length]
 
     def drop_pages(self, segment: int) -> None:
         """Have the kernel drop a segment from its page cache.
@@ -296,18 +308,18 @@ class Journal:
 
     # -- replay ------------------------------------------------------------------------------------------
 
-    def records(self) -> list[ReplayedRecord]:
+    def records(self, *, is_lenient: bool = False) -> list[ReplayedRecord]:
         """All records that LMDB lacks, in order. A torn record is left out, because it was never acknowledged.
 
         Raises:
             DamagedStore: a record is missing that may have been acknowledged.
         """
-        scan = Scan(self._directory, self._seed, self._flushed)
+        scan = Scan(self._directory, self._seed, self._flushed, is_lenient=is_lenient)
         for segment, size in enumerate(self._sizes):
             try:
                 scan.add(segment, self._readable[segment], size)
             except OSError as error:
-                raise damaged(self._directory, f"journal.{segment} cannot be read: {error}") from error
+                raise unreadable(self._directory / f"journal.{segment}", error) from error
         records = scan.records(self._promised)
         self.sequence = self.mark = self._flushed + len(records)
         return records
@@ -343,7 +355,7 @@ class Journal:
                 self._lengthen(segment, self._segment_bytes)
             elif size < self._segment_bytes:
                 what = f"{path.name} has {size} bytes and had {self._segment_bytes} or more"
-                raise damaged(self._directory, what)
+                raise damaged(self._directory, what, ConfinedDamage)
         if is_new:
             sync_directory(self._directory)
 

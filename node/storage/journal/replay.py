@@ -10,9 +10,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from node.storage.errors import damaged, unknown_version
+from node.storage.errors import ConfinedDamage, damaged, unknown_version
 from node.storage.journal import record
-from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps, Written, read
+from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, Stamps, Written, check_end, read
 from node.storage.journal.record import Journaled
 
 PIECE_BYTES = 256 * BLOCK_BYTES
@@ -30,11 +30,13 @@ class Scan:
     Args:
         seed: of all checksums.
         flushed: only records above this sequence count.
+        is_lenient: accept damage that hides no write. Damaged entries are returned, and fail whoever reads them.
 
     Each method raises DamagedStore or UnknownVersion.
     """
 
-    def __init__(self, directory: Path, seed: bytes, flushed: int) -> None:
+    def __init__(self, directory: Path, seed: bytes, flushed: int, *, is_lenient: bool = False) -> None:
+        self._is_lenient = is_lenient
         self._directory = directory
         self._seed = seed
         self._stamps = Stamps(seed)
@@ -46,9 +48,11 @@ class Scan:
         """Find the records in a segment. Raises OSError, too."""
         name = f"journal.{segment}"
         try:
-            written = self._stamps.written(self._pieces(name, fd, size), self._flushed)
+            written = self._stamps.written(
+                self._pieces(name, fd, size), self._flushed, is_lenient=self._is_lenient
+            )
         except ValueError as error:
-            raise damaged(self._directory, f"{name}: {error}") from error
+            raise damaged(self._directory, f"{name}: {error}", ConfinedDamage) from error
         data = read(fd, 0, size // BLOCK_BYTES) if written else memoryview(b"")
         for part in written:
             self._begun = max(self._begun, part.sequence)
@@ -58,7 +62,9 @@ class Scan:
                 writes = self._decode(data, segment, part)
                 if writes is None:
                     raise damaged(
-                        self._directory, f"record {part.sequence} in {name} does not match its checksum"
+                        self._directory,
+                        f"record {part.sequence} in {name} does not match its checksum",
+                        ConfinedDamage,
                     )
                 self._records.append(ReplayedRecord(part.sequence, segment, writes))
 
@@ -68,6 +74,7 @@ class Scan:
         for start in range(0, size, PIECE_BYTES):
             piece = buffer[: size - start]
             if (count := os.preadv(fd, [piece], start)) < len(piece):
+                check_end(fd, start + count)
                 raise damaged(self._directory, f"{name} has {start + count} bytes and had {size}")
             yield piece
 
@@ -93,4 +100,4 @@ class Scan:
             raise unknown_version(self._directory, f"a journal with records of version {magic!r}")
         if lengths is None or lengths[0] != part.sequence:
             return None
-        return record.decode(data, at, lengths[1], segment)
+        return record.decode(data, at, lengths[1], segment, checks_rows=not self._is_lenient)

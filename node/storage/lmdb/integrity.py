@@ -6,15 +6,16 @@ hide other keys from a search. Values have checksums of their own (schema.py).
 
 import os
 import tempfile
-from collections.abc import Iterator, Mapping
-from contextlib import ExitStack, contextmanager
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from struct import Struct
 from typing import Any, NamedTuple
 
 import lmdb
 
-from node.storage.errors import StoreError, damaged, unknown_version
+from node.storage.errors import CorruptRow, StoreError, damaged, unknown_version, unreadable
+from node.storage.lmdb import schema
 
 MAP_BYTES_MIN = 1 << 30
 TABLES_MAX = 1100
@@ -62,11 +63,20 @@ def open_environment(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, in
                     sync=sync,
                     metasync=sync,
                 )
+            _close_on_exec(path / "data.mdb")
             return environment, size
         except (lmdb.MemoryError, MemoryError, OverflowError) as error:
             if map_bytes <= MAP_BYTES_MIN:
                 raise StoreError(f"data directory {path}: no address space for {map_bytes} bytes") from error
             map_bytes //= 2
+
+
+def _close_on_exec(file: Path) -> None:
+    """LMDB's descriptor would outlive a restart, and so keep the space of a quarantine that is deleted."""
+    for link in Path("/proc/self/fd").glob("*"):
+        with suppress(OSError):  # closed meanwhile
+            if link.samefile(file):
+                os.set_inheritable(int(link.name), False)
 
 
 @contextmanager
@@ -115,6 +125,49 @@ def check_keys(path: Path, environment: Any, tables: Mapping[bytes, Any]) -> Non
                 raise damaged(path, f"table {name.decode()} has {count} keys and had {expected}")
 
 
+def check_row_groups(
+    path: Path, environment: Any, tables: Mapping[bytes, Any], groups: Sequence[int]
+) -> None:
+    """Raise DamagedStore if a changed key has moved a row out of its group's checkpoint, which would not miss it.
+
+    The keys are in order, so that row is now the first or the last one of another group. A row that matches its
+    checksum is never refused, whatever group it names.
+    """
+    pieces = tables[b"row_pieces"]
+    with environment.begin() as txn, txn.cursor(tables[b"rows"]) as cursor:
+        for stored_key, first in _edge_rows(cursor):
+            named = schema.group_of(stored_key)
+            row = stored_key.removeprefix(schema.group_prefix(named)), first
+            if not _is_row_of(txn, pieces, named, row) and (
+                named not in groups or any(_is_row_of(txn, pieces, group, row) for group in groups)
+            ):
+                raise damaged(path, f"a row of another checkpoint names group {named}")
+
+
+def _edge_rows(cursor: Any) -> Iterator[tuple[bytes, bytes]]:
+    """The first and the last row of each group."""
+    more = cursor.first()
+    while more:
+        yield cursor.item()
+        key = cursor.key()
+        end = schema.group_prefix(schema.group_of(key)) + b"\xff" * (schema.ROW_KEY_BYTES_MAX + 1)
+        if end > key and (cursor.prev() if cursor.set_range(end) else cursor.last()):
+            yield cursor.item()
+        more = cursor.next()
+
+
+def _is_row_of(txn: Any, table: Any, group: int, row: tuple[bytes, bytes]) -> bool:
+    key, first = row
+    pieces: list[Any] = [first]
+    while (piece := txn.get(schema.row_piece_key(group, key, len(pieces)), db=table)) is not None:
+        pieces.append(piece)
+    try:
+        schema.decode_row(group, key, pieces)
+    except (CorruptRow, ValueError):
+        return False
+    return True
+
+
 def page_layout(path: Path, fd: int) -> tuple[int, int]:
     """The bytes of a page's header, and of a page."""
     meta = _meta_pages(path, fd)[0]
@@ -143,8 +196,8 @@ def _extend_to_page_count(path: Path) -> int:
 
 def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
     """Read both meta pages. Another version is in both of them; damage makes them differ."""
-    first = _meta_page(fd, 0)
-    candidates = ((offset, _meta_page(fd, offset)) for offset in _PAGE_SIZES)
+    first = _meta_page(path, fd, 0)
+    candidates = ((offset, _meta_page(path, fd, offset)) for offset in _PAGE_SIZES)
     offset, second = next((each for each in candidates if each[1] is not None), (0, None))
     if first is None or second is None or first.layout != second.layout:
         raise damaged(path, "data.mdb does not begin with two meta pages of LMDB")
@@ -156,8 +209,11 @@ def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
     return first, second
 
 
-def _meta_page(fd: int, offset: int) -> _MetaPage | None:
-    head = os.pread(fd, _HEAD_BYTES, offset)
+def _meta_page(path: Path, fd: int, offset: int) -> _MetaPage | None:
+    try:
+        head = os.pread(fd, _HEAD_BYTES, offset)
+    except OSError as error:
+        raise unreadable(path / "data.mdb", error) from error
     at = max(head.find(_MAGIC, 0, 64), head.find(_MAGIC[::-1], 0, 64))  # a machine of the other byte order
     if at < 0 or len(head) < _HEAD_BYTES:
         return None

@@ -1,7 +1,7 @@
 """Brings a range of a table into the page cache, by reading LMDB's file with a few large reads (ADR 73).
 
 LMDB itself would fault in one page at a time, and py-lmdb takes the GIL again after each row. So this module follows
-the B-tree on its own. It only warms the cache: no byte that it reads is handed on, and a mistake here costs only time.
+the B-tree on its own. A rebuild uses the same walk to find the pages that have lost their headers.
 """
 
 import os
@@ -25,6 +25,8 @@ _TABLE = Struct("<6xH32xQ")  # depth, root
 _PAGE_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
 # Bytes of the value, flags, bytes of the key; in a branch, the first two are the child.
 _NODE = Struct("<IHH")
+_VALUE_TAIL = Struct("<HI")  # flags, pages
+_OVERFLOW = 4
 _BRANCH, _LEAF, _HAS_OVERFLOW = 1, 2, 1
 _HEADER_BYTES_0_9 = 16
 _DEPTH_MAX = 32
@@ -75,6 +77,15 @@ class PageReader:
         for pages in self._coalesced(values):
             self._read(pages)
         return last, has_more
+
+    def lost_headers(self, table: bytes) -> Iterator[tuple[int, bytes]]:
+        """The offset and the right header of each large entry's first page that has zeros in its place."""
+        depth, root = _TABLE.unpack(table)
+        header = self._header_bytes
+        for _, size_bytes, page in self._rows([root] if 0 < depth <= _DEPTH_MAX else [], depth, b""):
+            if page and not any(os.pread(self._fd, header, offset := page * self._page_bytes)):
+                tail = _VALUE_TAIL.pack(_OVERFLOW, -(-(header + size_bytes) // self._page_bytes))
+                yield offset, page.to_bytes(header - len(tail), "little") + tail
 
     def _rows(self, numbers: Sequence[int], depth: int, start: bytes) -> Iterator[_Node]:
         """The rows under these sibling pages, from a key on."""

@@ -9,7 +9,7 @@ ALIGNMENT_BYTES = 4096
 READ_BYTES_MAX = 256 << 10
 SEEK_BYTES = 32 << 10
 """A read costs at least so much, and one that begins so near behind the last one reads ahead."""
-_MEDIA_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.EILSEQ)
+MEDIA_ERRORS = (errno.EIO, errno.EBADMSG, errno.EUCLEAN, errno.ENODATA, errno.EILSEQ)
 
 
 class Unreadable(ValueError):
@@ -55,7 +55,7 @@ class DirectFile:
         try:
             count = os.preadv(self._fd, [self._buffer[:length]], start)
         except OSError as error:
-            if error.errno not in _MEDIA_ERRORS:
+            if error.errno not in MEDIA_ERRORS:
                 raise
             raise Unreadable(f"byte {start} cannot be read ({error.strerror})") from error
         if count < ALIGNMENT_BYTES:

@@ -18,6 +18,8 @@ from node.net.tls.contexts import TlsContexts
 from node.runtime.bootstrap import Bootstrap
 from node.runtime.standby import primary_client, status
 from node.runtime.standby.primary_client import PrimaryClient, PrimaryError
+from node.storage import standby_copy
+from node.storage.crash_marker import record_bus_error
 from node.storage.data_directory import StartupError, claim
 from tests.cluster.transport.test_network import free_ports
 from tests.management.advice import advice_of
@@ -261,3 +263,20 @@ async def test_login_from_before_the_first_copy_does_not_promote_it(tmp_path: Pa
             url = f"{standby.url.replace('//', f'//{login}@')}/api/standby/promotion"
             async with aiohttp.request("POST", url, data=slow_body()) as answer:
                 assert answer.status == 401
+
+
+@in_loop
+async def test_unreadable_copy_stays_until_a_new_one_is_whole(tmp_path: Path) -> None:
+    async with Primary().serving() as primary:
+        async with Blank(tmp_path, primary.url).running() as standby:
+            await standby.has_copy()
+        (file,) = tmp_path.glob(f"**/{standby_copy.FOLDER}/*/data.mdb")
+        kept = file.parents[2] / standby_copy.UNREADABLE
+        record_bus_error(file.parent, 0)
+        file.unlink()
+        file.mkdir()  # every read fails
+        primary.faults["*"] = unavailable
+        async with Blank(tmp_path, primary.url).running():
+            await until(kept.exists)
+            primary.faults.clear()
+            await until(lambda: not kept.exists())
