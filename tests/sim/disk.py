@@ -295,6 +295,12 @@ class Disk:
         for images in (self.durable, self.images):
             images[group].damaged[index] = None
 
+    def empty(self, group: int, first: Configuration) -> None:
+        """What node/storage/rebuild.py does to a damaged replica. The mark and the other groups stay."""
+        self.forgotten.append(Images({group: self.durable.pop(group)}))
+        del self.images[group]
+        self.form(group, first, recovering=True, version=self.first_versions.get(group, FIRST))
+
     def copy(self) -> Copy:
         """What is durable now."""
         return Copy(self.mark, self.durable.copy())

@@ -10,6 +10,7 @@ from typing import NamedTuple
 
 from tests.sim import recovery, swarm
 from tests.sim.backups import Backups, Relay
+from tests.sim.faults.rebuilds import Rebuilds
 from tests.sim.features import chosen
 from tests.sim.features.key_order import KeyOrder
 from tests.sim.features.replay import Replays
@@ -132,6 +133,15 @@ def links(seed: int, mode: str = "safety") -> Run:
     return run
 
 
+def rebuilds(seed: int, mode: str = "safety") -> Run:
+    run = Run(seed, mode, has_fixed_members=seed % 3 > 0, nodes=4 if seed % 5 == 0 else 3)
+    run.traits -= {"damage on all nodes"}
+    run.limits.actor_ms, run.limits.fault_ms = max(run.limits.actor_ms, 50), max(run.limits.fault_ms, 200)
+    run.parts = [*_plain(run), *chosen(run)[:2], *([] if seed % 2 else [Moves(run)])]
+    run.parts += [Rebuilds(run), Play(run, ms=1_500, quiet_ms=400)]
+    return run
+
+
 class Workload(NamedTuple):
     """`run` takes a seed, one of `modes`, and whether to keep the whole trace."""
 
@@ -159,6 +169,7 @@ WORKLOADS: dict[str, Workload] = {
     "groups": _mix("the stream protocol: named publishers, and single active consumers", groups),
     "limits": _mix("delivery rates, limits and fairness, with the faults and operators of the swarm", limits),
     "links": _mix("a chain of shovels in two clusters", links),
+    "rebuilds": _mix("nodes lose single replicas; every third seed changes its members", rebuilds),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(
         "a standby follows, and is promoted; every tenth seed has a recovery or a rollback",

@@ -3,7 +3,7 @@
 Only nodes that an event touched are checked, and of those only the groups in which something moved.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from typing import Any
 
 from cluster.raft.ready import Role
@@ -47,14 +47,14 @@ class RaftChecks:
             if term < self._terms.get((sim.id, group), 0):
                 raise Violation("term falls", f"n{sim.id} g{group} finds term {term} on its disk")
 
-    def forgot(self, sim: SimNode) -> None:
-        """A node's disk was lost: what the node promised before is judged by what the others hold."""
-        for group in self.model.groups:
+    def forgot(self, sim: SimNode, groups: Collection[int] = ()) -> None:
+        """A node's disk, or these groups on it, were lost: what it promised is judged by what the others hold."""
+        for group in groups or self.model.groups:
             self._terms.pop((sim.id, group), None)
             self._term_votes.pop((sim.id, group), None)
             self._positions.pop((sim.id, group), None)
             self._tails.pop((sim.id, group), None)
-        for key in [key for key in self._votes if key[1] == sim.id]:
+        for key in [key for key in self._votes if key[1] == sim.id and (not groups or key[0] in groups)]:
             del self._votes[key]
 
     def sent(self, sim: SimNode, envelope: Envelope) -> None:

@@ -1,0 +1,85 @@
+"""A node has some replicas emptied, and keeps the others with its high-water mark."""
+
+import pytest
+
+from cluster.types import METADATA_GROUP
+from tests.sim.cluster import SimCluster
+from tests.sim.faults.rebuilds import rebuild
+from tests.sim.scenarios.test_partitions import client_of, declare, publish, wait
+
+SHARD = 1
+
+
+@pytest.fixture
+def cluster() -> SimCluster:
+    cluster = SimCluster(1, 3, shards=1)
+    wait(cluster, 1_500)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "q", durable=True)
+    assert publish(cluster, client, "q", 3) == [True] * 3
+    return cluster
+
+
+def restart_without(cluster: SimCluster, losses: dict[int, int]) -> None:
+    for node, group in losses.items():
+        rebuild(cluster, node, [group])
+    for node in losses:
+        cluster.world.start(node)
+    wait(cluster, 5_000)
+
+
+def contents(cluster: SimCluster) -> list[object]:
+    machines = [core.host.groups[SHARD].machine for core in cluster.cores.values()]
+    return [(set(machine.queue_uids()), sorted(machine.live())) for machine in machines]
+
+
+@pytest.mark.parametrize("group", [METADATA_GROUP, SHARD])
+def test_leader_of_an_idle_group_refills_a_follower_that_it_took_for_level(cluster: SimCluster, group: int):
+    wait(cluster, 10_000)
+    assert all(each.is_quiescent for each in cluster.replicas(SHARD).values())
+    before, leader = contents(cluster), cluster.replicas(group)[1].leader
+    restart_without(cluster, {(follower := leader % 3 + 1): group})
+    assert cluster.replicas(group)[follower].leader == leader and contents(cluster) == before
+    cluster.crash(leader)
+    wait(cluster, 5_000)
+    assert publish(cluster, client_of(cluster, follower), "q") == [True]
+
+
+def test_emptied_replica_elects_nobody_while_the_others_of_its_node_vote(cluster: SimCluster):
+    cluster.crash(3)
+    wait(cluster, 5_000)
+    assert publish(cluster, client_of(cluster, 1), "q") == [True]
+    whole = contents(cluster)[0]
+    cluster.crash(1)
+    rebuild(cluster, 2, [SHARD])
+    for node in (2, 3):
+        cluster.world.start(node)
+    wait(cluster, 5_000)
+    assert cluster.replicas(METADATA_GROUP)[3].leader and not cluster.replicas(SHARD)[3].leader
+    cluster.world.start(1)
+    wait(cluster, 5_000)
+    assert contents(cluster) == [whole] * 3
+
+
+def test_leader_without_definitions_deletes_no_queue_and_drops_no_dead_letter(cluster: SimCluster):
+    client = client_of(cluster, 1)
+    arguments = {"x-message-ttl": 2_000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
+    declare(cluster, client, "expiring", arguments, durable=True)
+    assert publish(cluster, client, "expiring") == [True]
+    before = contents(cluster)
+    cluster.crash(3)
+    restart_without(cluster, {1: METADATA_GROUP, 2: METADATA_GROUP})
+    wait(cluster, 15_000)
+    assert cluster.replicas(SHARD)[1].leader in (1, 2) and not cluster.cores[1].metadata.topology.queue(
+        "/", "q"
+    )
+    assert contents(cluster) == before
+
+
+def test_all_nodes_recover_different_groups_at_once():
+    cluster = SimCluster(1, 3, shards=2)
+    wait(cluster, 1_500)
+    declare(cluster, client_of(cluster, 1), "q", durable=True)
+    restart_without(cluster, {1: 0, 2: 1, 3: 2})
+    assert not any(core.host.replicas.unrecovered() for core in cluster.cores.values())
+    assert publish(cluster, client_of(cluster, 1), "q") == [True]
