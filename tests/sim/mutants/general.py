@@ -450,7 +450,7 @@ def connections_open_at_once(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Mutant, int]] = [
     (everything_is_sent_before_it_is_durable, 1),
-    (failed_sync_is_tried_again, 2),
+    (failed_sync_is_tried_again, 1),
     (turns_are_durable_when_they_are_handed_over, 1),
     (boot_epoch_is_reused, 1),
     (messages_for_an_earlier_process_are_read, 1),
@@ -458,20 +458,20 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (term_is_not_stored, 1),
     (append_after_nothing_is_accepted, 2),
     (new_leaders_append_nothing, 1),
-    (older_snapshot_is_installed, 33),
+    (older_snapshot_is_installed, 17),
     (checkpoint_lacks_the_streams, 2),
     (checkpoint_lacks_the_members, 2),
     (checkpoint_rows_are_lost, 2),
     (live_bodies_are_trimmed, 2),
     (bodies_are_trimmed_before_the_checkpoint, 25),
-    (snapshot_brings_no_bodies, 5),
+    (snapshot_brings_no_bodies, 2),
     (any_later_batch_is_accepted, 15),
-    (duplicates_are_accepted, 7),
+    (duplicates_are_accepted, 1),
     (streams_are_forgotten_at_failover, 5),
     (only_the_oldest_batch_is_sent_again, 5),
     (effects_run_on_replay, 1),
     (gone_streams_stay, 1),
-    (transient_batches_are_not_resent, 26),
+    (transient_batches_are_not_resent, 12),
     (consumers_stand_in_no_order, 1),
     (apply_reads_the_clock, 2),
     (unknown_commands_are_passed_over, 4),
@@ -481,7 +481,7 @@ MUTANTS: list[tuple[Mutant, int]] = [
     (confirm_comes_before_commit, 1),
     (confirm_comes_with_the_first_group, 3),
     (bursts_are_sorted_whatever_queues_they_share, 3),
-    (cancel_forgets_who_waits, 3),
+    (cancel_forgets_who_waits, 6),
 ]
 """Each with a seed that once detected it: tried first, so that a test of it is quick. 0: search from seed 1 on."""
 

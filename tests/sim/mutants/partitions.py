@@ -53,13 +53,13 @@ def a_resource_alarm_is_not_broadcast(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_refusal_stays_with_the_owner, 49),
+    (a_refusal_stays_with_the_owner, 1),
     (a_change_waits_for_no_peer, 1),
-    (a_promise_binds_nobody, 42),
+    (a_promise_binds_nobody, 3),
 ]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 5),
-    (a_leader_stays_at_a_broken_link, 23),
-    (a_resource_alarm_is_not_broadcast, 10),
+    (a_leader_stays_at_a_broken_link, 4),
+    (a_resource_alarm_is_not_broadcast, 16),
 ]
-STALE_NODE_MUTANTS = [(a_lease_never_lapses, 1)]
+STALE_NODE_MUTANTS = [(a_lease_never_lapses, 3)]

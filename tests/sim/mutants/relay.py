@@ -142,7 +142,7 @@ def surplus_copies_stay(patch: Patch) -> None:
 MUTANTS = [
     (a_message_that_a_gateway_lacks_is_settled, 2),
     (a_gateway_passes_over_a_lost_frame, 2),
-    (a_gateway_takes_a_late_frame_again, 2),
+    (a_gateway_takes_a_late_frame_again, 3),
     (an_outbox_that_begins_late_claims_the_whole_epoch, 2),
     (an_outbox_takes_any_number_of_entries, 3),
     (outboxes_do_not_age, 1),

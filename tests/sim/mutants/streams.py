@@ -130,14 +130,14 @@ MUTANTS = [
     (a_merge_keeps_the_old_entries, 1),
     (a_merge_forgets_the_seconds, 23),
     (nobody_merges, 4),
-    (a_rewind_leaves_the_cursor, 6),
+    (a_rewind_leaves_the_cursor, 1),
     (readers_are_not_woken, 1),
     (the_cursor_is_stored_as_the_offset, 1),
-    (the_stored_offset_passes_a_returned_message, 6),
+    (the_stored_offset_passes_a_returned_message, 14),
     (a_standby_waits_for_ever, 1),
     (stored_offsets_are_not_saved, 2),
     (retention_drops_one_more, 3),
     (an_empty_stream_counts_as_drained, 1),
-    (a_filter_judges_a_slice_by_its_first_message, 1),
+    (a_filter_judges_a_slice_by_its_first_message, 2),
 ]
 """Each with a seed that notices it."""
