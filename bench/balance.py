@@ -98,7 +98,7 @@ class Model:
         return {
             "load": max(load.values()) * nodes / load.total(),
             "bytes": max(stored.values()) * nodes / stored.total(),
-            "pairs": copysets.pairs(each.voters for each in shards[1:]) / comb(nodes, 2),
+            "pairs": copysets.count_voter_pairs(each.voters for each in shards[1:]) / comb(nodes, 2),
             "remote": remote / sum(usage.load.values()),
             "copied": self._copied,
         }
@@ -125,7 +125,7 @@ class Model:
         planned = replace(roster, placements=planner.plan(roster, roster.members, voting, usage))
         gather = (lambda shards, *_: shards) if self._without == "copysets" else copysets.gather
         with mock.patch.object(planner, "gather", gather):
-            return self._adopt(planner.refine(planned, voting, usage))
+            return self._adopt(planner.add_and_regroup_shards(planned, voting, usage))
 
     def _swap(self) -> bool:
         return self._without != "swaps" and self._adopt(swaps.swap(self._roster, self._usage()))

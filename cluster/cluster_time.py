@@ -14,7 +14,7 @@ from collections.abc import Mapping
 
 TICK_MS = 50
 """The period of the ticks that drive a core."""
-CLOSE_MS = 1_000
+SKEW_TOLERANCE_MS = 1_000
 """Clocks that differ by no more count as equal: an envelope takes time to arrive, and nodes pause now and then."""
 SAMPLE_AGE_MS_MAX = 5_000
 """A peer's clock counts for this long after its last envelope."""
@@ -38,12 +38,12 @@ class Clock:
     """
 
     __slots__ = (
-        "_has_heard",
+        "_has_peer_sample",
         "_is_skewed",
         "_majority",
         "_node_names",
         "_own_name",
-        "_samples",
+        "_peer_offsets",
         "_unread_samples",
         "ahead_ms",
         "ahead_since_ms",
@@ -62,15 +62,15 @@ class Clock:
         self._own_name = ""
         # The last sample of each node's clock; the next `advance` compares it.
         self._unread_samples: dict[int, int] = {}
-        self._has_heard, self.is_verified = False, self._majority == 1
+        self._has_peer_sample, self.is_verified = False, self._majority == 1
         self._is_skewed = False  # whether clocks differ; if not, there is nothing to compare
         # By node: how far its clock is ahead of this one, and when that was found.
-        self._samples: dict[int, tuple[int, int]] = {}
+        self._peer_offsets: dict[int, tuple[int, int]] = {}
 
     def set_nodes(self, count: int, node_names: Mapping[int, str], own: int) -> None:
         """`node_names`: by member. The processes of a node read one clock, which counts once."""
         self._majority = count // 2 + 1
-        self.is_verified = self._has_heard or self._majority == 1
+        self.is_verified = self._has_peer_sample or self._majority == 1
         self._node_names, self._own_name = node_names, node_names.get(own, "")
 
     def observe(self, node: int, clock_ms: int) -> None:
@@ -80,10 +80,10 @@ class Clock:
     def advance(self, now_ms: int) -> None:
         """The clock of this process shows `now_ms`."""
         passed_ms, self.now_ms = now_ms - self.now_ms, now_ms
-        if passed_ms > CLOSE_MS and self._majority > 1:
+        if passed_ms > SKEW_TOLERANCE_MS and self._majority > 1:
             # The node stood still, or its clock jumped. The other clocks will show which. Until then the cluster's time
             # stands still.
-            self._samples.clear()
+            self._peer_offsets.clear()
             self._is_skewed = True
             self._set_skew(self.ahead_ms + passed_ms)
         else:
@@ -93,17 +93,17 @@ class Clock:
             # every other clock would seem ahead.
             for node, clock_ms in self._unread_samples.items():
                 ahead_ms = clock_ms - now_ms
-                self._samples[node] = (ahead_ms, now_ms)
-                if not self._has_heard and self._node_names.get(node) != self._own_name:
-                    self._has_heard = self.is_verified = True
-                if not -CLOSE_MS <= ahead_ms <= CLOSE_MS:
+                self._peer_offsets[node] = (ahead_ms, now_ms)
+                if not self._has_peer_sample and self._node_names.get(node) != self._own_name:
+                    self._has_peer_sample = self.is_verified = True
+                if not -SKEW_TOLERANCE_MS <= ahead_ms <= SKEW_TOLERANCE_MS:
                     self._is_skewed = True
             self._unread_samples.clear()
             if self._is_skewed:
-                self._compare()
+                self._update_skew()
         self.ts = now_ms - self.ahead_ms
 
-    def _compare(self) -> None:
+    def _update_skew(self) -> None:
         """Find the time that a majority of the clocks has reached.
 
         If fewer clocks are known, take the time that all of these have reached. That may be too early, but a log that
@@ -112,15 +112,15 @@ class Clock:
         oldest_ms = self.now_ms - SAMPLE_AGE_MS_MAX
         by_node = {
             self._node_names.get(member, member): ahead_ms
-            for member, (ahead_ms, at_ms) in self._samples.items()
+            for member, (ahead_ms, at_ms) in self._peer_offsets.items()
             if at_ms >= oldest_ms
         }
         clocks = sorted((by_node | {self._own_name: 0}).values())
         reached = clocks[max(0, len(clocks) - self._majority)]
         # Without hysteresis, a clock at the threshold would make its logs leap by a second and wait, again and again.
-        close_ms = CLOSE_MS // 2 if self.ahead_ms else CLOSE_MS
+        close_ms = SKEW_TOLERANCE_MS // 2 if self.ahead_ms else SKEW_TOLERANCE_MS
         self._set_skew(-reached if abs(reached) > close_ms else 0)
-        self._is_skewed = bool(self.ahead_ms) or max(clocks[-1], -clocks[0]) > CLOSE_MS
+        self._is_skewed = bool(self.ahead_ms) or max(clocks[-1], -clocks[0]) > SKEW_TOLERANCE_MS
 
     def _set_skew(self, ahead_ms: int) -> None:
         if ahead_ms and not self.ahead_ms:
@@ -158,7 +158,7 @@ class LogTime:
             ts = max(ts, min(self._slew_start_ts + passed_ms, ts + self.lead_ms))
             if ts == clock.ts:
                 self.lead_ms = 0
-        if self.last_ts - ts > CLOSE_MS:
+        if self.last_ts - ts > SKEW_TOLERANCE_MS:
             self._slew_start_ts, self._slew_start_run_ms = self.last_ts, clock.run_ms
             self.lead_ms = self.last_ts - clock.ts
         return ts if ts > self.last_ts else self.last_ts

@@ -29,9 +29,9 @@ from cluster.roster import Roster
 logger = logging.getLogger(__name__)
 
 TICK_S = TICK_MS / 1000
-LATE_S = (COMMIT_MS_MAX + 1) / 1000
+COMMIT_LATE_S = (COMMIT_MS_MAX + 1) / 1000
 """A commit that has not come after this time is late."""
-OUTPUTS_FIRST_MAX = 4
+EARLY_OUTPUTS_MAX = 4
 """In a turn without a write, so many outputs go before the envelopes: together they take as long as one envelope."""
 
 
@@ -63,7 +63,7 @@ class Core(Protocol):
         """When the next tick is due. If that is more than `TICK_MS` away, ask again after each input and turn."""
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
-        """Make sure that no commit waits for a slow peer. Returns whether to call this again after `LATE_S`."""
+        """Make sure that no commit waits for a slow peer. Returns whether to call this again after `COMMIT_LATE_S`."""
 
     def has_pending_work(self) -> bool:
         """Whether `flush` would do or send anything."""
@@ -88,13 +88,13 @@ class ProcessClock:
     def __init__(
         self, wall_ns: Callable[[], int] = time.time_ns, passed_ns: Callable[[], int] = time.monotonic_ns
     ) -> None:
-        self._wall_ns, self._passed_ns = wall_ns, passed_ns
-        self._now_ns, self._read_ns = wall_ns(), passed_ns()
+        self._wall_ns, self._monotonic_ns = wall_ns, passed_ns
+        self._now_ns, self._last_monotonic_ns = wall_ns(), passed_ns()
 
     def now_ms(self) -> int:
         """Milliseconds since the epoch; never falls."""
-        read_ns = self._passed_ns()
-        step_ns, self._read_ns = read_ns - self._read_ns, read_ns
+        read_ns = self._monotonic_ns()
+        step_ns, self._last_monotonic_ns = read_ns - self._last_monotonic_ns, read_ns
         error_ns = self._wall_ns() - self._now_ns - step_ns
         most_ns = step_ns // SLEW_DIVISOR
         self._now_ns += step_ns + (
@@ -104,11 +104,11 @@ class ProcessClock:
 
     def peek_ms(self) -> int:
         """Like `now_ms` in half of the time, for statistics. It may be ahead of the next `now_ms` by a little."""
-        return (self._now_ns + self._passed_ns() - self._read_ns) // 1_000_000
+        return (self._now_ns + self._monotonic_ns() - self._last_monotonic_ns) // 1_000_000
 
 
 @dataclass(slots=True)
-class _Chore:
+class _PeriodicTask:
     period_ms: int
     run: Callable[[], None]
     due_ms: int = 0
@@ -156,13 +156,13 @@ class Driver:
         self._on_later_boot = on_later_boot
         self._on_tick = on_tick
         self._loop = asyncio.get_running_loop()
-        self._is_scheduled = False
+        self._is_turn_scheduled = False
         self._tick_timer: asyncio.TimerHandle | None = None
         self._stall_timer: asyncio.TimerHandle | None = None
         self._stopped = False
         self._is_asleep = False
         self._tick_due_ms = 0
-        self._chores: list[_Chore] = []
+        self._periodic_tasks: list[_PeriodicTask] = []
         self.persisted: Callable[[int], None] = partial(self._input, core.persisted)
         self.ticked_s = 0.0
         """`time.perf_counter` just before the core was last told the time by a tick."""
@@ -180,7 +180,7 @@ class Driver:
             send: hands envelopes to the links.
             execute: does what the core wants done with client sockets.
         """
-        self._write, self._send, self._execute = write, send, execute
+        self._write, self._send, self._execute_outputs = write, send, execute
 
     def start(self) -> None:
         self._tick_timer = self._loop.call_later(TICK_S, self._tick)
@@ -194,27 +194,27 @@ class Driver:
 
     def repeat(self, period_ms: int, run: Callable[[], None]) -> None:
         """Have `run` called soon after a tick, once in each period or sleep. So it causes no wake-up of its own."""
-        self._chores.append(_Chore(period_ms, run))
+        self._periodic_tasks.append(_PeriodicTask(period_ms, run))
 
     def rouse(self) -> None:
         """End a sleep: set the core's clock, and let it have its next tick. Call this before a client's input."""
         if self._is_asleep:
             self._input(partial(self._plan_tick, may_sleep=False))
 
-    def notice(self) -> None:
+    def schedule_turn_if_work(self) -> None:
         """Input has arrived. If it brings work, schedule a turn for the end of this pass of the event loop."""
         if self._is_asleep:
             self.rouse()
-        if not self._is_scheduled and not self._stopped and self._core.has_pending_work():
-            self._is_scheduled = True
+        if not self._is_turn_scheduled and not self._stopped and self._core.has_pending_work():
+            self._is_turn_scheduled = True
             self._loop.call_soon(self._turn)
 
     def wake(self) -> None:
         """Schedule a turn for the end of this pass of the event loop."""
         if self._is_asleep:
             self.rouse()
-        if not self._is_scheduled:
-            self._is_scheduled = True
+        if not self._is_turn_scheduled:
+            self._is_turn_scheduled = True
             self._loop.call_soon(self._turn)
 
     def receive(self, envelope: Envelope) -> None:
@@ -248,13 +248,13 @@ class Driver:
         self._tick_due_ms = now_ms + TICK_MS
         is_resting = self._core.tick(now_ms)
         self._on_tick()
-        for chore in self._chores:
+        for chore in self._periodic_tasks:
             if now_ms >= chore.due_ms:
                 chore.due_ms = now_ms + chore.period_ms - TICK_MS // 2
-                self._loop.call_soon(self._run_chore, chore)
+                self._loop.call_soon(self._run_periodic_task, chore)
         self._is_asleep = is_resting  # until `_input` has asked the core
 
-    def _run_chore(self, chore: _Chore) -> None:
+    def _run_periodic_task(self, chore: _PeriodicTask) -> None:
         if not self._stopped:
             chore.run()
 
@@ -267,28 +267,28 @@ class Driver:
             self._tick_timer = self._loop.call_later(max(due_ms - now_ms, 0) / 1000, self._tick)
             self._tick_due_ms = due_ms
 
-    def _check_pending(self) -> None:
+    def _on_stall_timer(self) -> None:
         self._stall_timer = None
         self._input(self._broadcast_if_stalled)
 
     def _broadcast_if_stalled(self) -> None:
         if self._core.broadcast_if_stalled(self._clock.now_ms()):
-            self._stall_timer = self._loop.call_later(LATE_S, self._check_pending)
+            self._stall_timer = self._loop.call_later(COMMIT_LATE_S, self._on_stall_timer)
 
     def _turn(self) -> None:
         if self.pacer.is_catching_up:
-            self.pacer.after_peers(self._turn)
+            self.pacer.call_after_peers(self._turn)
             return
-        self._is_scheduled = False
+        self._is_turn_scheduled = False
         if self._stopped:
             return
         began_s = time.perf_counter()
         try:
             # Clients go first: a consumer works on its next message while its ack goes to the groups.
             if outputs := self._core.take_output():
-                self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
+                self._execute_outputs(self._core.revoke_stale(outputs, self._clock.now_ms()))
             if not outputs or self._core.has_pending_work():
-                self._take_turn()
+                self._flush_core()
             if self._is_asleep:
                 self._plan_tick()
             self.pacer.end_turn(time.perf_counter() - began_s)
@@ -309,14 +309,14 @@ class Driver:
             if self._is_asleep:
                 self._plan_tick()
         except PeerProtocolError:  # the peer's fault: the core is intact
-            self.notice()
+            self.schedule_turn_if_work()
             raise
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
             return
         # Half of what comes in only confirms what is known, or has to wait for what is in flight.
-        if not self._is_scheduled and self._core.has_pending_work():
-            self._is_scheduled = True
+        if not self._is_turn_scheduled and self._core.has_pending_work():
+            self._is_turn_scheduled = True
             self._loop.call_soon(self._turn)
 
     def _fail(self, error: Exception) -> None:
@@ -327,13 +327,13 @@ class Driver:
             logger.error("the core of this node failed", exc_info=error)
         self._on_failure(error)
 
-    def _take_turn(self) -> None:
+    def _flush_core(self) -> None:
         turn = self._core.flush(self._clock.now_ms())
         if turn.roster is not None:
             self._on_roster(turn.roster)
         outputs = turn.outputs
-        if 0 < len(outputs) <= OUTPUTS_FIRST_MAX and not turn.writes:
-            self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
+        if 0 < len(outputs) <= EARLY_OUTPUTS_MAX and not turn.writes:
+            self._execute_outputs(self._core.revoke_stale(outputs, self._clock.now_ms()))
             outputs = []
         # The peers need more time for their envelopes than the disk here needs for its write.
         if turn.envelopes:
@@ -341,18 +341,20 @@ class Driver:
         if turn.writes:
             self._write(turn.number, turn.writes)
         if turn.awaits_commit:
-            self._stall_timer = self._stall_timer or self._loop.call_later(LATE_S, self._check_pending)
+            self._stall_timer = self._stall_timer or self._loop.call_later(
+                COMMIT_LATE_S, self._on_stall_timer
+            )
         elif self._stall_timer is not None:
             self._stall_timer.cancel()
             self._stall_timer = None
         if outputs:
-            self._execute(self._core.revoke_stale(outputs, self._clock.now_ms()))
-        if turn.expired_sessions or turn.divergences or turn.resync or turn.later_boot or turn.resets:
-            self._report(turn)
+            self._execute_outputs(self._core.revoke_stale(outputs, self._clock.now_ms()))
+        if turn.expired_sessions or turn.divergences or turn.resync or turn.later_boot or turn.reset_groups:
+            self._report_turn_events(turn)
         if turn.more:
             self.wake()
 
-    def _report(self, turn: Turn) -> None:
+    def _report_turn_events(self, turn: Turn) -> None:
         for group, node, reason in turn.expired_sessions:
             logger.debug("group %d: the sessions of node %d end: %s", group, node, reason)
         for divergence in turn.divergences:
@@ -364,9 +366,9 @@ class Driver:
             self._on_later_boot(turn.later_boot)
         if turn.expired_sessions:
             self._on_sessions_expired(turn.expired_sessions)
-        if turn.resets:
+        if turn.reset_groups:
             logger.info(
                 "this node starts afresh in groups %s, after a snapshot or because they took it for dead: "
                 "any clients with state there are closed",
-                turn.resets,
+                turn.reset_groups,
             )

@@ -19,7 +19,7 @@ class Compacted(Exception):
     """The index lies before the beginning of the log: Raft no longer has this entry."""
 
 
-class Unavailable(Exception):
+class BeyondLogEnd(Exception):
     """The index lies above the end of the log."""
 
 

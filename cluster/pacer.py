@@ -16,8 +16,8 @@ from collections.abc import Callable
 from time import perf_counter
 from typing import Final
 
-SLICE_S_MIN: Final = 0.02
-SLICE_S_MAX: Final = 0.1
+TIME_SLICE_S_MIN: Final = 0.02
+TIME_SLICE_S_MAX: Final = 0.1
 """A slice is as long as the last turn, within these bounds. Otherwise a slow node would do little else than turns."""
 BACKLOG_MS_MAX: Final = 100
 """Behind an envelope that is older when it is read, more are likely to wait."""
@@ -27,8 +27,8 @@ QUIET_POLLS: Final = 2
 """After so many without an envelope, none waits. A thread of gRPC brings them, and it may have missed one poll."""
 BUSY_GROUPS_MIN: Final = 4
 """Fewer cause no backlog, because each pipeline waits for its own round."""
-GATHER_AFTER_S_MIN: Final = 0.001
-GATHER_AFTER_S_MAX: Final = 0.064
+BUSY_CHECK_S_MIN: Final = 0.001
+BUSY_CHECK_S_MAX: Final = 0.064
 """The work between two looks for busy groups. It doubles unless a look leads to a wait that brings an envelope."""
 
 PacedCall = Callable[[], None]
@@ -42,7 +42,7 @@ class Pacer:
     Attributes:
         left_s: of this pass's slice. While it is positive, serve a client and subtract the time. Otherwise `defer`.
         waiting: the deferred steps, oldest first.
-        is_catching_up: only the peers are served. A turn waits in `after_peers`.
+        is_catching_up: only the peers are served. A turn waits in `call_after_peers`.
         quiet_polls: set it to 0 with each envelope.
     """
 
@@ -50,14 +50,14 @@ class Pacer:
         self, backlog_ms: Callable[[], int] = lambda: 0, busy_groups: Callable[[], int] = lambda: 0
     ) -> None:
         self._backlog_ms = backlog_ms
-        self._busy_groups = busy_groups
-        self._worked_s, self._gather_after_s = 0.0, GATHER_AFTER_S_MIN
-        self.left_s = self._slice_s = SLICE_S_MIN
+        self._count_busy_groups = busy_groups
+        self._worked_s, self._busy_check_after_s = 0.0, BUSY_CHECK_S_MIN
+        self.left_s = self._slice_s = TIME_SLICE_S_MIN
         self.waiting: deque[PacedCall] = deque()
         self.is_catching_up = False
         self.quiet_polls = 0
-        self._after_peers: list[PacedCall] = []
-        self._has_served = False  # deferred steps, since the last turn
+        self._calls_after_peers: list[PacedCall] = []
+        self._has_run_deferred = False  # deferred steps, since the last turn
 
     def run(self, step: PacedCall) -> None:
         """Take a step for a client now, or in a later pass."""
@@ -74,25 +74,25 @@ class Pacer:
             asyncio.get_running_loop().call_soon(self._run_waiting)
         self.waiting.append(step)
 
-    def after_peers(self, step: PacedCall) -> None:
-        self._after_peers.append(step)
+    def call_after_peers(self, step: PacedCall) -> None:
+        self._calls_after_peers.append(step)
 
     def end_turn(self, spent_s: float) -> None:
         pass_s = spent_s + self._slice_s - self.left_s
         self._worked_s += pass_s
-        if pass_s < SLICE_S_MIN and not self._has_served:
-            self.left_s = self._slice_s = SLICE_S_MIN
+        if pass_s < TIME_SLICE_S_MIN and not self._has_run_deferred:
+            self.left_s = self._slice_s = TIME_SLICE_S_MIN
         else:
-            self._has_served = False
-            self.left_s = self._slice_s = min(max(spent_s, SLICE_S_MIN), SLICE_S_MAX)
+            self._has_run_deferred = False
+            self.left_s = self._slice_s = min(max(spent_s, TIME_SLICE_S_MIN), TIME_SLICE_S_MAX)
             if self._backlog_ms() > BACKLOG_MS_MAX:
                 self._catch_up(min(spent_s + self._slice_s, CATCH_UP_S_MAX), quiet_polls=0)
                 return
-        if self._worked_s >= self._gather_after_s:
+        if self._worked_s >= self._busy_check_after_s:
             worked_s, self._worked_s = self._worked_s, 0.0
-            self._gather_after_s = min(2 * self._gather_after_s, GATHER_AFTER_S_MAX)
-            if self._busy_groups() >= BUSY_GROUPS_MIN:
-                self._catch_up(min(2 * worked_s, SLICE_S_MIN), quiet_polls=QUIET_POLLS)
+            self._busy_check_after_s = min(2 * self._busy_check_after_s, BUSY_CHECK_S_MAX)
+            if self._count_busy_groups() >= BUSY_GROUPS_MIN:
+                self._catch_up(min(2 * worked_s, TIME_SLICE_S_MIN), quiet_polls=QUIET_POLLS)
 
     def _catch_up(self, time_s_max: float, *, quiet_polls: int) -> None:
         self.is_catching_up, self.quiet_polls = True, quiet_polls
@@ -101,21 +101,21 @@ class Pacer:
     def _poll_peers(self, ends_s: float) -> None:
         loop = asyncio.get_running_loop()
         if not self.quiet_polls:
-            self._gather_after_s = GATHER_AFTER_S_MIN
+            self._busy_check_after_s = BUSY_CHECK_S_MIN
         if self.quiet_polls < QUIET_POLLS and perf_counter() < ends_s:
             self.quiet_polls += 1
             loop.call_later(POLL_S, self._poll_peers, ends_s)
             return
         self.is_catching_up = False
         # The turn comes last: it may begin the next wait, and the clients would never be served.
-        for step in sorted(self._after_peers, key=lambda step: step != self._run_waiting):
+        for step in sorted(self._calls_after_peers, key=lambda step: step != self._run_waiting):
             loop.call_soon(step)
-        self._after_peers.clear()
+        self._calls_after_peers.clear()
 
     def _run_waiting(self) -> None:
         """Invariant: this is scheduled once while steps wait. So a step leaves them only when it has ended."""
         if self.is_catching_up:
-            self.after_peers(self._run_waiting)
+            self.call_after_peers(self._run_waiting)
             return
         waiting, ends_s = self.waiting, perf_counter() + self._slice_s
         try:
@@ -125,6 +125,6 @@ class Pacer:
                 finally:
                     waiting.popleft()
         finally:
-            self.left_s, self._has_served = self._slice_s, True
+            self.left_s, self._has_run_deferred = self._slice_s, True
             if waiting:
                 asyncio.get_running_loop().call_soon(self._run_waiting)

@@ -28,17 +28,17 @@ class RateLimitedLog:
         self._subject = f"{'warnings' if level == logging.WARNING else 'lines'} about {topic}"
         self._period_s = period_s
         self._now_s = now_s
-        self._ends_s = 0.0
+        self._period_ends_s = 0.0
         self._count = 0  # in this period, logged or suppressed
         self._logged_keys: set[str] = set()
 
     def warn(self, text: str, key: str | None = None, fault: Exception | None = None) -> None:
         """Log a warning if the limit allows it. Warnings with the same `key` are logged once a period."""
         now_s = self._now_s()
-        if now_s >= self._ends_s:
+        if now_s >= self._period_ends_s:
             if self._count > WARNINGS_MAX:
                 self._logger.log(self._level, "suppressed %d %s", self._count - WARNINGS_MAX, self._subject)
-            self._ends_s, self._count = now_s + self._period_s, 0
+            self._period_ends_s, self._count = now_s + self._period_s, 0
             self._logged_keys.clear()
         if key in self._logged_keys:
             return
@@ -48,4 +48,6 @@ class RateLimitedLog:
             if key is not None:
                 self._logged_keys.add(key)
         if self._count == WARNINGS_MAX:
-            self._logger.log(self._level, "suppressing %s for %.0f s", self._subject, self._ends_s - now_s)
+            self._logger.log(
+                self._level, "suppressing %s for %.0f s", self._subject, self._period_ends_s - now_s
+            )

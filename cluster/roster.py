@@ -42,7 +42,7 @@ class State(StrEnum):
     LEAVING = "leaving"  # its votes, leaderships and clients move away
 
 
-class Departure(StrEnum):
+class LeaveReason(StrEnum):
     """Why a member leaves."""
 
     DRAINED = "drained"  # an operator asked for it
@@ -83,7 +83,7 @@ class Member:
     profile: Profile
     state: State = State.ACTIVE
     since: int = 0
-    departure: Departure | None = None
+    departure: LeaveReason | None = None
     former_addresses: tuple[str, ...] = ()
 
     @property
@@ -97,7 +97,7 @@ class Tombstone:
 
     id: int
     name: str
-    departure: Departure
+    departure: LeaveReason
     may_rejoin: bool
 
 
@@ -165,13 +165,13 @@ class Roster:
     def processes_of(self, node_name: str) -> list[Member]:
         return [member for member in self.members.values() if member.profile.node_name == node_name]
 
-    def nodes_of(self, members: Iterable[int]) -> set[str]:
+    def node_names_of(self, members: Iterable[int]) -> set[str]:
         return {self.members[node].profile.node_name for node in members}
 
     @property
     def voter_count(self) -> int:
         """How many voters each shard can have now: a node has at most one."""
-        return min(self.replicas, len(self.nodes_of(self.ids(State.ACTIVE))))
+        return min(self.replicas, len(self.node_names_of(self.ids(State.ACTIVE))))
 
     def ids(self, state: State) -> list[int]:
         return [node for node, member in self.members.items() if member.state is state]
@@ -239,7 +239,7 @@ def _read_roster(document: Any) -> Roster:
 
 def _read_member(item: Any) -> Member:
     profile = Profile(*[_require_type(item["profile"][each.name], str) for each in fields(Profile)])
-    departure = item["departure"] and Departure(item["departure"])
+    departure = item["departure"] and LeaveReason(item["departure"])
     former = tuple([_require_type(address, str) for address in item["former_addresses"]])
     return Member(
         _require_type(item["id"], int),
@@ -259,7 +259,7 @@ def _read_tombstone(item: Any) -> Tombstone:
     return Tombstone(
         _require_type(item["id"], int),
         _require_type(item["name"], str),
-        Departure(item["departure"]),
+        LeaveReason(item["departure"]),
         item["may_rejoin"],
     )
 

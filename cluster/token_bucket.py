@@ -13,22 +13,22 @@ class TokenBucket:
     which the balance is zero (as in GCRA), so nothing has to refill it. The caller passes the time.
     """
 
-    __slots__ = ("_burst_ms", "_zero_us", "per_s")
+    __slots__ = ("_burst_ms", "_empty_at_us", "per_s")
 
     def __init__(self, per_s: int, burst_ms: int) -> None:
         self.per_s = per_s
         self._burst_ms = burst_ms
-        self._zero_us = -UNLIMITED
+        self._empty_at_us = -UNLIMITED
 
     def take(self, count: int, now_ms: int, debt_ms_max: int = UNLIMITED) -> int:
         """Take tokens, and return in how many ms the debt is repaid; 0: there is none. Debt over the cap is waived."""
-        zero_us = max(self._zero_us, (now_ms - self._burst_ms) * 1000) + count * 1_000_000 // self.per_s
-        self._zero_us = min(zero_us, (now_ms + debt_ms_max) * 1000)
-        return max(self._zero_us // 1000 - now_ms, 0)
+        zero_us = max(self._empty_at_us, (now_ms - self._burst_ms) * 1000) + count * 1_000_000 // self.per_s
+        self._empty_at_us = min(zero_us, (now_ms + debt_ms_max) * 1000)
+        return max(self._empty_at_us // 1000 - now_ms, 0)
 
     def has_refilled(self, count: int, at_ms: int) -> bool:
         """Whether by `at_ms` the debt is repaid and `count` more tokens have accrued, the burst limit aside."""
-        return self._zero_us + count * 1_000_000 // self.per_s <= at_ms * 1000
+        return self._empty_at_us + count * 1_000_000 // self.per_s <= at_ms * 1000
 
 
 class Rate(NamedTuple):

@@ -10,24 +10,24 @@ from enum import IntEnum
 from typing import ClassVar, NamedTuple, NewType, dataclass_transform
 
 GroupId = NewType("GroupId", int)
-"""A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP` on are transient groups."""
+"""A Raft group: 0 is the metadata group, 1..N are shards. Ids from `TRANSIENT_GROUP_BASE` on are transient groups."""
 
-OWN_BYTES = 1 << 20
+GUARANTEED_INFLIGHT_BYTES = 1 << 20
 """A group may have so much in flight whatever others do: of appends to a peer, and of batches (send_windows.py)."""
 
 METADATA_GROUP = GroupId(0)
-TRANSIENT_GROUP = 1 << 16
+TRANSIENT_GROUP_BASE = 1 << 16
 """Groups from here on have no log, and only one member. See `transient_group_of`."""
 
 
 def transient_group_of(node: int) -> GroupId:
     """The group that lives in the memory of a node. It ends with the node's process."""
-    return GroupId(TRANSIENT_GROUP + node)
+    return GroupId(TRANSIENT_GROUP_BASE + node)
 
 
-def owner_of(group: int) -> int:
+def transient_owner_of(group: int) -> int:
     """The node in whose memory a group lives; 0 for a replicated group."""
-    return max(0, group - TRANSIENT_GROUP)
+    return max(0, group - TRANSIENT_GROUP_BASE)
 
 
 class EntryKind(IntEnum):

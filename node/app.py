@@ -15,7 +15,7 @@ import uvloop
 from cluster.cluster_time import TICK_MS
 from cluster.driver import Driver, ProcessClock
 from cluster.replication.version import UnsupportedVersion
-from cluster.roster import Departure, Roster
+from cluster.roster import LeaveReason, Roster
 from cluster.transport.hello import TransportError
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
@@ -32,7 +32,7 @@ from node.management.alarms import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.disks import DiskUse, answer_disk_use
-from node.management.http.server import AdminServer, build, build_metrics
+from node.management.http.server import AdminServer, build, build_metrics_app
 from node.management.memory_holders import MemoryHolders
 from node.management.queries import Queries
 from node.management.scrubs import Scrub, answer_scrub
@@ -52,20 +52,20 @@ from node.runtime.discovery import no_seeds_alarm, pause, stale_store_error
 from node.runtime.fallbacks import fallback_warnings
 from node.runtime.guest_warning import GuestWarning
 from node.runtime.housekeeping import Housekeeping
-from node.runtime.links import LINK_TICKS, LinkRunner
+from node.runtime.links import NODE_TICKS_PER_LINK_TICK, LinkRunner
 from node.runtime.load_definitions import begin_load
 from node.runtime.login_gate import LoginGate
 from node.runtime.monitor import ClusterMonitor
-from node.runtime.out_of_memory import OutOfMemory
+from node.runtime.out_of_memory import OomRecovery
 from node.runtime.processes.channel import Orders, Report
-from node.runtime.processes.participant import Participant
+from node.runtime.processes.participant import SupervisedProcess
 from node.runtime.processes.siblings import Siblings, process_config
-from node.runtime.protocols import PROTOCOLS, configured_ports, protocol_of, sessions_of
+from node.runtime.protocols import PROTOCOLS, configured_ports, protocol_of, session_factory_of
 from node.runtime.protocols.amqp091 import amqp_options
 from node.runtime.rabbitmq_compat.image import (
-    announce_start,
     is_image,
     local_login,
+    log_startup_complete,
     publish_addresses,
     write_addresses,
 )
@@ -93,7 +93,7 @@ logger = logging.getLogger(__name__)
 
 LEADERSHIP_TRANSFER_S = 3.0
 """At shutdown, the longest wait for leadership transfers and for the close-ok of the clients."""
-RESUME_S_MAX = 30.0
+DEFAULT_USER_WAIT_S_MAX = 30.0
 """A node that cannot commit its configured user must still answer its operator."""
 
 
@@ -159,12 +159,12 @@ class Node:
         self._clock = ProcessClock()
         self._failure: Exception | None = None
         self._stop = asyncio.Event()
-        self._creating_user: asyncio.Task[None] | None = None
-        self._participant: Participant | None = None
-        self._last_steps = contextlib.AsyncExitStack()  # of the shutdown, when the store is closed
+        self._default_user_task: asyncio.Task[None] | None = None
+        self._participant: SupervisedProcess | None = None
+        self._exit_stack = contextlib.AsyncExitStack()  # of the shutdown, when the store is closed
         self._tasks: list[asyncio.Task[None]] = []  # cancelled at shutdown
-        self._program_bytes = usage().resident
-        self._out_of_memory = OutOfMemory(resources.directory.path)
+        self._baseline_rss_bytes = usage().resident
+        self._out_of_memory = OomRecovery(resources.directory.path)
         self._bootstrap = Bootstrap(config, resources.directory, resources.tls)
         self._other_site: OtherSite | None = None
         self.must_restart = False  # the next process deals with a removal, a successor, or a boot epoch
@@ -190,7 +190,7 @@ class Node:
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, self._on_signal, number)
         self._siblings.start()
-        resources, standby = self._resources, self._build_sites()
+        resources, standby = self._resources, self._build_standby()
         status = BootstrapStatus(self._config, self._siblings) if standby is None else standby.status
         if not await self._bootstrap.join(status, resources.http, resources.https, self._stop, standby):
             return
@@ -213,7 +213,7 @@ class Node:
         self.must_restart = False
         self._stop.set()
 
-    def _build_sites(self) -> Standby | None:
+    def _build_standby(self) -> Standby | None:
         """Begin to watch the site in `standby_of`. Returns what the node runs first, if it is blank."""
         config, bootstrap, resources = self._config, self._bootstrap, self._resources
         if not config.standby_of:
@@ -223,8 +223,8 @@ class Node:
             config,
             client,
             cluster_id=lambda: resources.directory.identity.cluster_id,
-            is_stranded=bootstrap.is_stranded,
-            on_leave=self._on_leave,
+            is_stranded=bootstrap.needs_peer_to_start,
+            on_leave=self._on_primary_role_lost,
         )
         self._tasks.append(_spawn(self._other_site.run()))
         return Standby(config, resources, self._siblings, client) if bootstrap.is_standby else None
@@ -248,8 +248,8 @@ class Node:
         self._authenticator = Authenticator(
             lambda: core.metadata, self._resources.tokens, self._resources.chain
         )
-        local = local_login(config, self._siblings.node_data)
-        self._logins = LoginGate(config, core.host, self._authenticator, local)
+        local = local_login(config, self._siblings.node_directory)
+        self._login_gate = LoginGate(config, core.host, self._authenticator, local)
         self._monitor = ClusterMonitor(core.host.handles, core.names)
         self._driver = driver = Driver(
             core,
@@ -258,30 +258,30 @@ class Node:
             on_divergence=lambda divergence: logger.error("%s", self._status.format_divergence(divergence)),
             resync=self._on_resync,
             on_sessions_expired=self._monitor.sessions_ended,
-            on_roster=lambda _: self._follower.follow(),
+            on_roster=lambda _: self._roster_follower.follow(),
             on_later_boot=self._on_later_boot,
             on_tick=self._on_tick,
             backlog_ms=core.host.health.backlog_ms,
             busy_groups=core.host.replicas.count_busy,
         )
-        self._build_clients()
+        self._build_client_listeners()
         self._writer = Writer(store, loop, driver.persisted, self._fail)
         self._prefetcher = store.prefetcher
         self._prefetcher.start(loop.call_soon_threadsafe, driver.prefetched, self._fail)
-        self._holders = MemoryHolders(core, root=self, program_bytes=self._program_bytes)
+        self._memory_holders = MemoryHolders(core, root=self, program_bytes=self._baseline_rss_bytes)
         self._alarms = ResourceAlarms(
             config,
             core,
             store,
             self._writer,
             out_of_memory=self._out_of_memory,
-            holders=self._holders,
+            holders=self._memory_holders,
         )
         self._queries = Queries(core.node_id, core.names, self._query_peer)
         self._build_network()
         driver.attach(self._writer.submit, self._network.send, self._listener.execute)
         self._build_management()
-        self._processes = ProcessReconciler(core.host.membership, core.node_id, config.processes)
+        self._process_reconciler = ProcessReconciler(core.host.membership, core.node_id, config.processes)
         self._housekeeping = Housekeeping(
             core,
             self._resources,
@@ -292,12 +292,12 @@ class Node:
             self._status,
         )
 
-    def _build_clients(self) -> None:
+    def _build_client_listeners(self) -> None:
         self._core.frontend.context.stopwatch.now_ms = self._clock.peek_ms
         config, core = self._config, self._core
         self._listener = Listener(
             core.frontend,
-            self._driver.notice,
+            self._driver.schedule_turn_if_work,
             self._check_login,
             config.connections_max,
             config.proxy_protocol_from,
@@ -308,9 +308,9 @@ class Node:
         loop = asyncio.get_running_loop()
         core.frontend.context.faults.on_damage = lambda damage: loop.call_soon(self._fail, damage)
         self._ports = ClientPorts(
-            config, self._listener, self._resources.tls, lambda now, port: sessions_of(now, core, port)
+            config, self._listener, self._resources.tls, lambda now, port: session_factory_of(now, core, port)
         )
-        self._links = LinkRunner(config, core, self._listener, self._driver.notice)
+        self._links = LinkRunner(config, core, self._listener, self._driver.schedule_turn_if_work)
 
     def _build_network(self) -> None:
         bootstrap, driver, host = self._bootstrap, self._driver, self._core.host
@@ -340,7 +340,7 @@ class Node:
             ),
         )
         self._core.relay.unsent_bytes = self._network.answer_bytes
-        self._follower = RosterFollower(
+        self._roster_follower = RosterFollower(
             bootstrap.local,
             host.membership,
             host.peers,
@@ -375,30 +375,33 @@ class Node:
             amqp_options=amqp_options(config),
             trusts_loopback=config.trust_loopback,
         )
-        serve_queries(managed, self._driver.wake, self._holders)
+        serve_queries(managed, self._driver.wake, self._memory_holders)
         self._http_server = AdminServer(
             build(self._status, managed, trusts_loopback=config.trust_loopback), self._driver.rouse
         )
         self._metrics_server = AdminServer(
-            build_metrics(self._status, managed, is_per_object=config.metrics_per_object), self._driver.rouse
+            build_metrics_app(self._status, managed, is_per_object=config.metrics_per_object),
+            self._driver.rouse,
         )
         self._default_user = DefaultUser(config, core, self._administration)
 
     def _build_status(self) -> None:
         config, core = self._config, self._core
-        self._guest = GuestWarning(lambda: core.metadata.accounts.user("guest"), self._logins.admits_guest)
+        self._guest_warning = GuestWarning(
+            lambda: core.metadata.accounts.user("guest"), self._login_gate.admits_guest
+        )
         self._cluster_stats = ClusterStats(self._build_local_stats(), self._queries)
         scrub_alarms = self._build_scrubber()
         self._status = CoreStatus(
             config,
             core,
-            self._logins.identify,
+            self._login_gate.identify,
             self._cluster_stats,
             siblings=self._siblings,
             local_alarms=[
                 LocalAlarm("disk", lambda: self._alarms.disk),
                 LocalAlarm("memory", lambda: self._alarms.memory),
-                LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._holders.recent)),
+                LocalAlarm("out_of_memory", lambda: self._out_of_memory.alarm(self._memory_holders.recent)),
                 LocalAlarm("descriptors", self._listener.alarm),
                 LocalAlarm("certificate", self._resources.tls.alarm),
                 LocalAlarm("no_seeds", lambda: no_seeds_alarm(config, core.host.roster)),
@@ -411,9 +414,9 @@ class Node:
             flushes_ms=self._writer.flushes_ms,
             reclaimable_bytes=lambda: self._environment.space.reclaimable_bytes,
             scrub=self._scrubber.status,
-            holders=self._holders,
+            holders=self._memory_holders,
             warnings=lambda: [
-                *self._guest.active(),
+                *self._guest_warning.active(),
                 *(self._other_site.warnings() if self._other_site else ()),
                 *fallback_warnings(),
             ],
@@ -451,7 +454,7 @@ class Node:
         return LocalStats(
             config.name,
             core,
-            socket_of=self._listener.socket_stats,
+            socket_stats_of=self._listener.socket_stats,
             name_of=self._listener.name_of,
             wake=self._driver.wake,
             describe_process=process.row,
@@ -461,7 +464,7 @@ class Node:
 
     async def _serve(self) -> None:
         """Start the cluster port, then HTTP, then those for clients, and wait for the stop signal."""
-        self._start_export()
+        self._start_trace_export()
         await self._start_network()
         self._alarms.start(self._driver)
         self._driver.start()
@@ -470,30 +473,30 @@ class Node:
             self._driver.repeat(POLL_MS, self._other_site.poll)
         resources = self._resources
         if self._bootstrap.is_new or self._default_user.is_pending:
-            await self._create_user()
-        await self._http_server.start(resources.http, resources.https, resources.tls.for_http)
+            await self._create_default_user()
+        await self._http_server.start(resources.http, resources.https, resources.tls.wrap_for_http)
         await self._metrics_server.start(resources.metrics)
         self._housekeeping.start(self._driver)
         self._scrubber.start()
         if self._siblings.is_supervised:
-            self._participate()
+            self._join_process_group()
         tune_gc()
-        if await self._logins.wait_for_users(self._stop):
+        if await self._login_gate.wait_for_users(self._stop):
             await self._serve_clients()
         await self._stop.wait()
 
-    async def _create_user(self) -> None:
+    async def _create_default_user(self) -> None:
         """A single node has its configured user before it opens a port. A failure of the node cancels the wait."""
         user, imported, is_new = self._default_user, self._resources.imported_users, self._bootstrap.is_new
         if is_new:
-            self._creating_user = _spawn(user.create(imported))
-            await asyncio.wait([self._creating_user])
-        self._creating_user = _spawn(user.finish(imported, is_resumed=not is_new))
-        self._tasks.append(self._creating_user)
+            self._default_user_task = _spawn(user.create(imported))
+            await asyncio.wait([self._default_user_task])
+        self._default_user_task = _spawn(user.finish(imported, is_resumed=not is_new))
+        self._tasks.append(self._default_user_task)
         if not is_new and self._core.host.roster.is_one_node:
-            await asyncio.wait([self._creating_user], timeout=RESUME_S_MAX)
+            await asyncio.wait([self._default_user_task], timeout=DEFAULT_USER_WAIT_S_MAX)
 
-    def _start_export(self) -> None:
+    def _start_trace_export(self) -> None:
         """Unlike OpenTelemetry's SDKs, a node has no default endpoint."""
         if any(
             os.environ.get(f"OTEL_EXPORTER_OTLP_{each}", "").strip()
@@ -505,10 +508,10 @@ class Node:
             if (
                 exporter := start_export(os.environ, tracer, self._status.spans, self._config.name)
             ) is not None:
-                self._last_steps.push_async_callback(exporter.close)
+                self._exit_stack.push_async_callback(exporter.close)
 
-    def _participate(self) -> None:
-        participant = self._participant = Participant(
+    def _join_process_group(self) -> None:
+        participant = self._participant = SupervisedProcess(
             self._config,
             self._siblings,
             self._core,
@@ -535,12 +538,12 @@ class Node:
         self._tasks.append(_spawn(record(self._core, self._cluster_stats, self._status.update_copied)))
         if self._config.guest_warning:
             self._tasks.append(
-                _spawn(self._guest.run(self._administration, is_logged=self._siblings.is_first))
+                _spawn(self._guest_warning.run(self._administration, is_logged=self._siblings.is_first))
             )
         if self._siblings.is_first:
             if not self._bootstrap.is_new:
                 self._tasks.append(_spawn(self._default_user.compare()))
-            await self._announce()
+            await self._announce_ready()
 
     async def _change_ports(self, config: Config) -> None:
         await self._ports.change(config, is_shared=self._siblings.is_supervised)
@@ -552,7 +555,7 @@ class Node:
         if self._siblings.is_first:
             write_addresses(config)
 
-    async def _announce(self) -> None:
+    async def _announce_ready(self) -> None:
         """Scripts connect when they read these lines. By then all processes of the node should take clients."""
         config = self._config
         while self._siblings.is_supervised and self._status.unready_reason() is not None:
@@ -569,16 +572,16 @@ class Node:
             config.amqp,
             __version__,
         )
-        announce_start(config)
+        log_startup_complete(config)
 
     async def _start_network(self) -> None:
         """A single node can do without its cluster port. Raises TransportError or StartupError for any other."""
         config, local = self._config, self._bootstrap.local
-        self._follower.follow()
+        self._roster_follower.follow()
         for note in local.notes() if self._siblings.is_first else ():
             logger.warning("%s", note)
         self._core.host.membership.register(self._bootstrap.profile)
-        self._tasks.append(_spawn(self._follower.run(self._seeds)))
+        self._tasks.append(_spawn(self._roster_follower.run(self._seeds)))
         if not config.cluster_secret:
             if not self.is_alone:
                 raise StartupError(
@@ -609,7 +612,7 @@ class Node:
         self._resources.tls.close()
         self._driver.stop()
         await self._network.close()
-        await self._follower.close()
+        await self._roster_follower.close()
         await self._http_server.close()
         await self._metrics_server.close()
         self._authenticator.close()
@@ -620,9 +623,9 @@ class Node:
             self._prefetcher.close()
             self._writer.close()
             self._resync_task.close()
-            self._environment.begin_above(self._later_boot)
+            self._environment.raise_boot_epoch(self._later_boot)
             self._environment.close()
-        await self._last_steps.aclose()
+        await self._exit_stack.aclose()
 
     # -- callbacks of the parts -------------------------------------------------------------------------
 
@@ -634,37 +637,37 @@ class Node:
         self._core.lease.check(self._clock.now_ms())
 
     def _on_tick(self) -> None:
-        self._listener.lease_checked(self._driver.ticked_s)
-        if self._core.clock.ticks % LINK_TICKS == 0:
+        self._listener.note_lease_checked(self._driver.ticked_s)
+        if self._core.clock.ticks % NODE_TICKS_PER_LINK_TICK == 0:
             self._links.tick()
 
     def _fail(self, error: Exception) -> None:
         """Nothing more can be made durable, so nothing more may be promised: the process ends."""
         if isinstance(error, MemoryError) or isinstance(error.__cause__, MemoryError):  # the store wraps it
-            error = StartupError(self._out_of_memory.fail(self._holders.present))
+            error = StartupError(self._out_of_memory.fail(self._memory_holders.present))
         if not isinstance(error, DamagedStore):  # `resync` says what follows from that
             logger.error("%s; this node stops", str(error) or type(error).__name__)
         self._failure = error
         self._driver.stop()
         self._stop.set()
-        if self._creating_user is not None:
-            self._creating_user.cancel()
+        if self._default_user_task is not None:
+            self._default_user_task.cancel()
 
     def _on_peer_roster(self, roster: Roster) -> None:
-        self._follower.adopt(roster)
+        self._roster_follower.adopt(roster)
 
     def _on_peer_address(self, node: int, address: str) -> None:
-        self._follower.announce(node, address)
+        self._roster_follower.announce(node, address)
 
     def _on_roster(self, roster: Roster) -> None:
         node = self._core.node_id
         if self._siblings.is_first:
-            self._processes.follow()
+            self._process_reconciler.follow()
             if not roster.is_one_node:
-                self._default_user.close_to_guest()
+                self._default_user.revoke_remote_guest()
         if roster.has_removed(node) and not self._stop.is_set():
             tombstone = roster.tombstone(node)
-            self.must_restart = tombstone is None or tombstone.departure is not Departure.DRAINED
+            self.must_restart = tombstone is None or tombstone.departure is not LeaveReason.DRAINED
             self._stop.set()
 
     def _on_rejected_by_peer(self, node: int, mark: int) -> None:
@@ -683,7 +686,7 @@ class Node:
             self.must_restart = True
             self._stop.set()
 
-    def _on_leave(self) -> None:
+    def _on_primary_role_lost(self) -> None:
         """A supervisor sees that in the data directory, and restarts the whole node."""
         if not self._stop.is_set():
             self.must_restart = not self._siblings.is_supervised
@@ -699,7 +702,7 @@ class Node:
             self._core.frontend.login_result(conn, answer)
             self._driver.wake()
 
-        self._logins.answer(request, result, self._core.frontend.is_connected)
+        self._login_gate.answer(request, result, self._core.frontend.is_connected)
 
     async def _drain(self) -> None:
         """Stop the links, close the client connections gracefully, and transfer every leadership to another node."""

@@ -19,7 +19,7 @@ from cluster.replication.group import Group, Handle
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.turn import Turn
 from cluster.roster import Roster, node_name_of
-from cluster.types import METADATA_GROUP, owner_of, transient_group_of
+from cluster.types import METADATA_GROUP, transient_group_of, transient_owner_of
 from node.broker.effects import QueueState, Rejection, Reply, Slice
 from node.broker.metadata.audit.trail import AuditLogEffect
 from node.broker.metadata.effects import QueueDeleted
@@ -120,7 +120,9 @@ class NodeCore:
         machines: dict[int, StateMachine] = {METADATA_GROUP: self.metadata, **shards, **self.queues}
         self.block_indexes = BlockIndexes(store)
         frames = FrameCodec(self.block_indexes)
-        self.host = Host(options, store, machines, draw, now_ms, frames=frames, on_handle=self._follow_handle)
+        self.host = Host(
+            options, store, machines, draw, now_ms, frames=frames, on_handle=self._on_group_handle
+        )
         self.receive, self.persisted = self.host.receive, self.host.persisted
         self.relayed, self.entry_nowait = self.host.replicas.gateways, self.host.directory.entry_nowait
         self.next_id = itertools.count(1).__next__
@@ -130,8 +132,8 @@ class NodeCore:
         self._changed_groups: dict[int, object] = {}
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
-        self._answers = HeldAnswers(self.metadata, self.host.invalidations)
-        self._followed_changes: object = None  # `MetadataMachine.change_count`, as the services know it
+        self._held_answers = HeldAnswers(self.metadata, self.host.invalidations)
+        self._seen_metadata_changes: object = None  # `MetadataMachine.change_count`, as the services know it
         self.frontend = Frontend(sessions, self)
         self._request_batcher = self.frontend.context.batcher
         self._faults = self.frontend.context.faults
@@ -143,7 +145,7 @@ class NodeCore:
             self.host.clock,
             frames,
             read=self.host.directory.entry_nowait,
-            on_records=self.frontend.on_records,
+            on_records=self.frontend.on_records_fetched,
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
         self.hollower = Hollower(
@@ -161,7 +163,7 @@ class NodeCore:
         self._open_control_loops(disk, moves_queues=moves_queues)
         self._services = self.frontend.services = tuple(services(self))
         self.take_output = self.frontend.take_output
-        self._draw_bytes = draw_bytes
+        self._random_bytes = draw_bytes
         self._queue_queries: dict[int, _Query] = {}  # by request id
         # For each transient group of another node: positions in its command pipeline, with the requests up to there.
         self._forwarded_requests: dict[int, deque[tuple[int, list[int]]]] = {}
@@ -230,7 +232,7 @@ class NodeCore:
     def service(self, kind: type[S]) -> S:
         return next(service for service in self._services if isinstance(service, kind))
 
-    def _follow_handle(self, handle: Handle) -> None:
+    def _on_group_handle(self, handle: Handle) -> None:
         if handle.id != METADATA_GROUP:
             handle.pipeline.costs = ShardCosts()
         if isinstance(handle, Group) and isinstance(handle.machine, QueueMachine):
@@ -249,13 +251,13 @@ class NodeCore:
         An epoch can end between two turns. Until the sessions have learnt that, their commands end with it: in the
         next epoch, a channel's later messages would be stored without its earlier ones.
         """
-        if group in self.host.open.turn.resets:
+        if group in self.host.open.turn.reset_groups:
             return
         if group <= METADATA_GROUP:
             if group < 0:
                 self.frontend.moves.diversions.submit(group, parts)
                 return
-            parts = self.auditor.attribute(parts)
+            parts = self.auditor.prefix_with_actor(parts)
         self.host.directory[group].submit(parts, is_deferred=is_deferred)
         if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
@@ -268,7 +270,7 @@ class NodeCore:
             handle.pipeline.hold_last()
 
     def hurry(self, group: int) -> None:
-        if (handle := self.host.handles[group]).pipeline.has_gathered:
+        if (handle := self.host.handles[group]).pipeline.has_unbatched:
             handle.pipeline.hurry()
             handle.touch()
 
@@ -286,7 +288,7 @@ class NodeCore:
         return self.host.directory[group].leads
 
     def placement_of(self, group: int) -> tuple[str | None, list[str]]:
-        if owner := owner_of(group):
+        if owner := transient_owner_of(group):
             name = node_name_of(self.names[owner])
             return name, [name]
         handle = self.host.handles[group]
@@ -363,18 +365,18 @@ class NodeCore:
             self.lease.is_valid
             and self.metadata.version >= Behaviour.RELEASE_1_0
             and pipeline.applied == pipeline.submitted
-            and (not uid or self.host.invalidations.is_settled(self._index_of(uid)))
+            and (not uid or self.host.invalidations.is_settled(self._metadata_index_of(uid)))
         )
 
     def await_peers(self, request_id: int, uid: int) -> None:
-        self._answers.hold_request(request_id, self._index_of(uid))
+        self._held_answers.hold_request(request_id, self._metadata_index_of(uid))
 
-    def _index_of(self, uid: int) -> int:
+    def _metadata_index_of(self, uid: int) -> int:
         return min(self.metadata.index_of(uid), self.host.groups[METADATA_GROUP].begun)
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """Whether this node needs every metadata change at once, and so must not be a lazy follower."""
-        self.metadata.is_needed = is_needed
+        self.metadata.is_used_locally = is_needed
 
     def entry_data(self, group: int, index: int) -> bytes:
         return self.host.directory.entry_data(group, index)
@@ -398,7 +400,7 @@ class NodeCore:
         return self.host.clock.run_ms
 
     def random_bytes(self, size_bytes: int) -> bytes:
-        return self._draw_bytes(size_bytes)
+        return self._random_bytes(size_bytes)
 
     @property
     def shard_count(self) -> int:
@@ -416,7 +418,7 @@ class NodeCore:
         owners = [
             proxy.owner
             for proxy in self.host.transients.proxies.values()
-            if proxy.via and proxy.owner in peers
+            if proxy.next_hop and proxy.owner in peers
         ]
         return {owner: peers[owner].boot for owner in owners}
 
@@ -424,7 +426,7 @@ class NodeCore:
 
     def prefetched(self) -> None:
         """Resume all that may have got `ReadPending`. Snapshots go on in the next turn, backups after a tick."""
-        self.frontend.on_records()
+        self.frontend.on_records_fetched()
         self.relay.serve_waiting()
         self.transfers.has_more = bool(self.transfers.running)
         self.leader_tasks.tick()
@@ -466,7 +468,7 @@ class NodeCore:
 
     def _follow_health(self) -> None:
         host, frontend = self.host, self.frontend
-        frontend.set_busy(is_busy=host.health.is_only_busy())
+        frontend.set_cluster_overloaded(is_busy=host.health.is_slow_from_load())
         has_news, host.health.has_news = host.health.has_news, False
         if has_news:
             frontend.set_cut_off(is_cut_off=host.health.availability.readiness.is_cut_off)
@@ -486,9 +488,9 @@ class NodeCore:
         has_tasks = self.leader_tasks.tick() or is_freeing
         self._changed_groups.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
-            self.frontend.context.pressure.set_full(self._quotas.check())
-        if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_passes:
-            self._start_passes()
+            self.frontend.context.pressure.set_full_vhosts(self._quotas.check())
+        if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_group_passes:
+            self._start_control_passes()
         has_tasks |= self._reconciler.sync_queues()
         if self.metadata.moves.active:
             self.mover.step()  # a deadline may have passed
@@ -499,7 +501,7 @@ class NodeCore:
         if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
             self.host.rest.note_activity()
 
-    def _start_passes(self) -> None:
+    def _start_control_passes(self) -> None:
         passes: list[Callable[[], object]] = [
             self._placement.recount,
             partial(self.usage_reports.report, self.host.roster),
@@ -517,12 +519,12 @@ class NodeCore:
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """This is the core's only timer below a tick, so it also ends the wait of a batch."""
         is_awaited = self.host.broadcast_if_stalled(now_ms)
-        if self._request_batcher.is_crowded:
+        if self._request_batcher.is_batching:
             self._request_batcher.send_if_due()
-        return is_awaited or self._request_batcher.is_crowded
+        return is_awaited or self._request_batcher.is_batching
 
     def has_pending_work(self) -> bool:
-        if self.host.has_pending_work() or self.frontend.has_pending_work() or self._answers.is_due:
+        if self.host.has_pending_work() or self.frontend.has_pending_work() or self._held_answers.is_due:
             return True
         for service in self._services:
             if service.is_active and service.has_pending_work():
@@ -546,14 +548,14 @@ class NodeCore:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""
         host, frontend = self.host, self.frontend
         turn, resets = host.open.turn, []
-        if self._request_batcher.is_crowded:
+        if self._request_batcher.is_batching:
             host.set_clock(now_ms)
             self._request_batcher.send_if_due()
         # Two passes, so that commands caused by the first pass's effects share this turn's write and envelopes.
         for _ in (1, 2):
             host.collect(now_ms)
-            resets += turn.resets
-            self._dispatch(turn)
+            resets += turn.reset_groups
+            self._dispatch_effects(turn)
             if not host.has_work():
                 break
         self._changed_groups |= host.open.active
@@ -580,16 +582,18 @@ class NodeCore:
         if self._observations.losses or self._observations.steps:
             self._faults.guard(None, self.observations.read)
         if host.transients.own.fresh:
-            host.transients.own.evict_dead()
+            host.transients.own.evict_dead_entries()
         host.close_turn()
-        turn.resets, turn.outputs = resets, outputs
-        turn.awaits_commit |= self._request_batcher.is_crowded
-        turn.more = turn.more or self._answers.is_due or self.transfers.has_more or any(frontend.left_over)
+        turn.reset_groups, turn.outputs = resets, outputs
+        turn.awaits_commit |= self._request_batcher.is_batching
+        turn.more = (
+            turn.more or self._held_answers.is_due or self.transfers.has_more or any(frontend.left_over)
+        )
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn
 
-    def _dispatch(self, turn: Turn) -> None:
+    def _dispatch_effects(self, turn: Turn) -> None:
         frontend = self.frontend
         for group in turn.lost:
             self._restart_proxy(group)
@@ -597,10 +601,13 @@ class NodeCore:
         for group in turn.unreachable:
             self._restart_proxy(group)
             frontend.on_group_unreachable(group)
-        while turn.resets:
-            self._reset(turn.resets.pop(0))
-        if METADATA_GROUP in self.host.open.active and self.metadata.change_count != self._followed_changes:
-            self._followed_changes = self.metadata.change_count
+        while turn.reset_groups:
+            self._on_group_reset(turn.reset_groups.pop(0))
+        if (
+            METADATA_GROUP in self.host.open.active
+            and self.metadata.change_count != self._seen_metadata_changes
+        ):
+            self._seen_metadata_changes = self.metadata.change_count
             self.retiring.follow()
             self._faults.guard(None, frontend.context.publish_tracer.follow_metadata)
             for service in self._services:
@@ -608,7 +615,7 @@ class NodeCore:
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
                 self._follow_metadata(effects)
-                effects = self._answers.hold_replies(effects)
+                effects = self._held_answers.hold_replies(effects)
             elif group in self.host.transients.proxies:
                 effects = list(map(decode_rejection, effects))
             frontend.on_effects(group, effects)
@@ -619,10 +626,10 @@ class NodeCore:
         for request_id in turn.passed:
             self._on_barrier(request_id)
         turn.lost, turn.unreachable, turn.effects, turn.passed = [], [], [], []
-        if turn.has_lease_update or self._answers.is_due:
+        if turn.has_lease_update or self._held_answers.is_due:
             has_news, turn.has_lease_update = turn.has_lease_update, False
             frontend.on_effects(
-                METADATA_GROUP, self._answers.take_settled(self.host.groups[METADATA_GROUP].applied)
+                METADATA_GROUP, self._held_answers.take_settled(self.host.groups[METADATA_GROUP].applied)
             )
             if has_news and self.lease.is_valid:
                 frontend.on_lease()
@@ -645,7 +652,7 @@ class NodeCore:
         else:
             self.frontend.on_barrier(request_id)
 
-    def _reset(self, group: int) -> None:
+    def _on_group_reset(self, group: int) -> None:
         self._queue_queries = {
             request_id: query for request_id, query in self._queue_queries.items() if query.group != group
         }

@@ -10,7 +10,7 @@ from typing import ClassVar
 
 REPLY_TEXT_BYTES_MAX = 255
 """A reply-text is a shortstr."""
-_CUT = "..."
+_ELLIPSIS = "..."
 
 
 def drop_traceback(error: BaseException) -> None:
@@ -62,7 +62,7 @@ class AmqpError(Exception):
         encoded = text.encode("utf-8", "replace")
         if len(encoded) <= REPLY_TEXT_BYTES_MAX:
             return encoded.decode()
-        return encoded[: REPLY_TEXT_BYTES_MAX - len(_CUT)].decode("utf-8", "ignore") + _CUT
+        return encoded[: REPLY_TEXT_BYTES_MAX - len(_ELLIPSIS)].decode("utf-8", "ignore") + _ELLIPSIS
 
     def __str__(self) -> str:
         return self.reply_text

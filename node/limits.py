@@ -44,9 +44,9 @@ RUN_BYTES_MAX_DEFAULT: Final = 256 * 1024
 """Packed messages of one Publish: one log entry's worth, so that a run is not cut again on its way."""
 ASSEMBLY_MESSAGES_MAX: Final = 16
 """Partly received messages of a connection take at most that many messages of the greatest size: 506 above it."""
-UNREAD_BYTES_MAX: Final = 1024 * 1024
+HANDSHAKE_BUFFER_BYTES_MAX: Final = 1024 * 1024
 """Bytes kept while a login or virtual host is checked; a client that sends more did not wait for the answer: 504."""
-MEMORY_SHARES: Final = 10
+ASSEMBLY_MEMORY_DIVISOR: Final = 10
 """A tenth of the node's memory is for messages that clients have begun to send. One that is complete takes two to four
 times its length on its way, and what is not bounded by the node's memory needs space, too."""
 SUBMITTED_BYTES_MAX: Final = 256 * 1024 * 1024
@@ -111,17 +111,17 @@ REQUEST_TIMEOUT_MS: Final = 10_000
 """How long a request waits for a majority."""
 OVERLOAD_EXTENSION_MS: Final = LOGIN_TIMEOUT_MS
 """So much longer it waits while the majority is only busy. A client that is closed would return as more load."""
-RECHECK_MS: Final = 2_000
+OVERLOAD_RECHECK_MS: Final = 2_000
 """A deadline that has passed because the node is busy is looked at again after this time."""
-LEAVING_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
+CLOSE_DRAIN_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
 """A closing client's pending requests are answered first, for as long as a request may wait."""
-RELEASE_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
+REQUEUE_TIMEOUT_MS: Final = REQUEST_TIMEOUT_MS
 """A connection that the node closes waits for its messages to be requeued, for as long as a request may wait."""
-SHUTDOWN_RELEASE_TIMEOUT_MS: Final = 2_000
+SHUTDOWN_REQUEUE_TIMEOUT_MS: Final = 2_000
 """The same at shutdown, which waits only a second longer for its clients."""
 CLOSE_TIMEOUT_MS: Final = 30_000
 """How long to wait for connection.close-ok before the socket is closed anyway."""
-SILENT_CLOSE_MS: Final = 3_000
+ERROR_CLOSE_DELAY_MS: Final = 3_000
 """After a refused login or a broken frame: slows down guessing, and lets the reply text reach the client."""
 HEARTBEATS_MISSED_MAX: Final = 2
 """Intervals of silence after which the client counts as dead (AMQP 4.2.7)."""

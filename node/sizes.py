@@ -15,12 +15,12 @@ from typing import Final, TypeVar
 T = TypeVar("T")
 
 NUMBER_BYTES: Final = 32
-TEXT_BYTES: Final = 56
+STRING_OVERHEAD_BYTES: Final = 56
 """A `str` or `bytes` beside its characters."""
 PAIR_BYTES: Final = 160
 """An item of a table: a pair of numbers, or a key with its value."""
 SMALL_OBJECTS_MAX: Final = 32_768
-"""`Sizes.repeats` forgets the objects that it has seen when they are more."""
+"""`Sizes.count_already_seen` forgets the objects that it has seen when they are more."""
 
 
 class Holder(StrEnum):
@@ -51,7 +51,7 @@ class Holder(StrEnum):
     OTHER = auto()
 
 
-HOLDERS: Final = {
+HOLDER_BY_MODULE: Final = {
     "cluster": Holder.LOG,
     "cluster.backup": Holder.COPIES,
     "cluster.driver": Holder.OTHER,
@@ -125,7 +125,7 @@ class Sizes:
         self._shared.add(id(shared))
         return len(self._shared) > count
 
-    def repeats(self, objects: Iterable[object]) -> int:
+    def count_already_seen(self, objects: Iterable[object]) -> int:
         """Like `is_new`, for many small objects: how many of them another owner has counted. It may say too few."""
         ids = set(map(id, objects))
         new = ids - self._small

@@ -12,9 +12,9 @@ from bench.micro.timing import best_us
 from cluster.membership.placement import first_configuration
 from cluster.multiraft.host import Host, HostOptions
 from cluster.replication.envelope import Envelope
-from cluster.replication.state_machine import Meta, Row, StateMachine
+from cluster.replication.state_machine import ApplyContext, Row, StateMachine
 from cluster.replication.version import FIRST
-from cluster.types import TRANSIENT_GROUP, GroupId
+from cluster.types import TRANSIENT_GROUP_BASE, GroupId
 from node.relay.frames import FrameCodec
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
@@ -41,7 +41,7 @@ class Counter(StateMachine):
     def understands(self, data: bytes, offset: int) -> bool:
         return True
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         self.applied += 1
         self._dead.append(meta.index)
         return []
@@ -49,7 +49,7 @@ class Counter(StateMachine):
     def rolled_back(self, now: int) -> None:
         pass
 
-    def origin_gone(self, meta: Meta) -> list[Any]:
+    def origin_gone(self, meta: ApplyContext) -> list[Any]:
         return []
 
     def live(self) -> Mapping[int, int]:
@@ -87,7 +87,7 @@ class Cluster:
             for group in self.groups:
                 self.disks[node].form(group, first_configuration(group, NODES, 3))
             machines: dict[GroupId, Any] = {GroupId(group): Counter() for group in self.groups}
-            machines[GroupId(TRANSIENT_GROUP + node)] = Counter()
+            machines[GroupId(TRANSIENT_GROUP_BASE + node)] = Counter()
             self.machines[node] = machines
             # Timeouts differ by the node's number: one of them is first, deterministically.
             self.hosts[node] = Host(

@@ -10,7 +10,7 @@ import time
 from itertools import count
 
 from bench.micro.deliver import DiscardingLoopback
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.protocols.amqp091.wire import methods
@@ -32,7 +32,7 @@ def apply_us(existing: int) -> float:
         entries = [HEADER + _command(next(numbers)) for _ in range(requests)]
         began = time.perf_counter()
         for data in entries:
-            machine.apply(Meta(next(index), 0, 2), data, len(HEADER))
+            machine.apply(ApplyContext(next(index), 0, 2), data, len(HEADER))
         return time.perf_counter() - began
 
     declare(existing)

@@ -14,7 +14,7 @@ import uvloop
 
 from cluster.raft.rpc import AppendEntries, AppendReply
 from cluster.replication.envelope import Envelope
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from cluster.types import Entry
@@ -37,7 +37,7 @@ class Leader:
         events = ConnectionEvents(lambda _node, _boot, _version: self._up.set(), lambda _node, _refused: None)
         peers = {THERE: (HOST, 0)}  # a member already, so that its first call is accepted
         self.network = Network(
-            PeerIdentity("bench", HERE, 1, secret=SECRET), (HOST, 0), peers, self._receive, events
+            LocalIdentity("bench", HERE, 1, secret=SECRET), (HOST, 0), peers, self._receive, events
         )
 
     async def connect(self, port: int) -> None:
@@ -77,7 +77,7 @@ async def follow(leader_port: int) -> None:
     up = asyncio.Event()
     events = ConnectionEvents(lambda _node, _boot, _version: up.set(), lambda _node, _refused: None)
     peers = {HERE: (HOST, leader_port)}
-    network = Network(PeerIdentity("bench", THERE, 1, secret=SECRET), (HOST, 0), peers, receive, events)
+    network = Network(LocalIdentity("bench", THERE, 1, secret=SECRET), (HOST, 0), peers, receive, events)
     await network.start()
     await up.wait()
     print(network.port, flush=True)

@@ -8,7 +8,7 @@ import time
 import tracemalloc
 from collections.abc import Callable
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts, QueueConfig
 from node.broker.queues.machine import QueueMachine
@@ -16,7 +16,7 @@ from node.broker.queues.machine import QueueMachine
 HEADER = bytes(18)
 MESSAGES = 64
 RECORDS = (b"\0\0\0\0\0\0\0\0") * MESSAGES
-ONE = commands.targets([1])  # the one queue
+ONE = commands.pack_targets([1])  # the one queue
 ROUNDS = 20_000
 LONG_RUNS = 1_000_000
 BEST_OF = 3
@@ -38,7 +38,7 @@ class Replica:
     def apply_data(self, data: bytes) -> None:
         """Apply one entry that is encoded already."""
         self.index += 1
-        self.machine.apply(Meta(self.index, 0, 1), data, 18)
+        self.machine.apply(ApplyContext(self.index, 0, 1), data, 18)
 
     def attach(self, consumer: int, uid: int, prefetch: int) -> None:
         """Attach a consumer in session 1."""
@@ -74,7 +74,9 @@ def run_through(per_entry: int) -> float:
 def fanout(queues: int) -> float:
     """Seconds per queue to enqueue one run into many queues without consumers."""
     replica = Replica(queues)
-    data = HEADER + b"".join(commands.enqueue(5, commands.targets(range(1, queues + 1)), MESSAGES, [RECORDS]))
+    data = HEADER + b"".join(
+        commands.enqueue(5, commands.pack_targets(range(1, queues + 1)), MESSAGES, [RECORDS])
+    )
     rounds = ROUNDS // queues
     start = time.perf_counter()
     for _ in range(rounds):

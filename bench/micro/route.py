@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from itertools import count
 
 from bench.micro.timing import best_us
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata import changes as commands
 from node.broker.metadata.machine import MetadataMachine
@@ -55,7 +55,7 @@ class Topology:
 
     def _apply(self, parts: tuple[bytes, ...]) -> None:
         self._index += 1
-        self.machine.apply(Meta(self._index, 0, 1), HEADER + b"".join(parts), len(HEADER))
+        self.machine.apply(ApplyContext(self._index, 0, 1), HEADER + b"".join(parts), len(HEADER))
 
     def cost_us(self, exchange: str, key: str) -> tuple[float, float, int]:
         """Of `route` for {} = a new number each time, and the same; and how many queues it finds."""

@@ -101,7 +101,7 @@ def one_round(load: Load, broker: Broker, plan: Plan, rounds: Iterator[int]) -> 
 
 def _devices_max() -> int:
     """As many as the limit of open files allows."""
-    shares = file_descriptors.divide(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
+    shares = file_descriptors.split_limit(resource.getrlimit(resource.RLIMIT_NOFILE)[1])
     return min(DEVICES, shares.reserve_from - FILES_SPARE)
 
 

@@ -22,7 +22,7 @@ from cluster.replication.envelope import FREEZE_MS_MAX, Freeze
 
 FIRST_FREEZE_MS = FREEZE_MS_MAX // 8
 """A freeze ends at the first tick after its time, so this one pauses publishers for at most 250 ms."""
-ATTEMPTS_PER_DURATION = 3
+FREEZES_PER_DOUBLING = 3
 """After so many freezes in vain the next ones last twice as long: the disks or the links are too slow for them."""
 BACKOFF_MS = 1_000
 """Between two freezes, so that clients keep most of the time."""
@@ -101,16 +101,16 @@ class CutSearch:
         self._request = request
         self._pin_sets = pin_sets
         self._clock = clock
-        self._choose = choose
+        self._choose_holders = choose
         self._open_pin_set = open_pin_set
         self._broadcast = broadcast
         self._deadline_ms = clock.now_ms + SEARCH_MS_MAX
-        self._phase, self._since_ms = Phase.CHOOSING, clock.now_ms
+        self._phase, self._phase_since_ms = Phase.CHOOSING, clock.now_ms
         self._holders: dict[int, int] = {}
         self._round = PositionPoll((), PinSetStep.SAVE, {})
         self._attempts = 0
-        self._freeze = Backoff(FIRST_FREEZE_MS, FREEZE_MS_MAX)
-        self._freeze.grow()
+        self._freeze_duration = Backoff(FIRST_FREEZE_MS, FREEZE_MS_MAX)
+        self._freeze_duration.grow()
         self._failure = ""  # that has ended the last attempt
         self.pause_ms = self.instant_ms = 0
 
@@ -134,15 +134,15 @@ class CutSearch:
     def close(self) -> None:
         """End the freeze."""
         if self._phase is Phase.FROZEN:
-            self.pause_ms = self._clock.now_ms - self._since_ms
+            self.pause_ms = self._clock.now_ms - self._phase_since_ms
             self._broadcast(Freeze(0))
         self._enter(Phase.BACKING_OFF)
 
     def _enter(self, phase: Phase) -> None:
-        self._phase, self._since_ms = phase, self._clock.now_ms
+        self._phase, self._phase_since_ms = phase, self._clock.now_ms
 
     def _advance(self) -> bool:
-        elapsed_ms = self._clock.now_ms - self._since_ms
+        elapsed_ms = self._clock.now_ms - self._phase_since_ms
         if self._phase is Phase.BACKING_OFF and elapsed_ms < BACKOFF_MS:
             return False
         if self._phase in (Phase.BACKING_OFF, Phase.CHOOSING):
@@ -150,14 +150,14 @@ class CutSearch:
         elif self._round.poll():
             return self._end_round()
         elif self._phase is Phase.FROZEN:
-            self._limit_freeze()
-        elif elapsed_ms >= BACKOFF_MS and self._choose() != self._holders:
+            self._end_overdue_freeze()
+        elif elapsed_ms >= BACKOFF_MS and self._choose_holders() != self._holders:
             self._begin_attempt()  # a holder may be out of reach
         return False
 
     def _begin_attempt(self) -> None:
-        self._release()
-        self._holders, self.pause_ms = self._choose(), 0
+        self._release_pin_sets()
+        self._holders, self.pause_ms = self._choose_holders(), 0
         if not all(self._holders.values()):
             self._phase, self._failure = Phase.CHOOSING, ""
         else:
@@ -174,37 +174,37 @@ class CutSearch:
             self._enter(Phase.CATCHING_UP)
         elif self._round.is_at_rest:
             # This node's roster is at least as new as that of the cut, so no shard of the cut is overlooked.
-            if self._choose().keys() != self._holders.keys():
+            if self._choose_holders().keys() != self._holders.keys():
                 raise BackupFailed("shards were added during the backup: try again")
             return True
         elif self._phase is Phase.CATCHING_UP:
             self._failure = ""
             self._enter(Phase.FROZEN)
-            self._broadcast(Freeze(self._freeze.delay_ms))
+            self._broadcast(Freeze(self._freeze_duration.delay_ms))
         self._round = PositionPoll(self._pin_sets, PinSetStep.PROBE, self._round.positions)
         self.instant_ms = self._clock.ts
         if self._phase is Phase.FROZEN:
-            self._limit_freeze()
+            self._end_overdue_freeze()
         return False
 
-    def _limit_freeze(self) -> None:
-        if self._clock.now_ms - self._since_ms >= self._freeze.delay_ms:
+    def _end_overdue_freeze(self) -> None:
+        if self._clock.now_ms - self._phase_since_ms >= self._freeze_duration.delay_ms:
             self._back_off()
             self._attempts += 1
-            if self._attempts % ATTEMPTS_PER_DURATION == 0:
-                self._freeze.grow()
+            if self._attempts % FREEZES_PER_DOUBLING == 0:
+                self._freeze_duration.grow()
 
     def _back_off(self) -> None:
         self.close()
-        self._release()
+        self._release_pin_sets()
 
-    def _release(self) -> None:
+    def _release_pin_sets(self) -> None:
         while self._pin_sets:
             self._pin_sets.pop().release()
 
     def _failure_reason(self) -> str:
         failure = f"no consistent cut within {SEARCH_MS_MAX // 1000} s"
-        if self._failure and self._clock.now_ms - self._since_ms <= BACKOFF_MS:
+        if self._failure and self._clock.now_ms - self._phase_since_ms <= BACKOFF_MS:
             return f"{failure}: {self._failure}"
         missing = [gid for gid, node in self._holders.items() if not node]
         if self._phase in (Phase.SAVING, Phase.CATCHING_UP) and not self._attempts:

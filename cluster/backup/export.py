@@ -10,7 +10,17 @@ from enum import Enum, auto
 from itertools import islice
 from typing import TypeVar
 
-from cluster.backup.stream import BackupFailed, End, Entries, Header, Live, Lost, Position, Record, Rows
+from cluster.backup.stream import (
+    BackupFailed,
+    End,
+    Entries,
+    Header,
+    LiveIndexes,
+    Lost,
+    Position,
+    Record,
+    Rows,
+)
 from cluster.cluster_time import Clock
 from cluster.interfaces import DamagedRow, LogStore, ReadPending, RepairPending
 from cluster.repair.entry_repair import EntryRepair
@@ -21,11 +31,11 @@ from cluster.types import Entry
 
 RECORD_BYTES_MAX = 256 * 1024
 """The last row or entry of a record may exceed it. Clients wait while a record is read."""
-ENTRIES_MAX = 256
+RECORD_ENTRIES_MAX = 256
 """In one record, for the same reason."""
-INDEXES_MAX = 16_384
+STEP_INDEXES_MAX = 16_384
 """Listed or counted in one step."""
-REPAIR_MS_MAX = 30_000
+REPAIR_WAIT_MS_MAX = 30_000
 """How long a backup waits for another node's copy of a damaged entry."""
 
 AnyRow = TypeVar("AnyRow", bound=Row)
@@ -49,13 +59,13 @@ class Cut:
         self.group = group
         self.position = position_of(group)._replace(incarnations=group.incarnations.known)
         self.live = live
-        self._installs = group.installs
+        self._installs_at_cut = group.installs
         group.compactor.pin_entries(self, group.applied)
 
     @property
     def is_replaced(self) -> bool:
         """Whether a snapshot has replaced the replica, and with it the rows of the cut."""
-        return self.group.installing or self.group.installs != self._installs
+        return self.group.installing or self.group.installs != self._installs_at_cut
 
     @property
     def pinned_bytes(self) -> int:
@@ -121,7 +131,7 @@ def paginate(rows: Iterable[AnyRow]) -> Iterator[list[AnyRow]]:
 class Export:
     """The cut of some replicas of this node, for a backup."""
 
-    def __init__(self, groups: Sequence[Group], store: LogStore, reader: "Reader") -> None:
+    def __init__(self, groups: Sequence[Group], store: LogStore, reader: "CutReader") -> None:
         self.cuts = [GroupCut(group, store) for group in groups]
         self._store = store
         self._reader = reader
@@ -166,10 +176,10 @@ class Export:
 
     def _state(self, cut: GroupCut) -> Iterator[Record]:
         yield from (Rows(cut.group.id, rows) for rows in self._reader.rows(cut))
-        yield from (Live(cut.group.id, indexes) for indexes in chunks(cut.live.indexes()))
+        yield from (LiveIndexes(cut.group.id, indexes) for indexes in chunks(cut.live.indexes()))
 
 
-class Reader:
+class CutReader:
     """Reads cuts from the disk, and has damaged entries repaired. `where` is what failures call the node."""
 
     def __init__(self, repair: EntryRepair, clock: Clock, where: str) -> None:
@@ -197,14 +207,14 @@ class Reader:
                 if isinstance(entry, Lost):
                     yield entry
                     continue
-                if cut.position.index < hollow.as_of(entry) <= cut.group.applied:
+                if cut.position.index < hollow.hollowed_at_index(entry) <= cut.group.applied:
                     raise BackupFailed(
                         f"entry {index} of group {gid} was repaired on {self._node_description}, "
                         "without the messages that have gone since the cut: try again"
                     )
                 entries.append(entry)
                 size += len(entry.data)
-                if size >= RECORD_BYTES_MAX or len(entries) >= ENTRIES_MAX:
+                if size >= RECORD_BYTES_MAX or len(entries) >= RECORD_ENTRIES_MAX:
                     yield Entries(gid, entries)
                     entries, size = [], 0
             yield Pause.YIELD
@@ -219,7 +229,7 @@ class Reader:
         except ReadPending:
             return None
         except RepairPending:
-            if self._clock.now_ms - missed_ms > REPAIR_MS_MAX:
+            if self._clock.now_ms - missed_ms > REPAIR_WAIT_MS_MAX:
                 raise BackupFailed(f"{damage}, and no other node has sent it: start all nodes") from None
             return None
         except KeyError:
@@ -229,5 +239,5 @@ class Reader:
 
 
 def chunks(remaining: Iterator[int]) -> Iterator[list[int]]:
-    while chunk := list(islice(remaining, INDEXES_MAX)):
+    while chunk := list(islice(remaining, STEP_INDEXES_MAX)):
         yield chunk

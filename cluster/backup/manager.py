@@ -7,8 +7,8 @@ from functools import partial
 from cluster.backup import merge
 from cluster.backup.cut import SEARCH_MS_MAX, CutSearch
 from cluster.backup.export import Pause
-from cluster.backup.merge import Base
-from cluster.backup.pin_set import AnyPinSet, PinSet, Replicas, low_on_disk
+from cluster.backup.merge import BaseBackup
+from cluster.backup.pin_set import AnyPinSet, PinSet, PinSetContext, low_on_disk_text
 from cluster.backup.remote import ROUNDS_MAX, SLOT_SHIFT, PinSetServer, RemotePinSet
 from cluster.backup.rounds import RoundRequest
 from cluster.backup.stream import AnyRecord, BackupFailed, Header
@@ -28,9 +28,9 @@ STALLED_MS_MAX = 900_000
 """A backup ends if its client reads nothing for this long. The client may be waiting out an outage of its target."""
 ROUND_STALLED_MS_MAX = 30_000
 """The same for a round, which is soon repeated."""
-KNOWN_HOLDERS_MS = 3_000
+PREFER_LAST_HOLDERS_MS = 3_000
 """For so long a round's search prefers the replicas that know the standby's cut ids. One of them may lag."""
-THIS_NODE = "this node"
+THIS_NODE_TEXT = "this node"
 UNHEALTHY_FLAGS = Health.LOW_ON_DISK | Health.RECOVERING | Health.DEGRADED
 
 
@@ -50,7 +50,7 @@ class Backup:
 
     cluster_id: str
     cluster_name: str
-    base: Base | None
+    base: BaseBackup | None
     generation: int
     read_ms: int
     on_progress: Callable[[], None]
@@ -95,13 +95,13 @@ class BackupManager:
         self._clock = clock
         self._roster = roster
         self._messenger = messenger
-        self._replicas = Replicas(groups, store, repair, clock)
-        self._server = PinSetServer(
+        self._replicas = PinSetContext(groups, store, repair, clock)
+        self._pin_set_server = PinSetServer(
             self._replicas, peers, where=lambda: self._name(node), send=messenger.send
         )
         self._freezer = Freezer(groups, clock, dispatch)
         self._pin_set_count = 0
-        self.served = self._server.served
+        self.served = self._pin_set_server.served
         self.running: list[Backup] = []
         messenger.on(BackupRequest, self._receive_request)
         messenger.on(BackupReply, self._receive_reply)
@@ -112,7 +112,7 @@ class BackupManager:
         *,
         cluster_id: str,
         cluster_name: str,
-        base: Base | None = None,
+        base: BaseBackup | None = None,
         on_progress: Callable[[], None] = lambda: None,
     ) -> Backup:
         """Begin to search for a cut. The caller must `end` the backup. Raises BackupFailed."""
@@ -147,26 +147,26 @@ class BackupManager:
 
     def _start(self, backup: Backup) -> Backup:
         if self._replicas.is_low_on_disk:
-            raise BackupFailed(low_on_disk(THIS_NODE))
+            raise BackupFailed(low_on_disk_text(THIS_NODE_TEXT))
         self.running.append(backup)
-        self._search(backup)
+        self._start_cut_search(backup)
         return backup
 
-    def _search(self, backup: Backup) -> None:
+    def _start_cut_search(self, backup: Backup) -> None:
         backup.records = None
         backup.search = CutSearch(
             backup.pin_sets,
             self._clock,
-            choose=partial(self._choose, backup.request, self._clock.now_ms),
+            choose=partial(self._choose_holders, backup.request, self._clock.now_ms),
             open_pin_set=partial(self._open_pin_set, backup.slot),
-            broadcast=self._broadcast,
+            broadcast=self._broadcast_freeze,
             request=backup.request,
         )
         self._request_turn()
 
     def read(self, backup: Backup) -> AnyRecord | Pause | None:
         """The next record, or None after the last one. Not during a turn, but one must follow. Raises BackupFailed."""
-        self._check(backup)
+        self._end_if_failed(backup)
         if backup.failure:
             raise BackupFailed(backup.failure)
         self.note_read(backup)
@@ -195,23 +195,23 @@ class BackupManager:
     def tick(self, *, is_low_on_disk: bool) -> None:
         self._replicas.is_low_on_disk = is_low_on_disk
         self._freezer.tick()
-        self._server.tick()
+        self._pin_set_server.tick()
         for backup in self.running[:]:
-            self._check(backup)
+            self._end_if_failed(backup)
         for _, pin_set in self._remote_pin_sets():
             pin_set.tick()
-        if self._server.is_working or any(backup.search is not None for backup in self.running):
+        if self._pin_set_server.is_working or any(backup.search is not None for backup in self.running):
             self._request_turn()
 
     def collect(self) -> None:
         """Do the share of a turn, after the groups have done theirs."""
-        if self._server.collect():
+        if self._pin_set_server.collect():
             self._request_turn()
         for backup in self.running[:]:
             if backup.search is not None:
-                self._step(backup, backup.search)
+                self._step_cut_search(backup, backup.search)
 
-    def _step(self, backup: Backup, search: CutSearch) -> None:
+    def _step_cut_search(self, backup: Backup, search: CutSearch) -> None:
         try:
             positions = search.step()
         except BackupFailed as error:
@@ -239,20 +239,20 @@ class BackupManager:
             yield Pause.WAIT
         if len(self._roster().placements) != len(header.groups):
             raise BackupFailed("shards were added during the round: try again")
-        if (counted := (yield from merge.count(backup.pin_sets, header))) is not None:
+        if (counted := (yield from merge.header_with_counts(backup.pin_sets, header))) is not None:
             yield counted
             yield from merge.body(backup.pin_sets)
         else:  # the logs have gone back, and the pin sets have only what a standby with that past would need
             backup.release()
             assert backup.request is not None
             backup.request = RoundRequest(partial=backup.request.partial)
-            self._search(backup)
+            self._start_cut_search(backup)
             yield Pause.WAIT
 
-    def _check(self, backup: Backup) -> None:
+    def _end_if_failed(self, backup: Backup) -> None:
         try:
             if self._replicas.is_low_on_disk:
-                raise BackupFailed(low_on_disk(THIS_NODE))
+                raise BackupFailed(low_on_disk_text(THIS_NODE_TEXT))
             stalled_ms_max = STALLED_MS_MAX if backup.request is None else ROUND_STALLED_MS_MAX
             if self._clock.now_ms - backup.read_ms > stalled_ms_max:
                 raise BackupFailed(f"the client has read nothing for {stalled_ms_max // 1000} s")
@@ -263,9 +263,9 @@ class BackupManager:
         except BackupFailed as error:
             self.end(backup, str(error))
 
-    def _choose(self, request: RoundRequest | None, begun_ms: int) -> dict[int, int]:
+    def _choose_holders(self, request: RoundRequest | None, begun_ms: int) -> dict[int, int]:
         holders = choose_holders(self._node, self._roster(), self._handles, self._peers)
-        if request is not None and self._clock.now_ms - begun_ms < KNOWN_HOLDERS_MS:
+        if request is not None and self._clock.now_ms - begun_ms < PREFER_LAST_HOLDERS_MS:
             for gid, since in enumerate(request.groups):
                 if holders.get(gid) and self._still_holds(since.holder, gid):
                     holders[gid] = since.holder
@@ -282,7 +282,7 @@ class BackupManager:
 
     def _open_pin_set(self, slot: int, node: int, gids: list[int]) -> AnyPinSet:
         if node == self._node:
-            return PinSet(self._replicas, gids, THIS_NODE)
+            return PinSet(self._replicas, gids, THIS_NODE_TEXT)
         self._pin_set_count += 1
         return RemotePinSet(
             slot << SLOT_SHIFT | self._pin_set_count,
@@ -302,7 +302,7 @@ class BackupManager:
         ]
 
     def _receive_request(self, node: int, request: BackupRequest) -> None:
-        self._server.receive(node, request)
+        self._pin_set_server.receive(node, request)
         self._request_turn()
 
     def _receive_reply(self, _node: int, reply: BackupReply) -> None:
@@ -319,7 +319,7 @@ class BackupManager:
         member = self._roster().members.get(node)
         return f"node {member.profile.node_name}" if member is not None else "a removed node"
 
-    def _broadcast(self, freeze: Freeze) -> None:
+    def _broadcast_freeze(self, freeze: Freeze) -> None:
         """The searches of this node share a freeze, which the last of them ends."""
         frozen = [each for each in self.running if each.search is not None and each.search.is_frozen]
         if not freeze.duration_ms and len(frozen) > 1:
@@ -338,12 +338,12 @@ def choose_holders(
     For every group, a node; 0 if there is none now. `node` serves the backup.
     """
     return {
-        gid: _holder(node, placement.voters, handles[gid], peers)
+        gid: _choose_holder(node, placement.voters, handles[gid], peers)
         for gid, placement in enumerate(roster.placements)
     }
 
 
-def _holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[int, Peer]) -> int:
+def _choose_holder(node: int, wanted: tuple[int, ...], handle: Handle, peers: Mapping[int, Peer]) -> int:
     if handle.version < version.RELEASE_0_4:  # a shard that was just added
         return 0
     local = node if isinstance(handle, Group) else 0

@@ -9,7 +9,7 @@ from cluster.backup.stream import AnyRecord, End, Header, Position
 from cluster.replication.incarnations import incarnation_at
 
 
-class Base(NamedTuple):
+class BaseBackup(NamedTuple):
     """The backup on which an increment builds, with `lineage` and `time_ms` of its header.
 
     Args:
@@ -23,20 +23,22 @@ class Base(NamedTuple):
     cuts: Mapping[int, tuple[int, int]] = {}
 
 
-_NO_BASE = Base("", 0, {})
+_NO_BASE = BaseBackup("", 0, {})
 
 
-def records(pin_sets: list[AnyPinSet], header: Header, base: Base | None) -> Iterator[AnyRecord | Pause]:
+def records(
+    pin_sets: list[AnyPinSet], header: Header, base: BaseBackup | None
+) -> Iterator[AnyRecord | Pause]:
     """The whole stream but its end. Raises BackupFailed.
 
     `header` lacks the counts.
     """
     counted = None
     if base is not None and _may_extend(base, header):
-        counted = yield from count(pin_sets, header, base)
+        counted = yield from header_with_counts(pin_sets, header, base)
     is_incremental = counted is not None
     if counted is None:
-        counted = yield from count(pin_sets, header)
+        counted = yield from header_with_counts(pin_sets, header)
     assert counted is not None
     yield counted._replace(is_incremental=is_incremental)
     yield from body(pin_sets)
@@ -51,7 +53,7 @@ def body(pin_sets: list[AnyPinSet]) -> Iterator[AnyRecord | Pause]:
         pin_sets.pop(0).release()
 
 
-def _may_extend(base: Base, header: Header) -> bool:
+def _may_extend(base: BaseBackup, header: Header) -> bool:
     """The shards that were added since the base are sent whole."""
     return (
         base.lineage == header.lineage
@@ -60,8 +62,8 @@ def _may_extend(base: Base, header: Header) -> bool:
     )
 
 
-def count(
-    pin_sets: list[AnyPinSet], header: Header, base: Base = _NO_BASE
+def header_with_counts(
+    pin_sets: list[AnyPinSet], header: Header, base: BaseBackup = _NO_BASE
 ) -> Generator[Pause, None, Header | None]:
     """The header with its counts. None: the logs lack the entries of the base, which a round's pin sets know."""
     for pin_set in pin_sets:
@@ -75,14 +77,14 @@ def count(
         assert isinstance(answer, Header)
         kept.update(zip(pin_set.gids, answer.kept, strict=False))
         fits = fits and answer.is_incremental
-    fits = fits and all(_has_passed(positions.get(gid), *cut) for gid, cut in base.cuts.items())
+    fits = fits and all(_descends_from_cut(positions.get(gid), *cut) for gid, cut in base.cuts.items())
     gids = range(len(positions))
     if kept:
         header = header._replace(kept=tuple([kept.get(gid, 0) for gid in gids]))
     return header._replace(groups=tuple([positions[gid] for gid in gids])) if fits else None
 
 
-def _has_passed(position: Position | None, index: int, incarnation: int) -> bool:
+def _descends_from_cut(position: Position | None, index: int, incarnation: int) -> bool:
     """Whether a cut is in the group's own past. Otherwise its parts may lack messages that a rollback brought back."""
     return (
         position is not None

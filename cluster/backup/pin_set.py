@@ -10,8 +10,8 @@ from enum import IntEnum
 from itertools import islice
 from typing import Protocol
 
-from cluster.backup.export import Export, Pause, Reader, position_of
-from cluster.backup.rounds import BaseCut, Received, RoundExport
+from cluster.backup.export import CutReader, Export, Pause, position_of
+from cluster.backup.rounds import BaseCut, ReceivedUpTo, RoundExport
 from cluster.backup.stream import AnyRecord, BackupFailed, End, Header, Position
 from cluster.cluster_time import Clock
 from cluster.interfaces import LogStore
@@ -57,7 +57,7 @@ class AnyPinSet(Protocol):
 
 
 @dataclass(slots=True)
-class Replicas:
+class PinSetContext:
     """What pin sets need of their node."""
 
     groups: Mapping[int, Group]
@@ -71,7 +71,7 @@ class Replicas:
 class PinSet:
     """Implements `AnyPinSet` on this node. `where` is what failures call the node."""
 
-    def __init__(self, replicas: Replicas, gids: Sequence[int], where: str) -> None:
+    def __init__(self, replicas: PinSetContext, gids: Sequence[int], where: str) -> None:
         self.gids = gids
         self._replicas = replicas
         self._node_description = where
@@ -79,31 +79,31 @@ class PinSet:
         self._barriers: dict[Group, Barrier] = {}
         self._export: Export | RoundExport | None = None
         self._base_cuts: dict[int, BaseCut] | None = None  # None: it is for a backup
-        self._received_by_group: dict[int, Received] = {}
-        self._work: Iterator[Answer | Pause] = iter(())
+        self._received_by_group: dict[int, ReceivedUpTo] = {}
+        self._step_script: Iterator[Answer | Pause] = iter(())
 
     def ask(self, step: PinSetStep, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
         self.check()
         if step is PinSetStep.SAVE:
-            self._work = self._save()
+            self._step_script = self._gather_changed_rows()
         elif step is PinSetStep.FOLLOW:
             numbers = iter(indexes)
             self._base_cuts = {gid: BaseCut(*islice(numbers, len(BaseCut._fields))) for gid in self.gids}
             self._received_by_group = {
-                gid: Received(*islice(numbers, len(Received._fields))) for gid in self.gids
+                gid: ReceivedUpTo(*islice(numbers, len(ReceivedUpTo._fields))) for gid in self.gids
             }
-            self._work = self._save()
+            self._step_script = self._gather_changed_rows()
         elif step is PinSetStep.PROBE:
             self._barriers = {group: group.read_index() for group in self._groups}
-            self._work = self._probe(list(indexes))
+            self._step_script = self._catch_up_and_pin(list(indexes))
         elif step is PinSetStep.COUNT and isinstance(self._export, RoundExport):
-            self._work = self._export.records()
+            self._step_script = self._export.records()
         elif step is PinSetStep.COUNT and isinstance(self._export, Export):
-            self._work = self._export.records(dict(zip(self.gids, indexes, strict=True)), time_ms)
+            self._step_script = self._export.records(dict(zip(self.gids, indexes, strict=True)), time_ms)
 
     def poll(self) -> Answer | Pause:
         self.check()
-        if (answer := next(self._work, None)) is None:
+        if (answer := next(self._step_script, None)) is None:
             raise BackupFailed(f"{self._node_description} does not hold the cut: try again")
         return answer
 
@@ -122,7 +122,7 @@ class PinSet:
         if moved := set(self.gids) - {group.id for group in self._groups if self._exists(group)}:
             raise BackupFailed(f"shard {min(moved)} has moved away from {where} during the backup: try again")
         if self._replicas.is_low_on_disk:
-            raise BackupFailed(low_on_disk(where))
+            raise BackupFailed(low_on_disk_text(where))
         if any(cut.is_replaced for cut in cuts):
             raise BackupFailed(f"{where} fell behind, and got a snapshot in the place of the cut: try again")
         if sum(cut.pinned_bytes for cut in cuts) > PINNED_BYTES_MAX:
@@ -135,7 +135,7 @@ class PinSet:
         for group, barrier in self._barriers.items():
             group.cancel(barrier)
         self._unpin()
-        self._barriers, self._work = {}, iter(())
+        self._barriers, self._step_script = {}, iter(())
 
     def _exists(self, group: Group) -> bool:
         """A deleted replica must not be touched: it would take part in a turn again."""
@@ -148,10 +148,10 @@ class PinSet:
                     self._export.release(cut)
         self._export = None
 
-    def _save(self) -> Iterator[Answer | Pause]:
+    def _gather_changed_rows(self) -> Iterator[Answer | Pause]:
         for group in self._groups:
-            group.compactor.gather_ahead(is_mid_apply=group.is_mid_apply)
-        while any(group.compactor.is_gathering for group in self._groups):
+            group.compactor.gather_rows_ahead(is_mid_apply=group.is_mid_apply)
+        while any(group.compactor.is_gathering_rows for group in self._groups):
             yield Pause.WAIT
         for group in self._groups:
             if group.is_mid_apply:
@@ -165,10 +165,12 @@ class PinSet:
             yield Pause.YIELD
         yield self._positions()
 
-    def _probe(self, expected: list[int]) -> Iterator[Answer | Pause]:
+    def _catch_up_and_pin(self, expected: list[int]) -> Iterator[Answer | Pause]:
         while self.unanswered() or (self.is_at(expected) and any(each.is_mid_apply for each in self._groups)):
             for group, barrier in self._barriers.items():
-                if not barrier.index and not group.awaits(barrier):  # dropped, as when this node's epoch ends
+                if not barrier.index and not group.is_barrier_waiting(
+                    barrier
+                ):  # dropped, as when this node's epoch ends
                     self._barriers[group] = group.read_index()
             yield Pause.WAIT
         if not self.is_at(expected):
@@ -179,7 +181,7 @@ class PinSet:
 
     def _pin(self) -> Export | RoundExport:
         replicas = self._replicas
-        reader = Reader(replicas.repair, replicas.clock, self._node_description)
+        reader = CutReader(replicas.repair, replicas.clock, self._node_description)
         if self._base_cuts is None:
             return Export(self._groups, replicas.store, reader)
         replicas.round_count += 1
@@ -197,5 +199,5 @@ def positions_in(pin_set: AnyPinSet, answer: Answer) -> dict[int, Position]:
     return dict(zip(pin_set.gids, answer.groups, strict=True))
 
 
-def low_on_disk(where: str) -> str:
+def low_on_disk_text(where: str) -> str:
     return f"{where} is low on disk, and a backup keeps it from freeing space: use another node, or add space"

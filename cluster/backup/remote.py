@@ -10,7 +10,7 @@ from dataclasses import dataclass
 
 from cluster.backoff import Backoff
 from cluster.backup.export import Pause
-from cluster.backup.pin_set import Answer, PinSet, PinSetStep, Replicas
+from cluster.backup.pin_set import Answer, PinSet, PinSetContext, PinSetStep
 from cluster.backup.stream import Aborted, BackupFailed, decode, encode
 from cluster.cluster_time import Clock
 from cluster.membership.peer import Peer
@@ -19,8 +19,8 @@ from cluster.replication.envelope import BackupReply, BackupRequest, PeerProtoco
 RESEND_MS = 100
 """Doubles with each repetition up to `RESEND_MS_MAX`, because the reply may be large and on its way."""
 RESEND_MS_MAX = 32 * RESEND_MS
-KEEP_MS = 1_000
-SILENT_MS_MAX = 15 * KEEP_MS
+KEEPALIVE_MS = 1_000
+SILENT_MS_MAX = 15 * KEEPALIVE_MS
 assert 2 * RESEND_MS_MAX < SILENT_MS_MAX, "one lost request must not end a backup"
 SLOT_SHIFT = 48
 """The bits of a pin set's number from here on are its slot: 0 for the node's backup, and one for each of its rounds."""
@@ -49,7 +49,7 @@ class RemotePinSet:
     ) -> None:
         self.gids = gids
         self.number = number
-        self._peer, self._boot = peer, peer.boot
+        self._peer, self._peer_boot = peer, peer.boot
         self._clock = clock
         self._node_description = where
         self._send = send
@@ -58,14 +58,14 @@ class RemotePinSet:
         self._reply = b""
         self._failure = ""
         self._heard_ms = self._keepalive_sent_ms = clock.now_ms
-        self._resend = Backoff(RESEND_MS, RESEND_MS_MAX)
+        self._resend_backoff = Backoff(RESEND_MS, RESEND_MS_MAX)
 
     def ask(self, step: PinSetStep, indexes: Sequence[int] = (), time_ms: int = 0) -> None:
         gids = tuple(self.gids) if step in _OPENING_STEPS else ()
         self._request = BackupRequest(self.number, self._request.seq + 1, step, gids, tuple(indexes), time_ms)
         self._is_waiting = True
-        self._resend.reset()
-        self._resend.start(self._clock.now_ms)
+        self._resend_backoff.reset()
+        self._resend_backoff.start(self._clock.now_ms)
         self._send(self._request)
 
     def poll(self) -> Answer | Pause:
@@ -81,7 +81,7 @@ class RemotePinSet:
     def check(self) -> None:
         if self._failure:
             raise BackupFailed(self._failure)
-        has_ended = self._peer.ended or self._peer.boot != self._boot
+        has_ended = self._peer.ended or self._peer.boot != self._peer_boot
         if has_ended or self._clock.now_ms - self._heard_ms > SILENT_MS_MAX:
             what = "has stopped" if has_ended else "does not answer"
             raise BackupFailed(
@@ -97,10 +97,10 @@ class RemotePinSet:
         now_ms = self._clock.now_ms
         if self._is_released:
             return
-        if self._is_waiting and self._resend.is_due(now_ms):
-            self._resend.start(now_ms)
+        if self._is_waiting and self._resend_backoff.is_due(now_ms):
+            self._resend_backoff.start(now_ms)
             self._send(self._request)
-        if now_ms - self._keepalive_sent_ms >= KEEP_MS:
+        if now_ms - self._keepalive_sent_ms >= KEEPALIVE_MS:
             self._keepalive_sent_ms = now_ms
             self._send(BackupRequest(self.number, 0, PinSetStep.KEEP))
 
@@ -133,7 +133,7 @@ class PinSetServer:
 
     def __init__(
         self,
-        replicas: Replicas,
+        replicas: PinSetContext,
         peers: Mapping[int, Peer],
         *,
         where: Callable[[], str],
@@ -155,7 +155,7 @@ class PinSetServer:
             raise PeerProtocolError(f"a backup has no step {request.step}")
         if (slot := request.pin_set >> SLOT_SHIFT) > ROUNDS_MAX:
             raise PeerProtocolError(f"a node has no slot {slot} for rounds")
-        served = self._find(node, slot, request)
+        served = self._find_or_open(node, slot, request)
         if served is None:
             if request.step != PinSetStep.RELEASE:
                 gone = Aborted(f"{self._node_description()} does not hold the cut any more: try again")
@@ -169,11 +169,11 @@ class PinSetServer:
         elif request.step == PinSetStep.KEEP:
             self._send(node, BackupReply(served.number, 0, b""))
         elif request.seq > served.seq:
-            self._begin(node, served, request)
+            self._begin_step(node, served, request)
         elif request.seq == served.seq and served.reply:
             self._send(node, BackupReply(served.number, served.seq, served.reply))
 
-    def _find(self, node: int, slot: int, request: BackupRequest) -> _ServedPinSet | None:
+    def _find_or_open(self, node: int, slot: int, request: BackupRequest) -> _ServedPinSet | None:
         self._expire()
         served = self.served.get((node, slot))
         if request.step in _OPENING_STEPS and (served is None or served.number < request.pin_set):
@@ -185,7 +185,7 @@ class PinSetServer:
             )
         return served if served is not None and served.number == request.pin_set else None
 
-    def _begin(self, node: int, served: _ServedPinSet, request: BackupRequest) -> None:
+    def _begin_step(self, node: int, served: _ServedPinSet, request: BackupRequest) -> None:
         if request.step in (PinSetStep.PROBE, PinSetStep.COUNT) and len(request.indexes) != len(
             served.pin_set.gids
         ):

@@ -8,15 +8,15 @@ from typing import NamedTuple
 
 from cluster.backup.stream import Position
 from cluster.replication import origin, rollback
-from cluster.replication.checkpoint import MACHINE_ROWS, ORIGIN_ROWS, ROSTER_ROW
-from cluster.replication.state_machine import SITE_ROW
+from cluster.replication.checkpoint import MACHINE_ROW_PREFIX, ORIGIN_ROW_PREFIX, ROSTER_ROW
+from cluster.replication.state_machine import CLUSTER_LOCAL_ROW
 from cluster.types import Configuration, Entry, SnapshotMeta
 
-FOUNDER = 1
-_DROPPED_ROWS = (ROSTER_ROW, MACHINE_ROWS + SITE_ROW)
-NODE_ROWS = (ORIGIN_ROWS, *_DROPPED_ROWS)
-"""How the keys of the rows begin that `first_rows` changes."""
-_ROLLBACK_ROW = ORIGIN_ROWS + rollback.ORIGIN.to_bytes(2, "big")
+FOUNDER_NODE_ID = 1
+_DROPPED_ROWS = (ROSTER_ROW, MACHINE_ROW_PREFIX + CLUSTER_LOCAL_ROW)
+NODE_ROW_PREFIXES = (ORIGIN_ROW_PREFIX, *_DROPPED_ROWS)
+"""How the keys of the rows begin that `restored_rows` changes."""
+_ROLLBACK_ROW = ORIGIN_ROW_PREFIX + rollback.ORIGIN.to_bytes(2, "big")
 
 
 class RestoredGroup(NamedTuple):
@@ -29,11 +29,11 @@ class RestoredGroup(NamedTuple):
 
 def first_snapshot(position: Position) -> SnapshotMeta:
     return SnapshotMeta(
-        position.index, position.term, position.ts, Configuration((FOUNDER,)), position.version
+        position.index, position.term, position.ts, Configuration((FOUNDER_NODE_ID,)), position.version
     )
 
 
-def first_rows(
+def restored_rows(
     rows: Iterable[tuple[bytes, bytes]], *, is_rollback: bool = True
 ) -> Iterator[tuple[bytes, bytes]]:
     """All but `_DROPPED_ROWS`. The origins that were alive get `RESTORED_EPOCH`, so the first leader ends them.
@@ -43,7 +43,7 @@ def first_rows(
     if is_rollback:
         yield _ROLLBACK_ROW, origin.RESTORED_ROW
     for key, value in rows:
-        if key.startswith(ORIGIN_ROWS):
+        if key.startswith(ORIGIN_ROW_PREFIX):
             if (restored := origin.restored_row(value)) is not None:
                 yield key, restored
         elif key not in _DROPPED_ROWS:

@@ -15,23 +15,23 @@ from typing import NamedTuple, Self
 import xxhash
 
 from cluster.backup.export import (
-    ENTRIES_MAX,
     RECORD_BYTES_MAX,
+    RECORD_ENTRIES_MAX,
     Cut,
+    CutReader,
     GroupCut,
     Pause,
-    Reader,
     chunks,
     paginate,
 )
 from cluster.backup.stream import (
     AnyRecord,
     ChangedRows,
-    Dead,
+    DeadSpans,
     End,
     GroupStart,
     Header,
-    Hollowed,
+    HollowEntries,
     Position,
     Span,
 )
@@ -59,7 +59,7 @@ class BaseCut(NamedTuple):
         return self.cut_id & (1 << _NODE_BITS) - 1
 
 
-class Received(NamedTuple):
+class ReceivedUpTo(NamedTuple):
     """Up to `index`, a standby has all entries of a group that are live at the cut with this index and incarnation."""
 
     index: int = 0  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -72,7 +72,7 @@ class PartialCopy(NamedTuple):
 
     lineage: str
     is_full: bool
-    groups: tuple[Received, ...]
+    groups: tuple[ReceivedUpTo, ...]
     entries: int = 0
     size_bytes: int = 0
 
@@ -110,16 +110,16 @@ class RoundRequest(NamedTuple):
         }
 
     def numbers(self, gids: Sequence[int]) -> list[int]:
-        """Each group's `BaseCut`, and then each group's `Received`. A holder of release 1.0 ignores the latter."""
-        parts: list[BaseCut | Received] = [
+        """Each group's `BaseCut`, and then each group's `ReceivedUpTo`. A holder of release 1.0 ignores the latter."""
+        parts: list[BaseCut | ReceivedUpTo] = [
             self.groups[gid] if gid < len(self.groups) else BaseCut() for gid in gids
         ]
         if (partial := self.partial) is not None and partial.is_full == (not self.groups):
-            parts += [partial.groups[gid] if gid < len(partial.groups) else Received() for gid in gids]
+            parts += [partial.groups[gid] if gid < len(partial.groups) else ReceivedUpTo() for gid in gids]
         return [number for part in parts for number in part]
 
 
-class ChangedCut(Cut):
+class DeltaCut(Cut):
     """One replica as it is now, as its differences from an earlier cut."""
 
     def __init__(self, group: Group, changes: Changes) -> None:
@@ -135,8 +135,8 @@ class RoundExport:
         self,
         groups: Sequence[Group],
         store: LogStore,
-        reader: Reader,
-        held: Mapping[int, tuple[BaseCut, Received]],
+        reader: CutReader,
+        held: Mapping[int, tuple[BaseCut, ReceivedUpTo]],
         serial: int,
     ) -> None:
         self._store = store
@@ -149,12 +149,14 @@ class RoundExport:
             group.compactor.gather_cut_changes()
             changes = by_cut.get(base.cut_id)
             if changes is not None and changes.index == base.index:
-                self.cuts.append(ChangedCut(group, changes))
+                self.cuts.append(DeltaCut(group, changes))
             else:
                 self.cuts.append(GroupCut(group, store))
             cut_id = self._unsent_cut_ids[group.id] = _new_cut_id(group, serial)
             by_cut.add(cut_id, index=group.applied, parent=base.cut_id)
-        self._kept_up_to = {cut.group.id: _kept_up_to(cut.position, *held[cut.group.id]) for cut in self.cuts}
+        self._resume_index = {
+            cut.group.id: _resume_index(cut.position, *held[cut.group.id]) for cut in self.cuts
+        }
 
     def release(self, cut: Cut) -> None:
         cut.group.compactor.cut_changes.pop(self._unsent_cut_ids.pop(cut.group.id, 0), None)
@@ -172,8 +174,8 @@ class RoundExport:
             positions.append(
                 cut.position._replace(entries=count, incarnations=cut.position.incarnations[-1:])
             )
-        fits = all(_has_passed(cut.position, self._base_cuts[cut.group.id]) for cut in self.cuts)
-        yield Header.of(positions)._replace(is_incremental=fits, kept=tuple(self._kept_up_to.values()))
+        fits = all(_descends_from_cut(cut.position, self._base_cuts[cut.group.id]) for cut in self.cuts)
+        yield Header.of(positions)._replace(is_incremental=fits, kept=tuple(self._resume_index.values()))
         for cut in self.cuts:
             yield from self._state(cut)
         yield End()
@@ -183,32 +185,32 @@ class RoundExport:
         yield End()
 
     def _standby_last_index(self, cut: Cut) -> int:
-        return self._kept_up_to[cut.group.id] or self._base_cuts[cut.group.id].index
+        return self._resume_index[cut.group.id] or self._base_cuts[cut.group.id].index
 
     def _state(self, cut: Cut) -> Iterator[AnyRecord | Pause]:
         gid = cut.group.id
         yield GroupStart(gid, self._unsent_cut_ids.pop(gid), is_whole=isinstance(cut, GroupCut))
-        if isinstance(cut, ChangedCut):
+        if isinstance(cut, DeltaCut):
             yield from (ChangedRows(gid, rows) for rows in paginate(sorted(cut.rows.items())))
             for indexes in chunks(iter(cut.dead)):
-                yield Dead(gid, _spans(sorted(indexes)))
-            yield from self._hollowed(cut)
+                yield DeadSpans(gid, _spans(sorted(indexes)))
+            yield from self._hollowed_records(cut)
         elif isinstance(cut, GroupCut):
             yield from (ChangedRows(gid, rows) for rows in self._reader.rows(cut))
             yield from _dead_spans(cut, after=0, last=self._base_cuts[gid].index)
-        yield from _dead_spans(cut, after=self._base_cuts[gid].index, last=self._kept_up_to[gid])
+        yield from _dead_spans(cut, after=self._base_cuts[gid].index, last=self._resume_index[gid])
 
-    def _hollowed(self, cut: ChangedCut) -> Iterator[Hollowed | Pause]:
+    def _hollowed_records(self, cut: DeltaCut) -> Iterator[HollowEntries | Pause]:
         """They only save the standby's space, so one that cannot be read is left out."""
         entries: list[Entry] = []
         size = 0
         for count, index in enumerate(cut.hollowed, 1):
             entry = yield from self._read(cut.group.id, index)
-            if entry is not None and 0 < hollow.as_of(entry) <= cut.position.index:
+            if entry is not None and 0 < hollow.hollowed_at_index(entry) <= cut.position.index:
                 entries.append(entry)
                 size += len(entry.data)
-            if size >= RECORD_BYTES_MAX or count % ENTRIES_MAX == 0 or count == len(cut.hollowed):
-                yield Hollowed(cut.group.id, entries) if entries else Pause.YIELD
+            if size >= RECORD_BYTES_MAX or count % RECORD_ENTRIES_MAX == 0 or count == len(cut.hollowed):
+                yield HollowEntries(cut.group.id, entries) if entries else Pause.YIELD
                 entries, size = [], 0
 
     def _read(self, gid: int, index: int) -> Generator[Pause, None, Entry | None]:
@@ -228,13 +230,15 @@ def _new_cut_id(group: Group, serial: int) -> int:
     )
 
 
-def _kept_up_to(position: Position, since: BaseCut, received: Received) -> int:
+def _resume_index(position: Position, since: BaseCut, received: ReceivedUpTo) -> int:
     """See `Header.kept`."""
-    is_in_past = received.incarnation and _has_passed(position, BaseCut(received.cut, received.incarnation))
+    is_in_past = received.incarnation and _descends_from_cut(
+        position, BaseCut(received.cut, received.incarnation)
+    )
     return received.index if is_in_past and since.index < received.index <= received.cut else 0
 
 
-def _has_passed(position: Position, since: BaseCut) -> bool:
+def _descends_from_cut(position: Position, since: BaseCut) -> bool:
     is_same = incarnation_at(position.incarnations, since.index) == since.incarnation
     return since.index <= position.index and is_same
 
@@ -247,13 +251,13 @@ def _spans(ascending: Iterable[int]) -> list[Span]:
     return spans
 
 
-def _dead_spans(cut: Cut, *, after: int, last: int) -> Iterator[Dead | Pause]:
+def _dead_spans(cut: Cut, *, after: int, last: int) -> Iterator[DeadSpans | Pause]:
     """The spans of all indexes in this range that are not live."""
     previous = after
     for indexes in chunks(takewhile(last.__ge__, cut.live.indexes())):
         bounds = [previous, *[index for index in indexes if index > after]]
         gaps = [(before + 1, index - 1) for before, index in pairwise(bounds) if index > before + 1]
-        yield Dead(cut.group.id, gaps) if gaps else Pause.YIELD
+        yield DeadSpans(cut.group.id, gaps) if gaps else Pause.YIELD
         previous = bounds[-1]
     if previous < last:
-        yield Dead(cut.group.id, [(previous + 1, last)])
+        yield DeadSpans(cut.group.id, [(previous + 1, last)])

@@ -1,10 +1,12 @@
 """The stream in which a node sends a backup to its client.
 
-`Header`; then `Rows` and `Live` of each group; then `Entries` and `Lost` of each group; then `End` or `Aborted`. Each
-record is one frame: its kind, the size and the CRC-32 of its body, and the body. A stream without `End` is incomplete.
+`Header`; then `Rows` and `LiveIndexes` of each group; then `Entries` and `Lost` of each group; then `End` or `Aborted`.
+Each record is one frame: its kind, the size and the CRC-32 of its body, and the body. A stream without `End` is
+incomplete.
 
-A standby's round has `GroupStart`, `ChangedRows`, `Dead` and `Hollowed` in the place of `Rows` and `Live`, and `Cost`
-before its end. An answer that begins with `Continued` has the remaining bytes of a broken one.
+A standby's round has `GroupStart`, `ChangedRows`, `DeadSpans` and `HollowEntries` in the place of `Rows` and
+`LiveIndexes`, and `RoundWorkTime` before its end. An answer that begins with `StreamResumed` has the remaining bytes of
+a broken one.
 """
 
 import json
@@ -19,16 +21,16 @@ from cluster.replication.incarnations import Incarnation, incarnation_at
 from cluster.replication.state_machine import Row
 from cluster.types import Entry
 
-FORMAT = 1
+FORMAT_VERSION = 1
 BODY_BYTES_MAX = 1 << 30
 """More than any entry has. A larger size in a frame is damage."""
 
-_FRAME = struct.Struct(">BII")
-_GROUP = struct.Struct(">I")
-_ROW = struct.Struct(">II")
-_ENTRY = struct.Struct(">QQBQI")
-_INDEX = struct.Struct(">Q")
-_GROUP_START = struct.Struct(">IQ?")
+_FRAME_HEADER = struct.Struct(">BII")
+_GROUP_ID_LAYOUT = struct.Struct(">I")
+_ROW_HEADER = struct.Struct(">II")
+_ENTRY_HEADER = struct.Struct(">QQBQI")
+_INDEX_LAYOUT = struct.Struct(">Q")
+_GROUP_START_LAYOUT = struct.Struct(">IQ?")
 _DELETED_ROW_SIZE = 0xFFFFFFFF
 """In the place of the size of a value."""
 _DAMAGED_ERROR_TEXT = "the backup was damaged on its way from the node: try again"
@@ -96,7 +98,7 @@ class Rows(NamedTuple):
     rows: list[tuple[bytes, bytes]]
 
 
-class Live(NamedTuple):
+class LiveIndexes(NamedTuple):
     """The next indexes of a group's live entries, ascending. An increment lists those of earlier backups, too."""
 
     group: int
@@ -141,27 +143,27 @@ Span = tuple[int, int]
 """The first and the last index."""
 
 
-class Dead(NamedTuple):
+class DeadSpans(NamedTuple):
     """Entries of a group that the standby may have, and that have no live message at the cut. They ascend."""
 
     group: int
     spans: Sequence[Span]
 
 
-class Hollowed(NamedTuple):
+class HollowEntries(NamedTuple):
     """Hollow copies of entries that the standby has. They serve the new cut, but perhaps not the old one."""
 
     group: int
     entries: list[Entry]
 
 
-class Cost(NamedTuple):
+class RoundWorkTime(NamedTuple):
     """How long the serving node has worked for a round."""
 
     work_ms: int
 
 
-class Continued(NamedTuple):
+class StreamResumed(NamedTuple):
     """In the place of the header: the answer that the standby has named goes on, perhaps in the middle of a frame."""
 
 
@@ -173,8 +175,8 @@ class Aborted(NamedTuple):
     reason: str
 
 
-Record = Header | Rows | Live | Entries | Lost
-AnyRecord = Record | GroupStart | ChangedRows | Dead | Hollowed | Cost | Continued
+Record = Header | Rows | LiveIndexes | Entries | Lost
+AnyRecord = Record | GroupStart | ChangedRows | DeadSpans | HollowEntries | RoundWorkTime | StreamResumed
 
 
 class _Kind(IntEnum):
@@ -196,24 +198,24 @@ class _Kind(IntEnum):
 def encode(record: AnyRecord | End | Aborted) -> bytes:
     kind, parts = _encode_body(record)
     body = b"".join(parts)
-    return _FRAME.pack(kind, len(body), zlib.crc32(body, kind)) + body
+    return _FRAME_HEADER.pack(kind, len(body), zlib.crc32(body, kind)) + body
 
 
 def _encode_body(record: AnyRecord | End | Aborted) -> tuple[_Kind, list[bytes]]:
     match record:
         case Header():
-            return _Kind.HEADER, [json.dumps({"format": FORMAT, **record._asdict()}).encode()]
+            return _Kind.HEADER, [json.dumps({"format": FORMAT_VERSION, **record._asdict()}).encode()]
         case Rows(group, rows):
             return _Kind.ROWS, _encode_rows(group, rows)
-        case Live(group, indexes):
-            return _Kind.LIVE, [_GROUP.pack(group), struct.pack(f">{len(indexes)}Q", *indexes)]
-        case Entries(group, entries) | Hollowed(group, entries):
-            parts = [_GROUP.pack(group)]
+        case LiveIndexes(group, indexes):
+            return _Kind.LIVE, [_GROUP_ID_LAYOUT.pack(group), struct.pack(f">{len(indexes)}Q", *indexes)]
+        case Entries(group, entries) | HollowEntries(group, entries):
+            parts = [_GROUP_ID_LAYOUT.pack(group)]
             for index, term, kind, ts, data in entries:
-                parts += (_ENTRY.pack(index, term, kind, ts, len(data)), data)
+                parts += (_ENTRY_HEADER.pack(index, term, kind, ts, len(data)), data)
             return _Kind.ENTRIES if isinstance(record, Entries) else _Kind.HOLLOWED, parts
         case Lost(group, index):
-            return _Kind.LOST, [_GROUP.pack(group), _INDEX.pack(index)]
+            return _Kind.LOST, [_GROUP_ID_LAYOUT.pack(group), _INDEX_LAYOUT.pack(index)]
         case End():
             return _Kind.END, []
         case Aborted(reason):
@@ -223,27 +225,31 @@ def _encode_body(record: AnyRecord | End | Aborted) -> tuple[_Kind, list[bytes]]
 
 
 def _encode_round_body(
-    record: GroupStart | ChangedRows | Dead | Cost | Continued,
+    record: GroupStart | ChangedRows | DeadSpans | RoundWorkTime | StreamResumed,
 ) -> tuple[_Kind, list[bytes]]:
     """Entries are not compressed: that would take the primary longer than all the rest of a round."""
     match record:
         case GroupStart():
-            return _Kind.GROUP_START, [_GROUP_START.pack(*record)]
+            return _Kind.GROUP_START, [_GROUP_START_LAYOUT.pack(*record)]
         case ChangedRows(group, rows):
             return _Kind.CHANGED_ROWS, [zlib.compress(b"".join(_encode_rows(group, rows)), 1)]
-        case Dead(group, spans):
+        case DeadSpans(group, spans):
             steps = [index - before for before, index in pairwise(chain([0], *spans))]
             return _Kind.DEAD, [zlib.compress(struct.pack(f">I{len(steps)}Q", group, *steps), 1)]
-        case Cost(work_ms):
-            return _Kind.COST, [_INDEX.pack(work_ms)]
-        case Continued():
+        case RoundWorkTime(work_ms):
+            return _Kind.COST, [_INDEX_LAYOUT.pack(work_ms)]
+        case StreamResumed():
             return _Kind.CONTINUED, []
 
 
 def _encode_rows(group: int, rows: Sequence[Row]) -> list[bytes]:
-    parts = [_GROUP.pack(group)]
+    parts = [_GROUP_ID_LAYOUT.pack(group)]
     for key, value in rows:
-        parts += (_ROW.pack(len(key), _DELETED_ROW_SIZE if value is None else len(value)), key, value or b"")
+        parts += (
+            _ROW_HEADER.pack(len(key), _DELETED_ROW_SIZE if value is None else len(value)),
+            key,
+            value or b"",
+        )
     return parts
 
 
@@ -254,7 +260,7 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[Record]:
         read: returns at most so many bytes, and none at the end of the stream.
     """
     while True:
-        kind, size, checksum = _FRAME.unpack(_read_exactly(read, _FRAME.size))
+        kind, size, checksum = _FRAME_HEADER.unpack(_read_exactly(read, _FRAME_HEADER.size))
         if size > BODY_BYTES_MAX:
             raise BackupFailed(_DAMAGED_ERROR_TEXT)
         if isinstance(record := _decode_frame(kind, checksum, _read_exactly(read, size)), End):
@@ -266,13 +272,13 @@ def read_records(read: Callable[[int], bytes]) -> Iterator[Record]:
 
 def take_records(unread: bytearray) -> Iterator[AnyRecord | End]:
     """Take the whole frames from the front of a buffer. Raises as `decode`."""
-    while len(unread) >= _FRAME.size:
-        kind, size, _ = _FRAME.unpack_from(unread)
+    while len(unread) >= _FRAME_HEADER.size:
+        kind, size, _ = _FRAME_HEADER.unpack_from(unread)
         if size > BODY_BYTES_MAX or not 0 < kind <= len(_Kind):
             raise BackupFailed("the answer is no stream of a Warren of this release: check the address")
-        if len(unread) < _FRAME.size + size:
+        if len(unread) < _FRAME_HEADER.size + size:
             return
-        frame = bytes(unread[: _FRAME.size + size])
+        frame = bytes(unread[: _FRAME_HEADER.size + size])
         del unread[: len(frame)]
         yield decode(frame)
 
@@ -280,8 +286,8 @@ def take_records(unread: bytearray) -> Iterator[AnyRecord | End]:
 def decode(frame: bytes) -> AnyRecord | End:
     """Read what `encode` made. Raises BackupFailed, also for `Aborted`."""
     try:
-        kind, _, checksum = _FRAME.unpack_from(frame)
-        return _decode_frame(kind, checksum, frame[_FRAME.size :])
+        kind, _, checksum = _FRAME_HEADER.unpack_from(frame)
+        return _decode_frame(kind, checksum, frame[_FRAME_HEADER.size :])
     except (struct.error, ValueError, LookupError, TypeError, zlib.error) as error:
         raise BackupFailed(_DAMAGED_ERROR_TEXT) from error
 
@@ -311,37 +317,45 @@ def _decode_body(kind: int, body: bytes) -> AnyRecord:
             return _decode_header(body)
         case _Kind.ROWS:
             return Rows(
-                _GROUP.unpack_from(body)[0], [(key, value or b"") for key, value in _decode_rows(body)]
+                _GROUP_ID_LAYOUT.unpack_from(body)[0],
+                [(key, value or b"") for key, value in _decode_rows(body)],
             )
         case _Kind.LIVE:
-            group, *indexes = struct.unpack(f">I{(len(body) - _GROUP.size) // _INDEX.size}Q", body)
-            return Live(group, indexes)
+            group, *indexes = struct.unpack(
+                f">I{(len(body) - _GROUP_ID_LAYOUT.size) // _INDEX_LAYOUT.size}Q", body
+            )
+            return LiveIndexes(group, indexes)
         case _Kind.ENTRIES:
-            return Entries(_GROUP.unpack_from(body)[0], list(_decode_entries(body)))
+            return Entries(_GROUP_ID_LAYOUT.unpack_from(body)[0], list(_decode_entries(body)))
         case _Kind.LOST:
-            return Lost(_GROUP.unpack_from(body)[0], _INDEX.unpack_from(body, _GROUP.size)[0])
+            return Lost(
+                _GROUP_ID_LAYOUT.unpack_from(body)[0],
+                _INDEX_LAYOUT.unpack_from(body, _GROUP_ID_LAYOUT.size)[0],
+            )
     return _decode_round_body(kind, body)
 
 
 def _decode_round_body(kind: int, body: bytes) -> AnyRecord:
     match kind:
         case _Kind.GROUP_START:
-            return GroupStart(*_GROUP_START.unpack(body))
+            return GroupStart(*_GROUP_START_LAYOUT.unpack(body))
         case _Kind.CHANGED_ROWS:
             body = _decompress(body)
-            return ChangedRows(_GROUP.unpack_from(body)[0], list(_decode_rows(body)))
+            return ChangedRows(_GROUP_ID_LAYOUT.unpack_from(body)[0], list(_decode_rows(body)))
         case _Kind.DEAD:
             body = _decompress(body)
-            group, *steps = struct.unpack(f">I{(len(body) - _GROUP.size) // _INDEX.size}Q", body)
+            group, *steps = struct.unpack(
+                f">I{(len(body) - _GROUP_ID_LAYOUT.size) // _INDEX_LAYOUT.size}Q", body
+            )
             indexes = list(accumulate(steps))
-            return Dead(group, list(zip(indexes[::2], indexes[1::2], strict=True)))
+            return DeadSpans(group, list(zip(indexes[::2], indexes[1::2], strict=True)))
         case _Kind.HOLLOWED:
-            return Hollowed(_GROUP.unpack_from(body)[0], list(_decode_entries(body)))
+            return HollowEntries(_GROUP_ID_LAYOUT.unpack_from(body)[0], list(_decode_entries(body)))
         case _Kind.COST:
-            return Cost(*_INDEX.unpack(body))
+            return RoundWorkTime(*_INDEX_LAYOUT.unpack(body))
         case _Kind.CONTINUED:
-            return Continued()
-    raise _newer_node()
+            return StreamResumed()
+    raise _newer_node_error()
 
 
 def _decompress(body: bytes) -> bytes:
@@ -354,33 +368,33 @@ def _decompress(body: bytes) -> bytes:
 
 def _decode_header(body: bytes) -> Header:
     fields = json.loads(body)
-    if fields["format"] != FORMAT:
-        raise _newer_node()
+    if fields["format"] != FORMAT_VERSION:
+        raise _newer_node_error()
     fields["groups"] = tuple([Position(*each[: len(Position._fields)]) for each in fields["groups"]])
     fields["kept"] = tuple(fields.get("kept", ()))
     return Header(**{name: fields[name] for name in Header._fields if name in fields})
 
 
 def _decode_rows(body: bytes) -> Iterator[Row]:
-    end = _GROUP.size
+    end = _GROUP_ID_LAYOUT.size
     while end < len(body):
-        key_size, value_size = _ROW.unpack_from(body, end)
-        start = end + _ROW.size
+        key_size, value_size = _ROW_HEADER.unpack_from(body, end)
+        start = end + _ROW_HEADER.size
         is_deleted = value_size == _DELETED_ROW_SIZE
         end = start + key_size + (0 if is_deleted else value_size)
         yield body[start : start + key_size], None if is_deleted else body[start + key_size : end]
 
 
 def _decode_entries(body: bytes) -> Iterator[Entry]:
-    end = _GROUP.size
+    end = _GROUP_ID_LAYOUT.size
     while end < len(body):
-        index, term, kind, ts, size = _ENTRY.unpack_from(body, end)
-        start = end + _ENTRY.size
+        index, term, kind, ts, size = _ENTRY_HEADER.unpack_from(body, end)
+        start = end + _ENTRY_HEADER.size
         end = start + size
         yield Entry(index, term, kind, ts, body[start:end])
 
 
-def _newer_node() -> BackupFailed:
+def _newer_node_error() -> BackupFailed:
     return BackupFailed(
         "the node runs a newer Warren than this command: take the backup with the node's release"
     )

@@ -54,10 +54,10 @@ class Availability:
         self._metadata_lease = metadata_lease
         self.readiness = Readiness.STARTING
         self.since_ms = now_ms
-        self._awake_ms = now_ms  # the node has been running without a pause since then
+        self._awake_since_ms = now_ms  # the node has been running without a pause since then
         # By group: since when a peer has had the lease that this node lacks.
-        self._behind_ms: dict[int, int] = {}
-        self._minority_ms = now_ms  # when it last had no majority
+        self._unleased_since_ms: dict[int, int] = {}
+        self._last_minority_ms = now_ms  # when it last had no majority
 
     @property
     def has_majority(self) -> bool:
@@ -69,57 +69,60 @@ class Availability:
 
     def resume(self, now_ms: int) -> None:
         """This node stood still until now. Perhaps all did, so its silent peers get a new grace period."""
-        self._awake_ms = now_ms
-        self._behind_ms = {}
+        self._awake_since_ms = now_ms
+        self._unleased_since_ms = {}
 
     def update(self, now_ms: int) -> None:
-        readiness = self._readiness(now_ms)
+        readiness = self._compute_readiness(now_ms)
         if readiness is not self.readiness:
             self.readiness, self.since_ms = readiness, now_ms
 
-    def _readiness(self, now_ms: int) -> Readiness:
+    def _compute_readiness(self, now_ms: int) -> Readiness:
         detector = self._detector
-        grace_ms = detector.grace_ms + self._overload.slack_ms
+        grace_ms = detector.grace_ms + self._overload.extra_grace_ms
         if Health.STALLED in detector.health:
-            self._behind_ms, self._minority_ms = {}, now_ms
+            self._unleased_since_ms, self._last_minority_ms = {}, now_ms
             return Readiness.STALLED
         if self._is_held_up_by_load(now_ms):
             self.resume(now_ms)
         if not self.has_majority:
-            self._behind_ms, self._minority_ms = {}, now_ms
+            self._unleased_since_ms, self._last_minority_ms = {}, now_ms
             is_over = (
-                now_ms - max(detector.majority_ms(self._metadata_voters, now_ms), self._awake_ms) > grace_ms
+                now_ms - max(detector.last_majority_ms(self._metadata_voters, now_ms), self._awake_since_ms)
+                > grace_ms
             )
             return Readiness.NO_MAJORITY if is_over else self.readiness
-        lease_grace_ms = max(grace_ms, detector.grace_ms + self._overload.disk_slack_ms)
-        if lacking_ms := self._metadata_lease.lacking_ms:
-            is_over = now_ms - max(lacking_ms, self._awake_ms, self._minority_ms) > lease_grace_ms
+        lease_grace_ms = max(grace_ms, detector.grace_ms + self._overload.disk_extra_grace_ms)
+        if lacking_ms := self._metadata_lease.lacking_since_ms:
+            is_over = now_ms - max(lacking_ms, self._awake_since_ms, self._last_minority_ms) > lease_grace_ms
             return Readiness.NO_LEADER if is_over else self.readiness
         if self._leases.lapsed and any(detector.reports_health(n, Health.LEASED) for n in detector.contacts):
             # Each group counts alone: while leaderships move one after the other, some lease is always being renewed.
-            self._behind_ms = {gid: self._behind_ms.get(gid, now_ms) for gid in self._leases.lapsed}
-            is_over = now_ms - min(self._behind_ms.values()) > lease_grace_ms
+            self._unleased_since_ms = {
+                gid: self._unleased_since_ms.get(gid, now_ms) for gid in self._leases.lapsed
+            }
+            is_over = now_ms - min(self._unleased_since_ms.values()) > lease_grace_ms
             return Readiness.NO_LEADER if is_over else self.readiness
-        self._behind_ms = {}
-        may_be_electing = self._leases.lapsed and now_ms - self._minority_ms <= grace_ms
+        self._unleased_since_ms = {}
+        may_be_electing = self._leases.lapsed and now_ms - self._last_minority_ms <= grace_ms
         return self.readiness if may_be_electing or self._awaits_first_leases() else Readiness.SERVING
 
     def _awaits_first_leases(self) -> bool:
         """Each group has a leader, and this node is still catching up. Clients would only hold it up."""
         is_starting = self.readiness is Readiness.STARTING and bool(self._leases.lapsed)
-        return is_starting and self._overload.is_busy and self._leases.are_on_their_way()
+        return is_starting and self._overload.is_busy and self._leases.are_being_renewed()
 
     def _is_held_up_by_load(self, now_ms: int) -> bool:
         """Whether the leases only wait for work to be done, or the cluster is so slow that no node has its own."""
         overload, detector = self._overload, self._detector
         if not overload.is_busy:
             return False
-        if self.has_majority and self._leases.are_on_their_way():
+        if self.has_majority and self._leases.are_being_renewed():
             return True
-        return overload.slack_ms > 0 and not any(
+        return overload.extra_grace_ms > 0 and not any(
             peer.report is not None and Health.LEASED in peer.report.health
             for peer in detector.peers.values()
-            if not peer.ended and now_ms - peer.heard_ms <= detector.grace_ms + overload.slack_ms
+            if not peer.ended and now_ms - peer.heard_ms <= detector.grace_ms + overload.extra_grace_ms
         )
 
     def failures_tolerated(self) -> int:

@@ -50,12 +50,12 @@ class DiscoveryReply(NamedTuple):
     revision: int = 0
 
 
-def offered_store(store: str, member_of: str | None) -> str:
-    """What a node with an empty store names as its store to the others. `member_of` is as for `decide`."""
+def advertised_store_id(store: str, member_of: str | None) -> str:
+    """What a node with an empty store names as its store to the others. `member_of` is as for `choose_cluster`."""
     return store if member_of is None else NO_STORE
 
 
-def decide(
+def choose_cluster(
     node: int,
     store: str,
     others: Mapping[int, DiscoveryReply | None],
@@ -77,14 +77,14 @@ def decide(
             and member_of in (None, "", answer.record.cluster)
         ):
             return answer.record
-    stores = [offered_store(store, member_of)]
+    stores = [advertised_store_id(store, member_of)]
     stores += [NO_STORE if answer is None else answer.store for _, answer in sorted(others.items())]
     if node != 1 or NO_STORE in stores:
         return None
     return BootstrapRecord(draw(), tuple(stores))
 
 
-def is_replaced(quarantined: str, record: BootstrapRecord, recovering_groups: int) -> bool:
+def may_delete_quarantined(quarantined: str, record: BootstrapRecord, recovering_groups: int) -> bool:
     """Whether a quarantined store may be deleted: its own cluster has given back all that the store may hold.
 
     `quarantined` is the identity of that store's cluster, or empty if that is not known.

@@ -8,7 +8,7 @@ from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
 from itertools import combinations
 
-PAIRS_KEPT_MAX = 0.8
+PAIRS_KEPT_SHARE_MAX = 0.8
 """Replicas are copied only if at most this share of the pairs of voters remains."""
 
 MayReplace = Callable[[Collection[int], int, int], bool]
@@ -23,10 +23,14 @@ def gather(
     while any([search.improve(gid) for gid in shards]):  # noqa: C419 - each shard gets a step in each pass
         pass
     gathered = {gid: tuple(sorted(voters)) for gid, voters in search.voters.items()}
-    return gathered if pairs(gathered.values()) <= PAIRS_KEPT_MAX * pairs(shards.values()) else shards
+    return (
+        gathered
+        if count_voter_pairs(gathered.values()) <= PAIRS_KEPT_SHARE_MAX * count_voter_pairs(shards.values())
+        else shards
+    )
 
 
-def pairs(copysets: Iterable[tuple[int, ...]]) -> int:
+def count_voter_pairs(copysets: Iterable[tuple[int, ...]]) -> int:
     """How many pairs of members have a shard in common. Each copyset is ascending."""
     return len({pair for voters in copysets for pair in combinations(voters, 2)})
 
@@ -38,7 +42,7 @@ class _Search:
         pinned: Mapping[int, Collection[int]],
         may_replace: MayReplace,
     ) -> None:
-        self._pinned = pinned
+        self._pinned_voters = pinned
         self._may_replace = may_replace
         self.voters: dict[int, list[int]] = {gid: [] for gid in shards}
         self._shards_of: defaultdict[int, list[int]] = defaultdict(list)
@@ -52,7 +56,7 @@ class _Search:
         """Make the best exchange that gives this shard a voter which has more in common with its others."""
         voters, exchanges = self.voters[gid], []
         for old in voters:
-            if old in self._pinned.get(gid, ()):
+            if old in self._pinned_voters.get(gid, ()):
                 continue
             ties: dict[int, int] = {}
             for node in voters:
@@ -78,7 +82,7 @@ class _Search:
     def _gain(self, gid: int, old: int, other: int, new: int) -> int:
         """Half of what the sum gains if `old` goes from `gid` to `other`, and `new` the opposite way."""
         ours, theirs = self.voters[gid], self.voters[other]
-        if old in theirs or new in self._pinned.get(other, ()):
+        if old in theirs or new in self._pinned_voters.get(other, ()):
             return 0
         with_old, with_new, gain = self._shared_shard_counts[old], self._shared_shard_counts[new], 0
         for node in ours:

@@ -15,16 +15,16 @@ TOLERANCE = 0.15
 TOLERATED_BYTES = 1 << 30
 TOLERATED_FILL = 0.1
 """The tolerance is at least so many bytes, or so much of a smaller disk. It shrinks as the disks fill up."""
-FILL_GAP_MIN = 0.02
+TOLERATED_FILL_MIN = 0.02
 """Of a disk. The tolerance shrinks no further."""
-NEGLIGIBLE = 1 / 32
+NEGLIGIBLE_FRACTION = 1 / 32
 """Of the tolerance. Even an empty shard stores a little."""
-GAIN_MARGIN = 1.3
+SIZE_ERROR_FACTOR = 1.3
 """A change must help even if it turns out so many times as large, for the sizes are estimates."""
-LEAVING_HOLDER = ""
+LEAVING_PSEUDO_NODE = ""
 """In place of a node's name, for all members that leave. They have no share."""
 
-Change = Mapping[str, int]
+BytesDelta = Mapping[str, int]
 """The bytes that nodes would gain or lose, by name."""
 
 
@@ -37,14 +37,14 @@ class DiskShares:
     """
 
     def __init__(self, roster: Roster, usage: Usage) -> None:
-        self._holders = {
-            node: LEAVING_HOLDER if member.state is State.LEAVING else member.profile.node_name
+        self._node_names = {
+            node: LEAVING_PSEUDO_NODE if member.state is State.LEAVING else member.profile.node_name
             for node, member in roster.members.items()
         }
         active = roster.ids(State.ACTIVE)
         self.is_known = bool(active) and all(node in usage.disks for node in active)
-        self.capacity = dict.fromkeys(self._holders.values(), 1)
-        for name in roster.nodes_of(active) if self.is_known else ():
+        self.capacity = dict.fromkeys(self._node_names.values(), 1)
+        for name in roster.node_names_of(active) if self.is_known else ():
             disks = [usage.disks[each.id] for each in roster.processes_of(name) if each.id in usage.disks]
             free_bytes = min([disk.capacity_bytes - disk.stored_bytes for disk in disks])
             self.capacity[name] = max(free_bytes + sum([disk.stored_bytes for disk in disks]), 1)
@@ -56,10 +56,10 @@ class DiskShares:
         self.mean_fill = self.held.total() / sum(self.capacity.values())
 
     def add(self, node: int, size_bytes: int) -> None:
-        self.held[self._holders[node]] += size_bytes
+        self.held[self._node_names[node]] += size_bytes
 
     def holders(self, members: Iterable[int]) -> set[str]:
-        return {self._holders[node] for node in members}
+        return {self._node_names[node] for node in members}
 
     def fill_of(self, members: Iterable[int]) -> float:
         """The sum over their disks, of which a full one counts 1."""
@@ -67,7 +67,7 @@ class DiskShares:
 
     def has_room(self, node: int, added_bytes: int = 0) -> bool:
         """Whether a member is known to keep its spare space."""
-        name = self._holders[node]
+        name = self._node_names[node]
         return self.is_known and self.held[name] + added_bytes <= (1 - SPARE_SHARE) * self.capacity[name]
 
     def excess(self, name: str) -> float:
@@ -77,7 +77,7 @@ class DiskShares:
     def tolerance(self, name: str) -> float:
         capacity, fill = self.capacity[name], self.mean_fill
         usual = max(TOLERANCE * fill * capacity, min(TOLERATED_BYTES, TOLERATED_FILL * capacity))
-        return min(usual, max((1 - fill) / 2, FILL_GAP_MIN) * capacity)
+        return min(usual, max((1 - fill) / 2, TOLERATED_FILL_MIN) * capacity)
 
     def overfull(self) -> set[str]:
         return {name for name in self.capacity if self.is_known and self.excess(name) > self.tolerance(name)}
@@ -87,19 +87,19 @@ class DiskShares:
         losers, gainers = self.holders(old), self.holders(new)
         return {name: size_bytes if name in gainers else -size_bytes for name in sorted(losers ^ gainers)}
 
-    def gain(self, change: Change) -> float:
+    def gain(self, change: BytesDelta) -> float:
         """How much the sum of held * fill would fall, at least. That sum is least when all disks are equally full."""
         return -sum(
             [
-                size * (2 * self.held[name] + GAIN_MARGIN * size) / self.capacity[name]
+                size * (2 * self.held[name] + SIZE_ERROR_FACTOR * size) / self.capacity[name]
                 for name, size in change.items()
             ]
         )
 
-    def is_negligible(self, change: Change) -> bool:
-        return any(abs(size) <= NEGLIGIBLE * self.tolerance(name) for name, size in change.items())
+    def is_negligible(self, change: BytesDelta) -> bool:
+        return any(abs(size) <= NEGLIGIBLE_FRACTION * self.tolerance(name) for name, size in change.items())
 
-    def tolerates(self, change: Change, *, negligible: float = NEGLIGIBLE) -> bool:
+    def tolerates(self, change: BytesDelta, *, negligible: float = NEGLIGIBLE_FRACTION) -> bool:
         """Whether a change that has another purpose gives no reason for a move of queues."""
         if not self.is_known or self.gain(change) > 0:
             return True

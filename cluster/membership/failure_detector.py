@@ -17,15 +17,15 @@ from cluster.timeouts import SESSION_GRACE_MS
 
 REPORTS_PER_GRACE = 10
 REPORT_MS_MAX = SESSION_GRACE_MS // REPORTS_PER_GRACE
-CONTACTS_PER_GRACE = 2
+CONTACT_TIMEOUT_DIVISOR = 2
 """A contact, and with it every lease, lapses after this part of a grace period without an echo."""
-assert REPORTS_PER_GRACE > 2 * CONTACTS_PER_GRACE, (
+assert REPORTS_PER_GRACE > 2 * CONTACT_TIMEOUT_DIVISOR, (
     "an echo takes up to two reports, which must not end a contact"
 )
-CONFIRM_REPORTS = 3
+BROKEN_AFTER_REPORTS = 3
 """A link is broken once it was missing for so many reports: peers notice at different times that a node has gone."""
 NEVER_MS = 1 << 62
-STUCK_GRACES = 2
+STUCK_GRACE_PERIODS = 2
 """A node whose write has taken so many grace periods is of no use, even if no other node is better."""
 
 _HEALTHY = Health.LEASED  # operations on flags are slow, and nearly all reports have just this one
@@ -47,7 +47,7 @@ class FailureDetector:
         self.node = node
         self.peers = peers
         self.grace_ms = grace_ms
-        self.report_ms = min(grace_ms // REPORTS_PER_GRACE, REPORT_MS_MAX)
+        self.report_period_ms = min(grace_ms // REPORTS_PER_GRACE, REPORT_MS_MAX)
         self.contacts: tuple[int, ...] = ()
         self.broken: dict[tuple[int, int], int] = {}
         self.health = Health(0)
@@ -81,24 +81,24 @@ class FailureDetector:
             [
                 node
                 for node, peer in self.peers.items()
-                if peer.up and now_ms - peer.contact_ms <= self.grace_ms // CONTACTS_PER_GRACE
+                if peer.up and now_ms - peer.contact_ms <= self.grace_ms // CONTACT_TIMEOUT_DIVISOR
             ]
         )
         self._reports = {n: report for n in self.contacts if (report := self.peers[n].report) is not None}
         reached = {self.node: self.contacts} | {n: report.contacts for n, report in self._reports.items()}
         if reached != self._contacts_by_node or self.peers.keys() != self._members:
-            self._find_missing(reached, now_ms)
+            self._find_missing_links(reached, now_ms)
         for node, peer in self.peers.items():
             if node in self._alive_nodes:
                 peer.alive_ms = now_ms
         if self._missing_links or self.broken:
             self._suspected_ms.update((node, now_ms) for pair in self._missing_links for node in pair)
-            confirmed_ms = now_ms - CONFIRM_REPORTS * self.report_ms
+            confirmed_ms = now_ms - BROKEN_AFTER_REPORTS * self.report_period_ms
             self.broken = {
                 pair: since for pair, since in self._missing_links.items() if since <= confirmed_ms
             }
 
-    def _find_missing(self, reached: dict[int, tuple[int, ...]], now_ms: int) -> None:
+    def _find_missing_links(self, reached: dict[int, tuple[int, ...]], now_ms: int) -> None:
         """This looks at all pairs of nodes, which is too dear for each tick and each report."""
         self._contacts_by_node, self._members = reached, set(self.peers)
         # A peer's roster may be older or newer, so it may name nodes that this one does not know.
@@ -106,7 +106,7 @@ class FailureDetector:
         pairs = {(min(a, b), max(a, b)) for a in reached for b in alive.difference(reached[a], (a,))}
         self._missing_links = {pair: self._missing_links.get(pair, now_ms) for pair in sorted(pairs)}
 
-    def reset_reported(self, node: int) -> None:
+    def make_report_due(self, node: int) -> None:
         """Let the next report to a peer be due at once: for instance, because its link is new."""
         self._last_sent_reports.pop(node, None)
 
@@ -124,7 +124,7 @@ class FailureDetector:
                 peer.clock_ms, self.contacts, self.health, shortages, self.write_ms, self.pause_ms
             )
             sent_ms, sent = self._last_sent_reports.get(node, (0, None))
-            period_ms = self.report_ms // 2 if node in addressed else self.report_ms
+            period_ms = self.report_period_ms // 2 if node in addressed else self.report_period_ms
             if sent is None or now_ms - sent_ms >= period_ms or sent[1:4] != report[1:4]:
                 self._last_sent_reports[node] = (now_ms, report)
                 due.append((node, report))
@@ -133,7 +133,8 @@ class FailureDetector:
     def report_due_ms(self) -> int:
         """When the next periodic report is due. Call this after `due_reports`."""
         return (
-            min([self._last_sent_reports[node][0] for node in self.peers], default=NEVER_MS) + self.report_ms
+            min([self._last_sent_reports[node][0] for node in self.peers], default=NEVER_MS)
+            + self.report_period_ms
         )
 
     def healthy_until_ms(self) -> int:
@@ -144,7 +145,7 @@ class FailureDetector:
         for node, report in self._reports.items():
             if report.health != _HEALTHY or report.write_ms:
                 return 0
-            until_ms = min(until_ms, self.peers[node].contact_ms + self.grace_ms // CONTACTS_PER_GRACE)
+            until_ms = min(until_ms, self.peers[node].contact_ms + self.grace_ms // CONTACT_TIMEOUT_DIVISOR)
         return until_ms
 
     def _direct_shortages(self) -> list[tuple[int, Health]]:
@@ -187,7 +188,7 @@ class FailureDetector:
         ages = [
             peer.heard_ms - max(peer.clock_ms, peer.contact_ms)
             for peer in self.peers.values()
-            if peer.report is not None and now_ms - peer.heard_ms <= 2 * self.report_ms
+            if peer.report is not None and now_ms - peer.heard_ms <= 2 * self.report_period_ms
         ]
         return max([0, *ages])
 
@@ -200,7 +201,7 @@ class FailureDetector:
         """Whether this node, or a contact, makes no progress that a client or a quorum could wait for."""
         report = self._reports.get(node)
         write_ms = self.write_ms if node == self.node else report.write_ms if report is not None else 0
-        return write_ms >= STUCK_GRACES * self.grace_ms or self.reports_health(node, Health.STALLED)
+        return write_ms >= STUCK_GRACE_PERIODS * self.grace_ms or self.reports_health(node, Health.STALLED)
 
     def shortages(self) -> dict[int, Health]:
         """The other active members that are low on disk or memory, ascending.
@@ -220,7 +221,7 @@ class FailureDetector:
             node: each for node, each in sorted(shortages.items()) if node in peers and peers[node].is_active
         }
 
-    def relay_to(self, node: int) -> int:
+    def find_relay_to(self, node: int) -> int:
         """A contact that is in contact with a node; 0: there is none, so nobody vouches that the node is alive."""
         return next((other for other, contact in self._reports.items() if node in contact.contacts), 0)
 
@@ -228,13 +229,13 @@ class FailureDetector:
         """Whether this node and its contacts are a majority of these nodes."""
         return sum([voter == self.node or voter in self.contacts for voter in voters]) * 2 > len(voters)
 
-    def majority_ms(self, voters: tuple[int, ...], now_ms: int) -> int:
+    def last_majority_ms(self, voters: tuple[int, ...], now_ms: int) -> int:
         """When this node last was in contact with a majority of these nodes; 0: never."""
         contact_ms = {node: peer.contact_ms for node, peer in self.peers.items()} | {self.node: now_ms}
         times = sorted([contact_ms.get(voter, 0) for voter in voters], reverse=True)
         return times[len(times) // 2]
 
-    def broken_count(self, node: int) -> int:
+    def broken_link_count(self, node: int) -> int:
         """How many nodes that are alive a node does not reach."""
         return sum([node in pair for pair in self.broken])
 
@@ -242,7 +243,7 @@ class FailureDetector:
         """When a link between this node and another one that is alive was last missing; 0: never."""
         return self._suspected_ms.get(node, 0)
 
-    def can_spare(self, voters: tuple[int, ...]) -> bool:
+    def can_spare_this_node(self, voters: tuple[int, ...]) -> bool:
         """Whether these voters have a quorum without this node, and without any other that is degraded."""
         degraded = [node for node in voters if self.reports_health(node, Health.DEGRADED)]
         return self.has_quorum(voters, (self.node, *degraded))

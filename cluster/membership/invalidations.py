@@ -37,7 +37,7 @@ class _PeerRequest(NamedTuple):
 
 
 @dataclass(slots=True)
-class _ChangingPeer:
+class _RecentRequester:
     """A peer that has asked recently.
 
     Args:
@@ -80,7 +80,7 @@ class Invalidations:
         self._indexes: dict[int, int] = {}  # by peer: its `MetadataLease.index`
         self._replies: dict[int, InvalidateReply] = {}  # by peer: its newest
         self._peer_requests: list[_PeerRequest] = []
-        self._changing_peers: dict[int, _ChangingPeer] = {}
+        self._recent_requesters: dict[int, _RecentRequester] = {}
         messenger.on(Invalidate, self._receive_request)
         messenger.on(InvalidateReply, self._receive_reply)
 
@@ -89,9 +89,9 @@ class Invalidations:
     def is_settled(self, index: int) -> bool:
         """Not before all of the entry is applied here. While a node runs a release without leases, that must do."""
         if self.settled < index <= self._group.applied and (
-            self._group.version < version.RELEASE_1_0 or self._is_known(index)
+            self._group.version < version.RELEASE_1_0 or self._is_known_everywhere(index)
         ):
-            self._raise_settled(index)
+            self._advance_settled(index)
         return index <= self.settled
 
     def request(self, index: int) -> None:
@@ -122,13 +122,14 @@ class Invalidations:
         """
         self._indexes[node] = max(report.index, min(self._indexes.get(node, 0), self._group.applied))
 
-    def _is_known(self, index: int) -> bool:
+    def _is_known_everywhere(self, index: int) -> bool:
         return all(
-            self._indexes.get(node, 0) >= index or self._is_cleared(node, index) for node in self._peers
+            self._indexes.get(node, 0) >= index or self._is_lease_ruled_out(node, index)
+            for node in self._peers
         )
 
-    def _is_cleared(self, node: int, index: int) -> bool:
-        if self._lease.is_bound_to(node):
+    def _is_lease_ruled_out(self, node: int, index: int) -> bool:
+        if self._lease.has_open_promise_to(node):
             return False
         cleared = {self._node}
         cleared.update(
@@ -140,7 +141,7 @@ class Invalidations:
             for voters in (configuration.voters, configuration.outgoing)
         )
 
-    def _raise_settled(self, index: int) -> None:
+    def _advance_settled(self, index: int) -> None:
         self.settled = index
         if self._unsettled_indexes:
             self._unsettled_indexes = [each for each in self._unsettled_indexes if each > index]
@@ -149,16 +150,16 @@ class Invalidations:
     # -- its peers -------------------------------------------------------------------------------------
 
     def _receive_request(self, node: int, request: Invalidate) -> None:
-        changer = self._changing_peers.setdefault(node, _ChangingPeer(self._group.origins.get(node)))
+        changer = self._recent_requesters.setdefault(node, _RecentRequester(self._group.origins.get(node)))
         told, changer.told, changer.until = changer.told, 0, self._clock.ticks + PUSH_REPLIES_TICKS
         if told and request.index <= told and not request.unreached:
             return  # if that reply is lost, the request comes again
-        for other in self._awaited_for(request):
+        for other in self._peers_to_await(request):
             self._messenger.send(other, Invalidate(request.index, ()))
         self._peer_requests.append(_PeerRequest(node, request, self._clock.ticks + LAGGING_PEER_WAIT_TICKS))
         self.advance()
 
-    def _awaited_for(self, request: Invalidate) -> list[int]:
+    def _peers_to_await(self, request: Invalidate) -> list[int]:
         """Those that the sender does not reach, and that will soon reply to this node."""
         return [
             node
@@ -166,14 +167,14 @@ class Invalidations:
             if self._indexes.get(node, 0) < request.index and self._lease.grants_lease_to(node)
         ]
 
-    def _reply_due(self) -> None:
+    def _send_due_replies(self) -> None:
         group, ticks = self._group, self._clock.ticks
         asked, self._peer_requests = self._peer_requests, []
         due: dict[int, Invalidate] = {}
         for each in asked:
             # A node without clients gets entries only with the next heartbeat, and nobody there waits for its lease.
             is_ready = each.request.index <= self._lease.index or not group.machine.serves()
-            if each.due_at > ticks and (not is_ready or self._awaited_for(each.request)):
+            if each.due_at > ticks and (not is_ready or self._peers_to_await(each.request)):
                 self._peer_requests.append(each)
             elif each.node in self._peers:
                 due[each.node] = max(each.request, due.get(each.node, each.request))
@@ -183,17 +184,17 @@ class Invalidations:
                 other
                 for other in unreached
                 if other in self._peers
-                if self._indexes.get(other, 0) >= index or not self._lease.is_bound_to(other)
+                if self._indexes.get(other, 0) >= index or not self._lease.has_open_promise_to(other)
             ]
             self._messenger.send(node, InvalidateReply(index, tuple(cleared)))
-            if node in self._changing_peers and index >= group.applied:
-                self._changing_peers[node].position = group.origins.get(node)
+            if node in self._recent_requesters and index >= group.applied:
+                self._recent_requesters[node].position = group.origins.get(node)
 
     def _push_replies(self) -> None:
         group = self._group
-        for node, changer in list(self._changing_peers.items()):
+        for node, changer in list(self._recent_requesters.items()):
             if changer.until <= self._clock.ticks or node not in self._peers or not group.machine.serves():
-                del self._changing_peers[node]
+                del self._recent_requesters[node]
             elif (position := group.origins.get(node)) != changer.position and self._peers[node].up:
                 changer.position, changer.told = position, group.applied
                 self._messenger.send(node, InvalidateReply(group.applied, ()))
@@ -202,13 +203,13 @@ class Invalidations:
 
     def advance(self) -> None:
         """Settle and reply as far as possible, because a message has come, entries are applied, or time has passed."""
-        while self._unsettled_indexes and self._is_known(self._unsettled_indexes[0]):
-            self._raise_settled(self._unsettled_indexes[0])
+        while self._unsettled_indexes and self._is_known_everywhere(self._unsettled_indexes[0]):
+            self._advance_settled(self._unsettled_indexes[0])
         if self._peer_requests:
-            self._reply_due()
-        if self._changing_peers:
+            self._send_due_replies()
+        if self._recent_requesters:
             self._push_replies()
-        self.is_busy = bool(self._unsettled_indexes or self._peer_requests or self._changing_peers)
+        self.is_busy = bool(self._unsettled_indexes or self._peer_requests or self._recent_requesters)
 
     def tick(self) -> None:
         self.advance()

@@ -18,9 +18,9 @@ from cluster.replication.envelope import Health
 from cluster.replication.group import Group
 from cluster.roster import Roster
 
-SETTLED_MS = 5_000
+PEER_STABLE_MS = 5_000
 """A peer must have been up, with all its links, for this long before leadership is handed back to it."""
-REBALANCE_MS = 30_000
+TRANSFER_BACKOFF_MS = 30_000
 """Backoff after a leadership transfer that failed: each attempt can block the group for an election timeout."""
 
 
@@ -34,7 +34,7 @@ class LeaderBalancer:
         self._detector = detector
         self.transfers = LeadershipTransfers(detector)
         self._yielded_ms: dict[int, int] = {}  # when each group was last offered to a better connected voter
-        self._offers: dict[
+        self._last_transfers: dict[
             int, tuple[int, int]
         ] = {}  # group -> its wanted leader at the last offer, and when
 
@@ -53,25 +53,25 @@ class LeaderBalancer:
                     group.raft.campaign()
                     group.touch()
                 continue
-            if not group.leads or not self._is_settled(preferred, now_ms):
+            if not group.leads or not self._is_peer_stable(preferred, now_ms):
                 continue
-            offered_to, offered_ms = self._offers.get(group.id, (0, 0))
-            is_due = offered_to != preferred or now_ms - offered_ms >= REBALANCE_MS
-            if is_due and group.raft.keeps_up(preferred) and self.transfers.begin(group, preferred):
-                self._offers[group.id] = (preferred, now_ms)
+            offered_to, offered_ms = self._last_transfers.get(group.id, (0, 0))
+            is_due = offered_to != preferred or now_ms - offered_ms >= TRANSFER_BACKOFF_MS
+            if is_due and group.raft.is_peer_caught_up(preferred) and self.transfers.begin(group, preferred):
+                self._last_transfers[group.id] = (preferred, now_ms)
                 return
 
-    def _is_settled(self, node: int, now_ms: int) -> bool:
+    def _is_peer_stable(self, node: int, now_ms: int) -> bool:
         if node not in self._detector.contacts:
             return False
         if (report := self._peers[node].report) is not None and Health.LEASED not in report.health:
             return False  # it may have the whole log, and still be applying it
-        return now_ms - max(self._peers[node].since_ms, self._detector.suspected_ms(node)) >= SETTLED_MS
+        return now_ms - max(self._peers[node].since_ms, self._detector.suspected_ms(node)) >= PEER_STABLE_MS
 
     def avoid_broken_links(self, now_ms: int) -> None:
         """Offer each group that this node leads to a voter with fewer broken links, if there is one."""
         detector = self._detector
-        own = detector.broken_count(self._node)
+        own = detector.broken_link_count(self._node)
         if not own:
             return
         for gid, group in self._groups.items():
@@ -79,11 +79,11 @@ class LeaderBalancer:
             if not group.leads or now_ms - self._yielded_ms.get(gid, 0) < detector.grace_ms:
                 continue
             best = self._successor(group)
-            is_better = best and detector.broken_count(best) < own and group.raft.keeps_up(best)
+            is_better = best and detector.broken_link_count(best) < own and group.raft.is_peer_caught_up(best)
             if is_better and self.transfers.begin(group, best):
                 self._yielded_ms[gid] = now_ms
 
-    def yield_leaderships(self) -> None:
+    def step_down_if_degraded(self) -> None:
         """While this node is degraded, leave to the others each group that can do without it.
 
         None of this needs the disk: neither a transfer nor stepping down changes the own term or vote.
@@ -92,7 +92,7 @@ class LeaderBalancer:
             return
         for group in self._groups.values():
             raft = group.raft
-            if not raft.leader or not self._detector.can_spare(raft.configuration.voters):
+            if not raft.leader or not self._detector.can_spare_this_node(raft.configuration.voters):
                 continue
             # This runs out if the others elect nobody: then they may need this node after all.
             raft.no_campaign_until = raft.ticks + NO_CAMPAIGN_TIMEOUTS * raft.options.election_ticks
@@ -116,4 +116,4 @@ class LeaderBalancer:
         """The successor with the fewest broken links and, among those, the longest log; 0: there is none."""
         detector, progress = self._detector, group.raft.progress
         able = self.transfers.successors(group)
-        return max(able, key=lambda n: (-detector.broken_count(n), progress[n].match_index), default=0)
+        return max(able, key=lambda n: (-detector.broken_link_count(n), progress[n].match_index), default=0)

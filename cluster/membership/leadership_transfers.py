@@ -10,7 +10,7 @@ class LeadershipTransfers:
 
     def __init__(self, detector: FailureDetector) -> None:
         self._detector = detector
-        self._terms: dict[int, int] = {}  # group -> own term of the last attempt
+        self._last_attempt_terms: dict[int, int] = {}  # group -> own term of the last attempt
 
     def successors(self, group: Group) -> list[int]:
         """The voters that could take over a group which this node leads, ascending.
@@ -31,13 +31,13 @@ class LeadershipTransfers:
 
     def was_tried(self, group: Group) -> bool:
         """Whether a transfer has begun in this term."""
-        return self._terms.get(group.id) == group.raft.term
+        return self._last_attempt_terms.get(group.id) == group.raft.term
 
     def begin(self, group: Group, successor: int) -> bool:
         """False: the successor could not win now, or another transfer is in flight."""
         raft = group.raft
         if raft.transferee or raft.is_reconfiguring or successor not in self.successors(group):
             return False
-        self._terms[group.id] = raft.term
+        self._last_attempt_terms[group.id] = raft.term
         group.touch()
         return raft.transfer_leader(successor)

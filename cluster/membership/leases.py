@@ -56,7 +56,7 @@ class Leases:
                 return False
         return not self.lapsed
 
-    def are_on_their_way(self) -> bool:
+    def are_being_renewed(self) -> bool:
         """Whether each group without a lease follows its leader, and has room on the disk to pass its barrier."""
         return all(
             request_id

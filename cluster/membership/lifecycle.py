@@ -17,14 +17,14 @@ from cluster.raft.membership import is_voter
 from cluster.replication import version
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
-from cluster.roster import Departure, Member, Roster, State
+from cluster.roster import LeaveReason, Member, Roster, State
 from cluster.types import METADATA_GROUP
 
-SILENT_SHARE_MAX = 3
+MEMBERS_PER_SILENT_MIN = 3
 """If more than one member in so many is silent, the cause is likely the network or a mistake, and none is replaced."""
-REVIEW_MS = 5_000
+BALANCE_CHECK_MS = 5_000
 """Between two looks at the load and the disks."""
-LOW_ON_DISK = "is low on disk space"
+LOW_ON_DISK_REASON = "is low on disk space"
 
 
 class Lifecycle:
@@ -47,12 +47,12 @@ class Lifecycle:
         self._peers = peers
         self._detector = detector
         self.dead_node_ms = dead_node_ms
-        self._last_revisions: dict[int, int] = {}  # by leaving member: see `_remove`
+        self._removal_revisions: dict[int, int] = {}  # by leaving member: see `_remove`
         self._last_plan_input: object = None  # the input of the last plan that changed nothing
         self.usage = Usage()
         self._low_disks = LowDisks(self.usage)
         self._swapper = Swapper()
-        self._reviewed_ms = 0
+        self._balance_checked_ms = 0
 
     def watch_disks(self, roster: Roster, now_ms: int) -> None:
         """Call this on every node, about twice a second."""
@@ -67,7 +67,7 @@ class Lifecycle:
 
         Otherwise the member may decline new messages, as it does when its disk is full.
         """
-        unfit = {node, *self.unfit()}
+        unfit = {node, *self.unfit_members()}
         for gid, placement in enumerate(roster.placements):
             if gid != METADATA_GROUP:
                 voters = self._groups[gid].configuration.voters
@@ -83,26 +83,26 @@ class Lifecycle:
         for member in list(roster.members.values()):
             roster = self._advance(roster, member)
         for node in dead:
-            roster = roster_changes.set_state(roster, node, State.LEAVING, Departure.DEAD)
-        unfit = self.unfit()
+            roster = roster_changes.set_state(roster, node, State.LEAVING, LeaveReason.DEAD)
+        unfit = self.unfit_members()
         # For the planner, a joining node is available as long as it is on its way.
-        available = [n for n, m in roster.members.items() if n not in unfit or self._is_arriving(m)]
+        available = [n for n, m in roster.members.items() if n not in unfit or self._is_joining_and_up(m)]
         voting = {gid: group.configuration.voters for gid, group in self._groups.items()}
         if not self._detector.reports_health(self._node, Health.LEASED):
             # Its replicas may be behind, as after a restart. Any planned vote may have been granted.
             voting = {
                 gid: tuple(sorted({*each, *roster.placements[gid].voters})) for gid, each in voting.items()
             }
-        is_review_due = now_ms - self._reviewed_ms >= REVIEW_MS
+        is_review_due = now_ms - self._balance_checked_ms >= BALANCE_CHECK_MS
         if self._last_plan_input == (roster, available, voting) and not is_review_due:
             return roster
         planned = replace(roster, placements=planner.plan(roster, available, voting, self.usage))
         # Full nodes need the new shards most: their queues can move there.
-        may_refine = {*unfit.values()} <= {LOW_ON_DISK} and self._groups[
+        may_refine = {*unfit.values()} <= {LOW_ON_DISK_REASON} and self._groups[
             METADATA_GROUP
         ].version >= version.RELEASE_0_4
         if may_refine:
-            planned = planner.refine(planned, voting, self.usage)
+            planned = planner.add_and_regroup_shards(planned, voting, self.usage)
         if planned == roster:
             self._last_plan_input = (roster, available, voting)
         if is_review_due:
@@ -113,9 +113,9 @@ class Lifecycle:
                 and self._is_placed(roster)
             )
             # After a gap, another node has led the metadata.
-            if not is_calm or now_ms - self._reviewed_ms > 2 * REVIEW_MS:
+            if not is_calm or now_ms - self._balance_checked_ms > 2 * BALANCE_CHECK_MS:
                 self._swapper.reset()
-            self._reviewed_ms = now_ms
+            self._balance_checked_ms = now_ms
             if is_calm:
                 return self._swapper.check(roster, self.usage, now_ms)
         return planned
@@ -130,7 +130,7 @@ class Lifecycle:
 
     def _advance(self, roster: Roster, member: Member) -> Roster:
         node = member.id
-        if member.departure is Departure.DEAD and self.is_running(node):
+        if member.departure is LeaveReason.DEAD and self.is_running(node):
             return roster_changes.set_state(roster, node, State.ACTIVE)
         if member.departure is not None:
             is_released = not self.groups_holding(roster, member) and not self.has_clients(node)
@@ -148,15 +148,15 @@ class Lifecycle:
         is_overdue = member.departure is None and 0 < self.dead_node_ms <= self.silent_ms(member.id, now_ms)
         return is_overdue and not self.why_not_replaced(roster, member)
 
-    def _remove(self, roster: Roster, member: Member, departure: Departure) -> Roster:
+    def _remove(self, roster: Roster, member: Member, departure: LeaveReason) -> Roster:
         """Remove a member that no group holds any more, but first make all groups adopt one more revision.
 
         This replica knows that the member's last demotion is committed. The voters may not, or not on their disks, and
         after a crash they would need its vote. Its entry brings the commit index to a majority of disks.
         """
-        if self._last_revisions.pop(member.id, None) == member.since:
+        if self._removal_revisions.pop(member.id, None) == member.since:
             return roster_changes.remove(roster, member.id, departure)
-        self._last_revisions[member.id] = roster.revision + 1
+        self._removal_revisions[member.id] = roster.revision + 1
         return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:
@@ -165,26 +165,26 @@ class Lifecycle:
         reports = self._detector.reports_health
         return reports(node, Health.LEASED) and not reports(node, Health.RECOVERING)
 
-    def _is_arriving(self, member: Member) -> bool:
+    def _is_joining_and_up(self, member: Member) -> bool:
         return member.state is State.JOINING and self.is_running(member.id)
 
     def is_running(self, node: int) -> bool:
         """Whether this node, or a peer of it, is in contact with a member."""
         detector = self._detector
-        return node == self._node or node in detector.contacts or bool(detector.relay_to(node))
+        return node == self._node or node in detector.contacts or bool(detector.find_relay_to(node))
 
     def silent_ms(self, node: int, now_ms: int) -> int:
         """At most the time for which this process has run without a pause."""
         return 0 if self.is_running(node) else now_ms - self._peers[node].alive_ms
 
-    def unfit(self) -> dict[int, str]:
+    def unfit_members(self) -> dict[int, str]:
         """The members that could take no vote now, each with the reason as a predicate."""
         detector, unfit = self._detector, {}
         for node in (self._node, *self._peers):
             if node != self._node and node not in detector.contacts:
                 unfit[node] = "is down"
             elif detector.reports_health(node, Health.LOW_ON_DISK):
-                unfit[node] = LOW_ON_DISK
+                unfit[node] = LOW_ON_DISK_REASON
             elif detector.reports_health(node, Health.RECOVERING):
                 unfit[node] = "is still copying data"
             elif detector.reports_health(node, Health.DEGRADED):
@@ -203,9 +203,9 @@ class Lifecycle:
         }
         nodes = set(voters.values())
         silent = nodes - {name for node, name in voters.items() if self.is_running(node)}
-        if len(silent) * SILENT_SHARE_MAX > len(nodes):
+        if len(silent) * MEMBERS_PER_SILENT_MIN > len(nodes):
             return "more than a third of the nodes are down"
-        unfit = self.unfit()
+        unfit = self.unfit_members()
         if len({voters[node] for node in roster.ids(State.ACTIVE) if node not in unfit}) < roster.replicas:
             return "no other node can take over its replicas"
         return ""

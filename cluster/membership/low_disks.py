@@ -21,12 +21,12 @@ MARGIN_BYTES = 32 << 20
 @dataclass(slots=True)
 class _Episode:
     began_ms: int
-    tight_ms: int  # when the member last lacked room
+    last_low_ms: int  # when the member last lacked room
     backoff: Backoff
 
 
 class LowDisks:
-    """Keeps `Usage.evacuating` and `Usage.backing_off` up to date."""
+    """Keeps `Usage.evacuating` and `Usage.recently_low_members` up to date."""
 
     def __init__(self, usage: Usage) -> None:
         self._usage = usage
@@ -36,18 +36,18 @@ class LowDisks:
         """`low`: the members whose disk alarm is on."""
         usage, episodes = self._usage, self._episodes
         for node in low:
-            if node not in usage.backing_off:
+            if node not in usage.recently_low_members:
                 backoff = (
                     episodes[node].backoff if node in episodes else Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
                 )
                 backoff.grow()
                 episodes[node] = _Episode(now_ms, now_ms, backoff)
         for node, episode in list(episodes.items()):
-            if node in low or (node in usage.backing_off and usage.free.get(node, 0) < MARGIN_BYTES):
-                episode.tight_ms = now_ms
-            elif now_ms - episode.tight_ms > 2 * BACKOFF_MS_MAX:
+            if node in low or (node in usage.recently_low_members and usage.free.get(node, 0) < MARGIN_BYTES):
+                episode.last_low_ms = now_ms
+            elif now_ms - episode.last_low_ms > 2 * BACKOFF_MS_MAX:
                 del episodes[node]
         usage.evacuating = frozenset([n for n in low if now_ms - episodes[n].began_ms >= EVACUATE_AFTER_MS])
-        usage.backing_off = frozenset(
-            [n for n, e in episodes.items() if now_ms - e.tight_ms < e.backoff.delay_ms]
+        usage.recently_low_members = frozenset(
+            [n for n, e in episodes.items() if now_ms - e.last_low_ms < e.backoff.delay_ms]
         )

@@ -17,7 +17,7 @@ from cluster.replication.messenger import Messenger
 from cluster.roster import GENERATION_SHIFT, Member, Profile, Roster
 from cluster.types import METADATA_GROUP
 
-IDLE_TICKS = 10
+CONTROL_LOOP_TICKS = 10
 """Ticks between two passes of the control loops. While a group is being reconfigured, each tick has one."""
 
 
@@ -65,9 +65,9 @@ class MembershipManager:
         self.lifecycle = Lifecycle(node, handles, peers, detector, dead_node_ms)
         self.profile_refusal = ""
         self.leaves_last = False
-        self._registration: tuple[Profile, RosterRequest] | None = None
+        self._profile_request: tuple[Profile, RosterRequest] | None = None
         self._reconfiguration = Reconfiguration(node, groups, detector, transfers)
-        self._idle_ticks = 0
+        self._ticks_to_next_pass = 0
         self.follow(roster)
 
     @property
@@ -80,19 +80,19 @@ class MembershipManager:
         self.is_leaving = self.member is None or self.member.departure is not None
         self.names.follow(roster)
         self.requests.follow(roster)
-        self._idle_ticks = 0
-        if self._registration is not None and (member := self.member) is not None:
+        self._ticks_to_next_pass = 0
+        if self._profile_request is not None and (member := self.member) is not None:
             # The registration may have ended at a stale roster. But another store has taken this node's place for good.
-            profile = self._registration[0]
+            profile = self._profile_request[0]
             if member.profile != profile and member.profile.store == profile.store:
                 self.register(profile)
 
     def register(self, profile: Profile) -> None:
         """Keep this node's entry in the roster up to date."""
-        if self._registration is not None:
-            self.requests.cancel(self._registration[1])
+        if self._profile_request is not None:
+            self.requests.cancel(self._profile_request[1])
         change = partial(roster_changes.set_profile, node=self.node, profile=profile)
-        self._registration = (profile, self.requests.submit(change, self._on_registered))
+        self._profile_request = (profile, self.requests.submit(change, self._on_registered))
 
     def _on_registered(self, outcome: Outcome) -> None:
         self.profile_refusal = str(outcome) if isinstance(outcome, ChangeRefused) else ""
@@ -103,16 +103,16 @@ class MembershipManager:
 
     def drain(self, roster: Roster, names: list[str]) -> Roster:
         """`roster_changes.drain`, by what this node knows of the members now."""
-        return roster_changes.drain(roster, names, self.lifecycle.unfit())
+        return roster_changes.drain(roster, names, self.lifecycle.unfit_members())
 
     def tick(self, now_ms: int) -> None:
         roster = self.roster
         if self.requests.pending:
             self.requests.tick(roster, now_ms)
-        self._idle_ticks -= 1
-        if self._idle_ticks > 0 or not self.requests.is_enabled or self.member is None:
+        self._ticks_to_next_pass -= 1
+        if self._ticks_to_next_pass > 0 or not self.requests.is_enabled or self.member is None:
             return
-        self._idle_ticks = 0 if self._reconfiguration.tick(roster, now_ms) else IDLE_TICKS
+        self._ticks_to_next_pass = 0 if self._reconfiguration.tick(roster, now_ms) else CONTROL_LOOP_TICKS
         self.lifecycle.watch_disks(roster, now_ms)
         if self._metadata.register.revision >> GENERATION_SHIFT < roster.generation:
             self._metadata.propose_roster(roster)  # a recovery has made it without the group

@@ -14,7 +14,7 @@ from collections.abc import Callable
 
 from cluster.cluster_time import TICK_MS, Clock
 from cluster.interfaces import Compacted, DamagedRow, RepairPending
-from cluster.membership.failure_detector import CONTACTS_PER_GRACE, NEVER_MS, FailureDetector
+from cluster.membership.failure_detector import CONTACT_TIMEOUT_DIVISOR, NEVER_MS, FailureDetector
 from cluster.membership.leases import Leases
 from cluster.raft.quorum import joint_value
 from cluster.replication import version
@@ -28,7 +28,7 @@ UNAPPLIED_BYTES_MAX = 1 << 20
 """A node that has more of the metadata to apply does not search that for a membership change, and promises nothing."""
 
 
-def binding_ms(lease_ms: int) -> int:
+def promise_duration_ms(lease_ms: int) -> int:
     """How long a promise binds its maker. Up to release 1.0, a slewed clock runs up to 11/9 as fast as another."""
     return lease_ms * 5 // 4 + CLOCK_AGE_MS_MAX
 
@@ -38,7 +38,7 @@ class MetadataLease:
 
     Attributes:
         ends_ms: when `check` is due.
-        lacking_ms: since when clients have had to wait for the lease; 0: they do not.
+        lacking_since_ms: since when clients have had to wait for the lease; 0: they do not.
         unstamped: the peers that get a new promise in this turn. Call `stamp` before it leaves.
     """
 
@@ -56,23 +56,26 @@ class MetadataLease:
         self._leases = leases
         self._clock = clock
         self._on_update = on_update
-        self._lease_ms = detector.grace_ms // CONTACTS_PER_GRACE
+        self._lease_ms = detector.grace_ms // CONTACT_TIMEOUT_DIVISOR
         self._configuration = group.configuration
         self.is_valid = False
         self.ends_ms = NEVER_MS
-        self.lacking_ms = 0
+        self.lacking_since_ms = 0
         self.is_stopping = False
         self._checked_ms = 0
         # An earlier process may have told its peers to count on an index. A barrier or an election covers it.
         self._has_caught_up = False
         self._expected_index = 0
         self._expected_at_barrier: int | None = None
-        self._promised_ms: dict[int, int] = {}  # by peer: the echo of its newest promise that can be used
-        self._conditional: dict[int, HealthReport] = {}  # by peer: its oldest promise that cannot be used yet
+        # By peer: the echo of its newest promise that can be used.
+        self._received_promise_ms: dict[int, int] = {}
+        # By peer: its oldest promise that cannot be used yet.
+        self._deferred_promises: dict[int, HealthReport] = {}
         self.unstamped: list[int] = []
         self._echoed_ms: dict[int, int] = {}  # by peer: the echo in the newest promise to it
-        self._bound_until_ms: dict[int, int] = {}
-        self._fence_ms = clock.now_ms + binding_ms(self._lease_ms)  # for promises of others than this process
+        self._granted_until_ms: dict[int, int] = {}
+        # For promises of others than this process.
+        self._old_promises_end_ms = clock.now_ms + promise_duration_ms(self._lease_ms)
 
     @property
     def index(self) -> int:
@@ -95,13 +98,13 @@ class MetadataLease:
 
     def receive(self, node: int, report: HealthReport) -> None:
         if report.is_stopping:
-            self._bound_until_ms.pop(node, None)
+            self._granted_until_ms.pop(node, None)
         if report.is_promise:
             if report.index <= self._group.applied:
-                self._conditional.pop(node, None)
+                self._deferred_promises.pop(node, None)
                 self._accept_promise(node, report)
             else:
-                self._conditional.setdefault(node, report)
+                self._deferred_promises.setdefault(node, report)
         if not self.is_valid:  # a valid lease is extended when it would end
             self.update()
 
@@ -111,7 +114,7 @@ class MetadataLease:
         if now_ms >= self.ends_ms:
             self.update()
 
-    def extend_beyond(self, time_ms: int) -> None:
+    def renew_if_ending_by(self, time_ms: int) -> None:
         """If the lease would end by then, use the newer promises now."""
         if self.ends_ms <= time_ms:
             self.ends_ms = 0
@@ -123,11 +126,11 @@ class MetadataLease:
         self._follow_barriers()
         if self._group.raft.configuration != self._configuration:
             # Voters that have left may have made promises, and the new majorities need not include them.
-            self._fence_ms = now_ms + binding_ms(self._lease_ms)
+            self._old_promises_end_ms = now_ms + promise_duration_ms(self._lease_ms)
             self._configuration, self.ends_ms = self._group.configuration, 0
-        if self._conditional:
-            for node in [node for node, report in self._conditional.items() if report.index <= applied]:
-                self._accept_promise(node, self._conditional.pop(node))
+        if self._deferred_promises:
+            for node in [node for node, report in self._deferred_promises.items() if report.index <= applied]:
+                self._accept_promise(node, self._deferred_promises.pop(node))
         if (
             self.is_valid
             and now_ms < self.ends_ms
@@ -135,21 +138,23 @@ class MetadataLease:
             and not self.is_stopping
         ):
             return
-        ends_ms = self._quorum_ms() + self._lease_ms if self._peers else NEVER_MS
+        ends_ms = self._quorum_promised_ms() + self._lease_ms if self._peers else NEVER_MS
         is_promised = now_ms < ends_ms and self._has_caught_up and not self.is_stopping
         is_valid = is_promised and applied >= self._expected_index
         if is_valid and not self.is_valid:
             self._on_update()
         self.is_valid, self.ends_ms = is_valid, ends_ms if is_valid else NEVER_MS
         is_lacking = not is_valid and (not is_promised or self._group.machine.serves())
-        self.lacking_ms = (self.lacking_ms or now_ms) if is_lacking else 0
+        self.lacking_since_ms = (self.lacking_since_ms or now_ms) if is_lacking else 0
 
     def _accept_promise(self, node: int, report: HealthReport) -> None:
-        self._promised_ms[node] = max(self._promised_ms.get(node, 0), min(report.echo_ms, self._clock.now_ms))
+        self._received_promise_ms[node] = max(
+            self._received_promise_ms.get(node, 0), min(report.echo_ms, self._clock.now_ms)
+        )
 
-    def _quorum_ms(self) -> int:
+    def _quorum_promised_ms(self) -> int:
         """The time from which a majority has promised. Older releases promise nothing, so their contact must do."""
-        times = self._promised_ms | {self._detector.node: NEVER_MS - self._lease_ms}
+        times = self._received_promise_ms | {self._detector.node: NEVER_MS - self._lease_ms}
         if self._group.version < version.RELEASE_1_0:
             times |= {node: peer.contact_ms for node, peer in self._peers.items()}
         configuration = self._configuration
@@ -171,23 +176,23 @@ class MetadataLease:
 
     def _report_at_once(self) -> None:
         for node in self._peers:
-            self._detector.reset_reported(node)
+            self._detector.make_report_due(node)
 
     # -- promising -------------------------------------------------------------------------------------
 
     def with_promise(self, node: int, report: HealthReport) -> HealthReport:
         """Complete a report that goes to a peer in this turn."""
-        is_promise = self._has_caught_up and self.grants_lease_to(node) and not self._may_reconfigure()
+        is_promise = self._has_caught_up and self.grants_lease_to(node) and not self._may_have_voter_change()
         if is_promise and report.echo_ms != self._echoed_ms.get(node):
-            self._echoed_ms[node], self._bound_until_ms[node] = report.echo_ms, NEVER_MS
+            self._echoed_ms[node], self._granted_until_ms[node] = report.echo_ms, NEVER_MS
             self.unstamped.append(node)
         return report._replace(index=self.index, is_promise=is_promise, is_stopping=self.is_stopping)
 
     def stamp(self) -> None:
         """Call this right after reading the clock: between turns it may be older than what a promise echoes."""
         for node in self.unstamped:
-            if node in self._bound_until_ms:
-                self._bound_until_ms[node] = self._clock.now_ms + binding_ms(self._lease_ms)
+            if node in self._granted_until_ms:
+                self._granted_until_ms[node] = self._clock.now_ms + promise_duration_ms(self._lease_ms)
         self.unstamped.clear()
 
     def grants_lease_to(self, node: int) -> bool:
@@ -198,14 +203,14 @@ class MetadataLease:
         report = self._peers[node].report
         return report is None or not report.is_stopping
 
-    def is_bound_to(self, node: int) -> bool:
+    def has_open_promise_to(self, node: int) -> bool:
         """Whether a peer may still hold a promise of this node."""
         report = self._peers[node].report
-        if report is not None and report.is_stopping and node not in self._bound_until_ms:
+        if report is not None and report.is_stopping and node not in self._granted_until_ms:
             return False
-        return self._clock.now_ms < max(self._bound_until_ms.get(node, 0), self._fence_ms)
+        return self._clock.now_ms < max(self._granted_until_ms.get(node, 0), self._old_promises_end_ms)
 
-    def _may_reconfigure(self) -> bool:
+    def _may_have_voter_change(self) -> bool:
         """Whether the log may hold a change of the voters. Then a holder that lags must not go on by the old ones."""
         log, first = self._group.raft.log, self._group.applied + 1
         if first > log.last_index:

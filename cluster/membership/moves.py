@@ -10,18 +10,18 @@ from enum import StrEnum
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.manager import MembershipManager
-from cluster.membership.outage import Outage, lacking
-from cluster.membership.planner import crowding
+from cluster.membership.outage import Outage, groups_lack_text
+from cluster.membership.planner import colocated_pairs
 from cluster.membership.usage import DiskHeadroom
 from cluster.raft.membership import is_voter
 from cluster.replication import version
 from cluster.replication.group import Handle
-from cluster.roster import Departure, Member, State
+from cluster.roster import LeaveReason, Member, State
 from cluster.types import METADATA_GROUP
 
 COPYING_REASON = "is still copying data"
-"""As `Lifecycle.unfit` says it."""
-NO_ROOM = "has too little disk space for a replica"
+"""As `Lifecycle.unfit_members` says it."""
+NO_ROOM_REASON = "has too little disk space for a replica"
 
 
 class MoveKind(StrEnum):
@@ -55,13 +55,13 @@ class Moves:
         self._voter_count = membership.roster.voter_count
         self._names = membership.names
         self._lifecycle = membership.lifecycle
-        self._is_enabled = membership.requests.is_enabled
+        self._can_change_roster = membership.requests.is_enabled
         self._leaving_last = membership.member if membership.leaves_last else None
         self._groups = groups
         self._outage = Outage(membership, detector, groups)
-        self._unfit = membership.lifecycle.unfit()
+        self._unfit = membership.lifecycle.unfit_members()
         voting = {gid: group.configuration.voters for gid, group in groups.items()}
-        self._room = DiskHeadroom(self._roster, membership.lifecycle.usage, voting)
+        self._disk_headroom = DiskHeadroom(self._roster, membership.lifecycle.usage, voting)
 
     def in_flight(self) -> list[Move]:
         members = self._roster.members.values()
@@ -84,7 +84,7 @@ class Moves:
         lifecycle = self._lifecycle
         if lifecycle.is_running(member.id) or member.state is State.LEAVING:
             return ""
-        if stopped := self._outage.stopped_by([member.id]):
+        if stopped := self._outage.groups_stopped_by([member.id]):
             return f"is not replaced: {self._outage.explain(stopped)}"
         if why := self._cluster_obstacle() or lifecycle.why_not_replaced(self._roster, member):
             return f"is not replaced: {why}"
@@ -96,11 +96,11 @@ class Moves:
     def _join(self, member: Member) -> Move:
         problem = self._unfit.get(member.id, COPYING_REASON)
         own = "" if problem == COPYING_REASON else f"{member.name} {problem}"
-        obstacle = self._cluster_obstacle() or own or self._leaderless(self._groups)
+        obstacle = self._cluster_obstacle() or own or self._leaderless_reason(self._groups)
         return Move(MoveKind.JOIN, member.id, None, obstacle)
 
     def _leave_move(self, member: Member) -> Move:
-        kind = MoveKind.DRAIN if member.departure is Departure.DRAINED else MoveKind.REPLACE
+        kind = MoveKind.DRAIN if member.departure is LeaveReason.DRAINED else MoveKind.REPLACE
         holding = self._lifecycle.groups_holding(self._roster, member)
         obstacle = self._obstacle(holding)
         if not obstacle and not holding and member is self._leaving_last:
@@ -120,7 +120,7 @@ class Moves:
         return (
             configuration.voters == wanted
             and not configuration.outgoing
-            and not self._is_misplanned(group.id)
+            and not self._has_wrong_voter_count(group.id)
             and not self._has_surplus_copies(group)
             and not self._is_being_founded(group)
         )
@@ -139,34 +139,38 @@ class Moves:
             and all(map(self._lifecycle.is_running, group.configuration.voters))
         )
 
-    def _is_misplanned(self, gid: int) -> bool:
+    def _has_wrong_voter_count(self, gid: int) -> bool:
         """Whether the planner has yet to give a shard as many voters as `replicas` asks for."""
         return gid != METADATA_GROUP and len(self._roster.placements[gid].voters) != self._voter_count
 
     def _obstacle(self, gids: Collection[int]) -> str:
         """What keeps these groups from getting the voters that they should have."""
-        if obstacle := self._cluster_obstacle() or self._leaderless(gids):
+        if obstacle := self._cluster_obstacle() or self._leaderless_reason(gids):
             return obstacle
         blocking = sorted({node for gid in gids for node in self._blocking_voters(gid)})
-        return ", ".join([f"{self._names[node]} {self._problem(node) or NO_ROOM}" for node in blocking])
+        return ", ".join(
+            [f"{self._names[node]} {self._unfit_reason(node) or NO_ROOM_REASON}" for node in blocking]
+        )
 
     def _blocking_voters(self, gid: int) -> list[int]:
         """The members that a group needs as voters, and that cannot vote now."""
         roster = self._roster
         wanted, voters = roster.placements[gid].voters, self._groups[gid].configuration.voters
-        if self._is_misplanned(gid) or any(roster.members[node].state is State.LEAVING for node in wanted):
+        if self._has_wrong_voter_count(gid) or any(
+            roster.members[node].state is State.LEAVING for node in wanted
+        ):
             staying = [n for n, m in roster.members.items() if m.state is not State.LEAVING]
-            taken = roster.nodes_of([node for node in wanted if node in staying])
+            taken = roster.node_names_of([node for node in wanted if node in staying])
             spare = [node for node in staying if roster.members[node].profile.node_name not in taken]
-            cramped = self._room.members_without_room(gid, is_needed=True)
+            cramped = self._disk_headroom.members_without_room(gid, is_needed=True)
             rest = [node for node in wanted if node in staying]
-            ranks = {node: crowding(roster, [*rest, node]) for node in spare}
-            able = [ranks[node] for node in spare if node not in cramped and not self._problem(node)]
+            ranks = {node: colocated_pairs(roster, [*rest, node]) for node in spare}
+            able = [ranks[node] for node in spare if node not in cramped and not self._unfit_reason(node)]
             return [node for node in spare if not able or ranks[node] < min(able)]
-        unable = [node for node in wanted if self._problem(node)]
+        unable = [node for node in wanted if self._unfit_reason(node)]
         return unable if 2 * len(unable) >= len(wanted) else [node for node in unable if node not in voters]
 
-    def _problem(self, node: int) -> str:
+    def _unfit_reason(self, node: int) -> str:
         is_joining = self._roster.members[node].state is State.JOINING
         return self._unfit.get(node, COPYING_REASON if is_joining else "")
 
@@ -175,9 +179,9 @@ class Moves:
             return f"the metadata has no majority: {self._outage.remedy()}"
         if not self._groups[METADATA_GROUP].leader:
             return "the metadata has no leader"
-        return "" if self._is_enabled else "not all nodes have been up with the newest release yet"
+        return "" if self._can_change_roster else "not all nodes have been up with the newest release yet"
 
-    def _leaderless(self, gids: Collection[int]) -> str:
+    def _leaderless_reason(self, gids: Collection[int]) -> str:
         if stopped := [gid for gid in gids if gid in self._outage.stopped]:
             return self._outage.explain(stopped)
-        return lacking([gid for gid in gids if not self._groups[gid].leader], "leader")
+        return groups_lack_text([gid for gid in gids if not self._groups[gid].leader], "leader")

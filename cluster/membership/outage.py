@@ -40,10 +40,13 @@ class Outage:
         self._membership = membership
         self._roster = roster = membership.roster
         self._groups = groups
-        self._refusals = refusals or {}
-        self._reports = detector.reports_health
+        self._link_refusals = refusals or {}
+        self._reports_health = detector.reports_health
         self.down = [node for node in roster.members if not membership.lifecycle.is_running(node)]
-        absent = {*self.down, *[node for node in roster.members if self._reports(node, Health.RECOVERING)]}
+        absent = {
+            *self.down,
+            *[node for node in roster.members if self._reports_health(node, Health.RECOVERING)],
+        }
         self.stopped = {
             gid: [node for node in group.configuration.voters if node in absent]
             for gid, group in groups.items()
@@ -54,40 +57,40 @@ class Outage:
         voters = self._groups[gid].configuration.voters
         return bool(voters) and 2 * sum([node in nodes for node in voters]) >= len(voters)
 
-    def stopped_by(self, nodes: Collection[int]) -> list[int]:
+    def groups_stopped_by(self, nodes: Collection[int]) -> list[int]:
         """The groups without a majority in which one of these members is missed."""
         return [gid for gid, absent in self.stopped.items() if any(node in nodes for node in absent)]
 
     def explain(self, gids: Sequence[int]) -> str:
         """That these groups have no majority, and what helps."""
-        return f"{lacking(gids, 'majority')}: {self.remedy()}"
+        return f"{groups_lack_text(gids, 'majority')}: {self.remedy()}"
 
     def remedy(self) -> str:
         """What ends the outage, as an instruction; empty if there is none."""
-        if refusing := [node for node in self.down if node in self._refusals]:
-            causes = "; ".join([f"{self._names([node])[0]} {self._refusals[node]}" for node in refusing])
+        if refusing := [node for node in self.down if node in self._link_refusals]:
+            causes = "; ".join([f"{self._names([node])[0]} {self._link_refusals[node]}" for node in refusing])
             return f"{causes}: correct that, and restart the node that was wrong"
         if self.stopped:
-            return self._regain_majority()
+            return self._majority_advice()
         return self._replace() if self.down else ""
 
-    def _regain_majority(self) -> str:
+    def _majority_advice(self) -> str:
         running = sorted({node for absent in self.stopped.values() for node in absent}.difference(self.down))
-        full = [node for node in running if self._reports(node, Health.LOW_ON_DISK)]
+        full = [node for node in running if self._reports_health(node, Health.LOW_ON_DISK)]
         blank = [node for node in running if node not in full]
         if any(self._is_stopped_by(gid, blank) for gid in self.stopped):
             return (
                 f"put the lost data of {', '.join(self._names(blank))} back (docs/operations/recovery.md); "
-                f"only if it is lost for good, {self._recover([*self.down, *blank])}"
+                f"only if it is lost for good, {self._recover_advice([*self.down, *blank])}"
             )
         steps = [f"make room on the disk of {', '.join(self._names(full))}"] if full else []
         if self.down:
             steps.append(
-                f"{self._start()}; only if {self._they_are} lost for good, {self._recover(self.down)}"
+                f"{self._start()}; only if {self._it_is_or_they_are} lost for good, {self._recover_advice(self.down)}"
             )
         return "; ".join(steps)
 
-    def _recover(self, lost: Iterable[int]) -> str:
+    def _recover_advice(self, lost: Iterable[int]) -> str:
         return f"run `warren recover --lost {','.join(self._names(lost))}`, which can lose confirmed messages"
 
     def _replace(self) -> str:
@@ -101,7 +104,7 @@ class Outage:
                 f"start {'a new node under its name' if len(nodes) == 1 else 'new nodes under their names'}"
             )
             step += " with an empty data directory"
-        return f"{self._start()}; if {self._they_are} lost for good, {step}"
+        return f"{self._start()}; if {self._it_is_or_they_are} lost for good, {step}"
 
     def can_drain(self, names: list[str]) -> bool:
         try:
@@ -112,9 +115,9 @@ class Outage:
 
     def _start(self) -> str:
         names = self._names(self.down)
-        return f"start {', '.join(names)}{self._scale_back(names)}, or repair the network"
+        return f"start {', '.join(names)}{self._scale_back_advice(names)}, or repair the network"
 
-    def _scale_back(self, down: Collection[str]) -> str:
+    def _scale_back_advice(self, down: Collection[str]) -> str:
         """A StatefulSet that was scaled down has lost the pods with the highest ordinals."""
         members = self._roster.members.values()
         names = {each.profile.node_name for each in members if each.state is not State.LEAVING} | {*down}
@@ -125,19 +128,19 @@ class Outage:
         return f" (on Kubernetes, scale back to {int(last[2]) + 1} pods)" if last[0] in down else ""
 
     @property
-    def _they_are(self) -> str:
+    def _it_is_or_they_are(self) -> str:
         return "it is" if len(self._names(self.down)) == 1 else "they are"
 
     def _names(self, nodes: Iterable[int]) -> list[str]:
-        return covering_names([self._membership.names[node] for node in sorted(nodes)])
+        return collapse_process_names([self._membership.names[node] for node in sorted(nodes)])
 
 
-def covering_names(names: Sequence[str]) -> list[str]:
+def collapse_process_names(names: Sequence[str]) -> list[str]:
     """Leave out the further processes of a node that is named itself."""
     return [name for name in names if name == node_name_of(name) or node_name_of(name) not in names]
 
 
-def lacking(gids: Sequence[int], what: str) -> str:
+def groups_lack_text(gids: Sequence[int], what: str) -> str:
     """That these groups have no `what`; empty without groups."""
     if len(gids) > GROUPS_NAMED_MAX:
         return f"{len(gids)} groups have no {what}"

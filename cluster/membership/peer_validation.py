@@ -47,17 +47,24 @@ from cluster.replication.envelope import (
     SnapshotPartReply,
 )
 from cluster.replication.group import Group
-from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, HEADER, ORIGIN_GONE_LAYOUT
+from cluster.replication.origin import BATCH_HEADER, BOOT_MAX, EPOCH_SHIFT, ORIGIN_GONE_LAYOUT
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientProxy
 from cluster.roster import NODE_ID_MAX, SHARDS_MAX, Roster
-from cluster.types import BATCH, METADATA_GROUP, Entry, EntryKind, SnapshotMeta, owner_of
+from cluster.types import BATCH, METADATA_GROUP, Entry, EntryKind, SnapshotMeta, transient_owner_of
 
-LEAP_MAX = 1 << 40
+TERM_OR_INDEX_JUMP_MAX = 1 << 40
 """No correct peer names a term or an index further ahead than this. If a group took one over, it could exceed a u64."""
 TS_MAX = 1 << 48
 """The latest time in ms, some nine thousand years away. State machines add to times and store them."""
-_FOR_REPLICAS = {SnapshotOffer, SnapshotAccept, SnapshotPart, SnapshotPartReply, ChecksumReport, RepairReply}
+_REPLICA_MESSAGE_TYPES = {
+    SnapshotOffer,
+    SnapshotAccept,
+    SnapshotPart,
+    SnapshotPartReply,
+    ChecksumReport,
+    RepairReply,
+}
 
 
 class PeerValidator:
@@ -73,8 +80,8 @@ class PeerValidator:
         self._groups = groups
         self._transient = transient
         self._proxies = proxies
-        self._newest = newest
-        self._checks: dict[type, Callable[[Group, Any], None]] = {
+        self._newest_version = newest
+        self._raft_message_checks: dict[type, Callable[[Group, Any], None]] = {
             AppendEntries: self._append,
             AppendReply: _check_append_reply,
             Heartbeat: _check_heartbeat,
@@ -82,24 +89,24 @@ class PeerValidator:
             InstallSnapshot: _refuse_snapshot,
         }
         self._peer_message_checks: dict[type, Callable[[Any], object]] = {
-            SnapshotOffer: self._offer,
+            SnapshotOffer: self._check_snapshot_offer,
             SnapshotAccept: lambda accept: self.check_group(accept.group, accept.term),
-            SnapshotPart: self._part,
+            SnapshotPart: self._check_snapshot_part,
             SnapshotPartReply: lambda reply: self.check_group(reply.group, reply.term),
-            ChecksumReport: self._checksum_report,
-            RepairReply: self._repair_reply,
-            HealthReport: _check_report,
-            Invalidate: self._invalidate,
+            ChecksumReport: self._check_checksum_report,
+            RepairReply: self._check_repair_reply,
+            HealthReport: _check_health_report,
+            Invalidate: self._check_invalidate,
             Beat: _check_beat,
-            RosterProposal: _check_proposal,
+            RosterProposal: _check_roster_proposal,
             Freeze: _check_freeze,
-            RelayStatus: self._status,
+            RelayStatus: self._check_relay_status,
             RelayRequest: lambda request: check_shard(request.group),
-            RelayFrame: _check_frame,
+            RelayFrame: _check_relay_frame,
             RecordsRequest: _check_records_request,
         }
 
-    def check_process(self, envelope: Envelope) -> None:
+    def check_envelope_header(self, envelope: Envelope) -> None:
         if envelope.boot > BOOT_MAX:
             raise PeerProtocolError(f"a node cannot have started {envelope.boot} times")
         if envelope.mark > MARK_MAX:
@@ -112,13 +119,13 @@ class PeerValidator:
         group = self._groups.get(number)
         if group is None:
             raise PeerProtocolError(f"there is no group {number}")
-        if term > group.raft.term + LEAP_MAX:
+        if term > group.raft.term + TERM_OR_INDEX_JUMP_MAX:
             raise PeerProtocolError(f"group {number} cannot have come to term {term}")
         return group
 
     def check_message(self, number: int, message: RaftMessage) -> Group:
         group = self.check_group(number, message.term)
-        check = self._checks.get(message.__class__)
+        check = self._raft_message_checks.get(message.__class__)
         if check is not None:
             check(group, message)
         return group
@@ -131,20 +138,20 @@ class PeerValidator:
             if entry.index != index or not term <= entry.term <= message.term:
                 raise PeerProtocolError(f"entries of group {group.id} that do not follow each other")
             term = entry.term
-            self._entry(group, entry)
+            self._check_entry(group, entry)
 
-    def _entry(self, group: Group, entry: Entry) -> None:
+    def _check_entry(self, group: Group, entry: Entry) -> None:
         """Check that every member can apply an entry. A bad one would end the process of each member, at each start."""
         kind, data = entry.kind, entry.data
         if kind == BATCH:
-            is_valid = len(data) >= HEADER.size and HEADER.unpack_from(data)[0] > 0
-            is_valid = is_valid and group.machine.understands(data, HEADER.size)
+            is_valid = len(data) >= BATCH_HEADER.size and BATCH_HEADER.unpack_from(data)[0] > 0
+            is_valid = is_valid and group.machine.understands(data, BATCH_HEADER.size)
         elif kind == EntryKind.MEMBERSHIP:
-            is_valid = _is_change(data)
+            is_valid = _is_membership_change(data)
         elif kind == EntryKind.COMPARE:
             is_valid = is_checksum_request(data)
         elif kind == EntryKind.VERSION:
-            is_valid = 0 < version.decode(data) <= self._newest
+            is_valid = 0 < version.decode(data) <= self._newest_version
         elif kind == EntryKind.ORIGIN_GONE:
             is_valid = len(data) == ORIGIN_GONE_LAYOUT.size and ORIGIN_GONE_LAYOUT.unpack(data)[0] > 0
         elif kind == EntryKind.ROSTER:
@@ -154,10 +161,10 @@ class PeerValidator:
         if not is_valid or entry.ts > TS_MAX:
             raise PeerProtocolError(f"an entry of group {group.id} that nobody can apply")
 
-    def _stored_entry(self, group: Group, entry: Entry) -> None:
+    def _check_stored_entry(self, group: Group, entry: Entry) -> None:
         """Check an entry that is kept beside the log, and so may be hollow."""
         if entry.kind != EntryKind.HOLLOW:
-            self._entry(group, entry)
+            self._check_entry(group, entry)
             return
         is_hollow = group.id != METADATA_GROUP and entry.data.startswith(hollow.MAGIC)
         if not is_hollow or entry.ts > TS_MAX or not group.machine.understands(entry.data, hollow.HEAD.size):
@@ -165,24 +172,24 @@ class PeerValidator:
 
     def check_batch(self, sender: int, boot: int, batch: Batch) -> None:
         """Check commands of a peer's pipeline into a group of the cluster, or into a transient group."""
-        is_transient = 0 < owner_of(batch.group) <= NODE_ID_MAX
+        is_transient = 0 < transient_owner_of(batch.group) <= NODE_ID_MAX
         machine: StateMachine = (
             self._transient.machine if is_transient else self.check_group(batch.group, 0).machine
         )
-        if len(batch.data) < HEADER.size:
+        if len(batch.data) < BATCH_HEADER.size:
             raise PeerProtocolError("a batch without a header")
-        node, epoch, _ = HEADER.unpack_from(batch.data)
+        node, epoch, _ = BATCH_HEADER.unpack_from(batch.data)
         is_relayed = batch.group == self._transient.id and node not in (0, sender, self._transient.node)
         if not is_relayed and (node != sender or epoch >> EPOCH_SHIFT != boot):
             raise PeerProtocolError(f"a batch of node {node} in epoch {epoch}, from another process")
-        if owner_of(batch.group) == sender:
+        if transient_owner_of(batch.group) == sender:
             raise PeerProtocolError(f"a batch of node {sender} for its own transient group")
-        if not machine.understands(batch.data, HEADER.size):
+        if not machine.understands(batch.data, BATCH_HEADER.size):
             raise PeerProtocolError(f"commands that group {batch.group} does not know")
 
     def check_expect(self, sender: int, expect: Expect) -> None:
         """Check what a leader wants next, or what the owner of a transient group has done."""
-        owner, proxy = owner_of(expect.group), self._proxies.get(expect.group)
+        owner, proxy = transient_owner_of(expect.group), self._proxies.get(expect.group)
         if not owner:
             if expect.group in self._groups:
                 self.check_group(expect.group, expect.term)
@@ -190,10 +197,14 @@ class PeerValidator:
                 check_shard(expect.group)
             return
         is_relayed = expect.origin == self._transient.node
-        if owner == self._transient.node or not _are_nodes([owner]) or (owner != sender and not is_relayed):
+        if (
+            owner == self._transient.node
+            or not _are_valid_node_ids([owner])
+            or (owner != sender and not is_relayed)
+        ):
             raise PeerProtocolError(f"group {expect.group} is not the transient group of node {sender}")
         if expect.origin and not is_relayed:
-            if not _are_nodes([expect.origin]) or expect.origin == sender:
+            if not _are_valid_node_ids([expect.origin]) or expect.origin == sender:
                 raise PeerProtocolError(f"nothing can be passed on to node {expect.origin}")
         elif (
             proxy is not None
@@ -207,57 +218,61 @@ class PeerValidator:
         group = getattr(message, "group", METADATA_GROUP)
         if group not in self._groups:
             check_shard(group)
-            if message.__class__ in _FOR_REPLICAS:
+            if message.__class__ in _REPLICA_MESSAGE_TYPES:
                 return False
         check = self._peer_message_checks.get(message.__class__)
         if check is not None:
             check(message)
         return True
 
-    def _invalidate(self, request: Invalidate) -> None:
-        if request.index > self._groups[METADATA_GROUP].raft.last_index + LEAP_MAX:
+    def _check_invalidate(self, request: Invalidate) -> None:
+        if request.index > self._groups[METADATA_GROUP].raft.last_index + TERM_OR_INDEX_JUMP_MAX:
             raise PeerProtocolError(f"the metadata cannot have come to entry {request.index}")
 
-    def _checksum_report(self, report: ChecksumReport) -> None:
+    def _check_checksum_report(self, report: ChecksumReport) -> None:
         self.check_group(report.group, 0)
         if not report.is_valid:
             raise PeerProtocolError(f"malformed checksums of group {report.group}")
 
-    def _repair_reply(self, reply: RepairReply) -> None:
+    def _check_repair_reply(self, reply: RepairReply) -> None:
         group = self.check_group(reply.group, 0)
         for entry in reply.entries:
             if entry.index != reply.index:
                 raise PeerProtocolError(f"another entry of group {reply.group} than {reply.index}")
-            self._stored_entry(group, entry)
+            self._check_stored_entry(group, entry)
 
-    def _offer(self, offer: SnapshotOffer) -> None:
+    def _check_snapshot_offer(self, offer: SnapshotOffer) -> None:
         group, meta = self.check_group(offer.group, offer.term), offer.meta
-        if meta.term > offer.term or meta.index > group.raft.last_index + LEAP_MAX or meta.ts > TS_MAX:
+        if (
+            meta.term > offer.term
+            or meta.index > group.raft.last_index + TERM_OR_INDEX_JUMP_MAX
+            or meta.ts > TS_MAX
+        ):
             raise PeerProtocolError(
                 f"group {offer.group} cannot have come to entry {meta.index} of term {meta.term}"
             )
-        self._meta(offer.group, meta)
+        self._check_snapshot_meta(offer.group, meta)
 
-    def _status(self, status: RelayStatus) -> None:
+    def _check_relay_status(self, status: RelayStatus) -> None:
         check_shard(status.group)
-        self._meta(status.group, status.meta)
+        self._check_snapshot_meta(status.group, status.meta)
 
-    def _meta(self, group: int, meta: SnapshotMeta) -> None:
-        if not meta.configuration.voters or not _are_nodes(members(meta.configuration)):
+    def _check_snapshot_meta(self, group: int, meta: SnapshotMeta) -> None:
+        if not meta.configuration.voters or not _are_valid_node_ids(members(meta.configuration)):
             raise PeerProtocolError(f"group {group} cannot have members {members(meta.configuration)}")
-        if meta.machine_version > self._newest:
+        if meta.machine_version > self._newest_version:
             raise PeerProtocolError(
                 f"the state of group {group} is of the newer version {meta.machine_version}"
             )
 
-    def _part(self, part: SnapshotPart) -> None:
+    def _check_snapshot_part(self, part: SnapshotPart) -> None:
         group = self.check_group(part.group, part.term)
         index = 0
         for entry in part.entries:
             if not index < entry.index <= part.index or entry.term > part.term:
                 raise PeerProtocolError(f"entries of group {part.group} that its snapshot cannot hold")
             index = entry.index
-            self._stored_entry(group, entry)
+            self._check_stored_entry(group, entry)
 
 
 def check_shard(number: int) -> None:
@@ -266,7 +281,7 @@ def check_shard(number: int) -> None:
         raise PeerProtocolError(f"there is no shard {number}")
 
 
-def _check_frame(frame: RelayFrame) -> None:
+def _check_relay_frame(frame: RelayFrame) -> None:
     check_shard(frame.group)
     if frame.upto <= frame.after:
         raise PeerProtocolError(f"effects of group {frame.group} from no entry")
@@ -277,20 +292,20 @@ def _check_records_request(request: RecordsRequest) -> None:
         raise PeerProtocolError(f"a request for no records of group {request.group}")
 
 
-def _are_nodes(ids: Collection[int]) -> bool:
+def _are_valid_node_ids(ids: Collection[int]) -> bool:
     return not ids or (min(ids) > 0 and max(ids) <= NODE_ID_MAX)
 
 
-def _is_change(data: bytes) -> bool:
+def _is_membership_change(data: bytes) -> bool:
     try:
         change = decode_change(data)
     except (ValueError, struct.error):
         return False
-    return _are_nodes([node for _, node in change.operations])
+    return _are_valid_node_ids([node for _, node in change.operations])
 
 
-def _check_report(report: HealthReport) -> None:
-    if not _are_nodes([*report.contacts, *dict(report.shortages)]):
+def _check_health_report(report: HealthReport) -> None:
+    if not _are_valid_node_ids([*report.contacts, *dict(report.shortages)]):
         raise PeerProtocolError("a report of nodes that no cluster has")
 
 
@@ -304,7 +319,7 @@ def _check_freeze(freeze: Freeze) -> None:
         raise PeerProtocolError(f"no freeze lasts {freeze.duration_ms} ms")
 
 
-def _check_proposal(proposal: RosterProposal) -> None:
+def _check_roster_proposal(proposal: RosterProposal) -> None:
     try:
         Roster.decode(proposal.roster)
     except ValueError as error:

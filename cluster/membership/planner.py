@@ -26,9 +26,9 @@ from cluster.types import METADATA_GROUP
 
 SHARDS_PER_MEMBER = 3
 """So many shards each member should lead: enough to even out their load, and few enough to keep batches full."""
-FORMED_SHARE = 6
+INITIAL_SHARDS_DIVISOR = 6
 """A cluster that was formed with few shards keeps few: one for each member, for every so many of them."""
-FORMED_MEMBERS = 3
+FIXED_SHARDS_MEMBERS_MAX = 3
 """Up to so many members, a cluster keeps the shards that it was formed with."""
 
 
@@ -47,16 +47,16 @@ def plan(
     return _with_leaders(roster, _VoterPlanner(roster, available, voting, usage or Usage()).plan())
 
 
-def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) -> Roster:
+def add_and_regroup_shards(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) -> Roster:
     """A planned roster with as many shards as its members can keep busy, on few copysets. All must be running.
 
     Only small shards are copied for the sake of fewer copysets.
     """
     active = roster.ids(State.ACTIVE)
-    if len(active) <= FORMED_MEMBERS or len(active) < len(roster.members):
+    if len(active) <= FIXED_SHARDS_MEMBERS_MAX or len(active) < len(roster.members):
         return roster
     known = len(roster.placements)
-    per_member = min(SHARDS_PER_MEMBER, -(-roster.formation.shards // FORMED_SHARE))
+    per_member = min(SHARDS_PER_MEMBER, -(-roster.formation.shards // INITIAL_SHARDS_DIVISOR))
     if missing := range(known, per_member * len(active) + 1):
         roster = replace(roster, placements=roster.placements + (Placement((), 0),) * len(missing))
         voting = {**voting, **dict.fromkeys(missing, ())}
@@ -64,15 +64,15 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) 
 
     def may_replace(voters: Collection[int], old: int, new: int) -> bool:
         changed = [new if node == old else node for node in voters]
-        is_apart = len(roster.nodes_of(changed)) == len(changed)
-        return is_apart and crowding(roster, changed) <= crowding(roster, voters)
+        is_apart = len(roster.node_names_of(changed)) == len(changed)
+        return is_apart and colocated_pairs(roster, changed) <= colocated_pairs(roster, voters)
 
     shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid != METADATA_GROUP}
     room = DiskHeadroom(roster, usage, voting)
-    dear = [gid for gid in range(1, known) if not room.is_cheap(gid)]
+    dear = [gid for gid in range(1, known) if not room.is_cheap_to_copy(gid)]
     # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
     pinned = {gid: shards[gid] if room.members_without_room(gid) else voting[gid] for gid in dear}
-    held = {*usage.unsettled, *find_spillover_shards(roster, usage, active, crowding)}
+    held = {*usage.unsettled, *find_spillover_shards(roster, usage, active, colocated_pairs)}
     pinned |= {gid: voters for gid, voters in shards.items() if gid in held}
     gathered = gather(shards, pinned, may_replace)
     placements = _with_leaders(roster, [roster.placements[METADATA_GROUP].voters, *gathered.values()])
@@ -80,22 +80,25 @@ def refine(roster: Roster, voting: Mapping[int, Collection[int]], usage: Usage) 
     return replace(roster, placements=placements, added_shards=roster.added_shards + added)
 
 
-def crowding(roster: Roster, voters: Collection[int]) -> tuple[int, int]:
+def colocated_pairs(roster: Roster, voters: Collection[int]) -> tuple[int, int]:
     """How many pairs of these members share a host, and how many a zone."""
     profiles = [roster.members[node].profile for node in voters]
     hosts = Counter([profile.host for profile in profiles if profile.host])
     zones = Counter([profile.zone for profile in profiles])
-    return _pairs(hosts), _pairs(zones)
+    return _count_pairs(hosts), _count_pairs(zones)
 
 
 def _would_spread(roster: Roster, voters: Collection[int], new: int) -> bool:
     """Whether a group would be spread better with a member in place of one of its voters."""
     swaps = [[new if node == old else node for node in voters] for old in voters]
-    present = crowding(roster, voters)
-    return any(len(roster.nodes_of(each)) == len(each) and crowding(roster, each) < present for each in swaps)
+    present = colocated_pairs(roster, voters)
+    return any(
+        len(roster.node_names_of(each)) == len(each) and colocated_pairs(roster, each) < present
+        for each in swaps
+    )
 
 
-def _pairs(counts: Mapping[str, int]) -> int:
+def _count_pairs(counts: Mapping[str, int]) -> int:
     return sum([count * (count - 1) // 2 for count in counts.values()])
 
 
@@ -105,55 +108,61 @@ class _VoterPlanner:
     ) -> None:
         self._roster = roster
         self._active = roster.ids(State.ACTIVE)
-        self._nodes = roster.nodes_of(self._active)
+        self._nodes = roster.node_names_of(self._active)
         self._node_of = {node: member.profile.node_name for node, member in roster.members.items()}
         self._candidates = dict.fromkeys([node for node in self._active if node in available])
         # Two voters survive no failure. If a third is on its way, a group goes from one to three in one change.
-        arriving = roster.nodes_of([node for node in roster.ids(State.JOINING) if node in available])
-        self._awaits_third = bool(arriving - self._nodes) and len(self._nodes) == 2 and roster.replicas > 2
+        arriving = roster.node_names_of([node for node in roster.ids(State.JOINING) if node in available])
+        self._awaits_third_node = (
+            bool(arriving - self._nodes) and len(self._nodes) == 2 and roster.replicas > 2
+        )
         self._available = available
-        self._voting = voting
+        self._actual_voters = voting
         self._usage = usage
-        self._room = room = DiskHeadroom(roster, usage, voting)
-        self._shares = DiskShares(roster, usage)
-        self._shares.held.clear()
-        self._spillover_shards = find_spillover_shards(roster, usage, self._candidates, crowding)
-        self._fits: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
-        self._voters: list[list[int]] = [[] for _ in roster.placements]
-        self._load = dict.fromkeys(roster.members, 0)
+        self._disk_headroom = room = DiskHeadroom(roster, usage, voting)
+        self._disk_shares = DiskShares(roster, usage)
+        self._disk_shares.held.clear()
+        self._spillover_shards = find_spillover_shards(roster, usage, self._candidates, colocated_pairs)
+        self._best_fits_cache: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
+        self._planned_voters: list[list[int]] = [[] for _ in roster.placements]
+        self._vote_counts = dict.fromkeys(roster.members, 0)
         for gid, placement in enumerate(roster.placements):
             for node in placement.voters:
                 room.release(gid, node)
             for node in self._spillover_shards.get(gid, placement.voters):
-                if self._keeps(gid, node) and self._is_apart(node, self._voters[gid]):
+                if self._keeps_vote(gid, node) and self._is_on_separate_node(node, self._planned_voters[gid]):
                     self._add(gid, node)
 
     def plan(self) -> list[list[int]]:
-        groups = [gid for gid, voters in enumerate(self._voters) if not self._waits(gid, voters)]
+        groups = [
+            gid
+            for gid, voters in enumerate(self._planned_voters)
+            if not self._waits_for_third_voter(gid, voters)
+        ]
         for gid in groups:
-            if len(self._voters[gid]) != self._count(gid):
+            if len(self._planned_voters[gid]) != self._wanted_voter_count(gid):
                 self._resize(gid)
                 self._keep_spread(gid)
             self._undo_overfilling_copies(gid)
         if self._usage.evacuating:
             for gid in sorted(groups, key=lambda gid: -self._usage.stored.get(gid, 0)):
                 self._evacuate(gid)
-        while any([self._improve(gid) for gid in groups]):  # noqa: C419 - each group gets a step in each pass
+        while any([self._make_best_swap(gid) for gid in groups]):  # noqa: C419 - each group gets a step in each pass
             pass
-        return self._voters
+        return self._planned_voters
 
-    def _keeps(self, gid: int, node: int) -> bool:
+    def _keeps_vote(self, gid: int, node: int) -> bool:
         """A vote that a node has not got yet does not wait for its return."""
-        return node in self._candidates or (node in self._active and node in self._voting[gid])
+        return node in self._candidates or (node in self._active and node in self._actual_voters[gid])
 
-    def _waits(self, gid: int, voters: list[int]) -> bool:
-        return self._awaits_third and len(voters) == 1 and voters == list(self._voting[gid])
+    def _waits_for_third_voter(self, gid: int, voters: list[int]) -> bool:
+        return self._awaits_third_node and len(voters) == 1 and voters == list(self._actual_voters[gid])
 
-    def _count(self, gid: int) -> int:
-        wanted = self._metadata_voters() if gid == METADATA_GROUP else self._roster.replicas
+    def _wanted_voter_count(self, gid: int) -> int:
+        wanted = self._metadata_voter_count() if gid == METADATA_GROUP else self._roster.replicas
         return max(1, min(wanted, len(self._nodes)))
 
-    def _metadata_voters(self) -> int:
+    def _metadata_voter_count(self) -> int:
         """Five, but three if there are fewer nodes, or if only that survives a lost zone. Never below a shard's."""
         zone_of = {self._node_of[node]: self._roster.members[node].profile.zone for node in self._active}
         zones = Counter(zone_of.values())
@@ -163,16 +172,16 @@ class _VoterPlanner:
         return max(count, self._roster.replicas)
 
     def _resize(self, gid: int) -> None:
-        voters, count, roster = self._voters[gid], self._count(gid), self._roster
-        voting = self._voting[gid]
+        voters, count, roster = self._planned_voters[gid], self._wanted_voter_count(gid), self._roster
+        voting = self._actual_voters[gid]
         while len(voters) < count:
             # Without a candidate, the vote stays where it is, even on a member that leaves.
             spare = self._best_fits(
-                voters, self._room.members_without_room(gid, is_needed=True)
-            ) or self._least_crowding(voters, [node for node in voting if node in roster.members])
+                voters, self._disk_headroom.members_without_room(gid, is_needed=True)
+            ) or self._least_colocated(voters, [node for node in voting if node in roster.members])
             if not spare:
                 break
-            self._add(gid, min(spare, key=lambda node: (self._load[node], node not in voting, node)))
+            self._add(gid, min(spare, key=lambda node: (self._vote_counts[node], node not in voting, node)))
         if not voters:  # this replica of the group is behind, and knows only voters that are gone
             for node in roster.placements[gid].voters:
                 self._add(gid, node)
@@ -181,8 +190,8 @@ class _VoterPlanner:
 
     def _keep_spread(self, gid: int) -> None:
         """Leave votes where they are, if that spreads the group better than the available members can."""
-        voters, roster, evacuating = self._voters[gid], self._roster, self._usage.evacuating
-        present = [node for node in self._voting[gid] if node not in voters and node not in evacuating]
+        voters, roster, evacuating = self._planned_voters[gid], self._roster, self._usage.evacuating
+        present = [node for node in self._actual_voters[gid] if node not in voters and node not in evacuating]
         staying = [node for node in present if node in self._active]
         best = self._best_spread(gid, staying)
         absent = [node for node in self._active if node not in self._candidates and node not in evacuating]
@@ -197,30 +206,38 @@ class _VoterPlanner:
 
     def _best_spread(self, gid: int, others: list[int]) -> tuple[int, ...]:
         """The planned voters, with `others` in place of as few as possible. A majority must be available."""
-        voters, roster = self._voters[gid], self._roster
+        voters, roster = self._planned_voters[gid], self._roster
         choices = [
             each
             for each in combinations([*voters, *others], len(voters))
-            if len(roster.nodes_of(each)) == len(each) < 2 * sum([node in self._available for node in each])
+            if len(roster.node_names_of(each))
+            == len(each)
+            < 2 * sum([node in self._available for node in each])
         ]
 
         def cost(choice: tuple[int, ...]) -> tuple[object, ...]:
-            return crowding(roster, choice), len({*choice} - {*voters}), len({*choice} - {*self._voting[gid]})
+            return (
+                colocated_pairs(roster, choice),
+                len({*choice} - {*voters}),
+                len({*choice} - {*self._actual_voters[gid]}),
+            )
 
         return min([tuple(voters), *choices], key=cost)
 
     def _undo_overfilling_copies(self, gid: int) -> None:
         """Undo planned copies that would overfill a member. Its disk may have been unknown when they were planned."""
         voters, voting, shares, size_bytes = (
-            self._voters[gid],
-            self._voting[gid],
-            self._shares,
+            self._planned_voters[gid],
+            self._actual_voters[gid],
+            self._disk_shares,
             self._usage.size_of(gid),
         )
         for new, old in product(sorted({*voters} - {*voting}), sorted({*voting} - {*voters})):
             rest = [node for node in voters if node != new]
             is_up = old in self._candidates or (old in self._active and old in self._usage.evacuating)
-            if not (gid != METADATA_GROUP and new in voters and is_up and self._is_apart(old, rest)):
+            if not (
+                gid != METADATA_GROUP and new in voters and is_up and self._is_on_separate_node(old, rest)
+            ):
                 continue
             change = shares.change(size_bytes, [new], [old])
             if (
@@ -228,7 +245,7 @@ class _VoterPlanner:
                 and shares.has_room(old, size_bytes)
                 and not shares.is_negligible(change)
                 and shares.holders([new]) <= shares.overfull()
-                and crowding(self._roster, [*rest, old]) <= crowding(self._roster, voters)
+                and colocated_pairs(self._roster, [*rest, old]) <= colocated_pairs(self._roster, voters)
             ):
                 self._remove(gid, new)
                 self._add(gid, old)
@@ -239,10 +256,12 @@ class _VoterPlanner:
         If not all can go, the members take turns. So each is missing from some shard, to which queues can then move.
         A member that has given away enough gives no more to one that would become overfull.
         """
-        voters, usage, shares = self._voters[gid], self._usage, self._shares
+        voters, usage, shares = self._planned_voters[gid], self._usage, self._disk_shares
         if gid != METADATA_GROUP and gid not in usage.stored:
             return
-        for old in sorted(usage.evacuating.intersection(voters), key=lambda node: (-self._load[node], node)):
+        for old in sorted(
+            usage.evacuating.intersection(voters), key=lambda node: (-self._vote_counts[node], node)
+        ):
             unfit = [
                 node
                 for node in self._candidates
@@ -254,20 +273,26 @@ class _VoterPlanner:
                 )
             ]
             rest = [node for node in voters if node != old]
-            if spare := self._best_fits(rest, self._room.members_without_room(gid).union(unfit)):
+            if spare := self._best_fits(rest, self._disk_headroom.members_without_room(gid).union(unfit)):
                 self._remove(gid, old)
-                self._add(gid, min(spare, key=lambda node: (self._load[node], node)))
+                self._add(gid, min(spare, key=lambda node: (self._vote_counts[node], node)))
 
     def _voter_rank(self, gid: int, node: int) -> tuple[object, ...]:
         """Orders the voters of a group by how much it would miss them."""
-        rest = [each for each in self._voters[gid] if each != node]
+        rest = [each for each in self._planned_voters[gid] if each != node]
         is_leader = node == self._roster.placements[gid].leader
-        return node in self._candidates, crowding(self._roster, rest), -self._load[node], is_leader, -node
+        return (
+            node in self._candidates,
+            colocated_pairs(self._roster, rest),
+            -self._vote_counts[node],
+            is_leader,
+            -node,
+        )
 
-    def _improve(self, gid: int) -> bool:
+    def _make_best_swap(self, gid: int) -> bool:
         """Make the best swap that spreads the group better, or as well and with more equal shares."""
-        voters, roster, load = self._voters[gid], self._roster, self._load
-        swaps, cramped = [], self._room.members_without_room(gid).difference(voters)
+        voters, roster, load = self._planned_voters[gid], self._roster, self._vote_counts
+        swaps, cramped = [], self._disk_headroom.members_without_room(gid).difference(voters)
         for old in voters:
             if old in self._candidates:
                 rest = [node for node in voters if node != old]
@@ -275,19 +300,23 @@ class _VoterPlanner:
                 new = min(fits, key=load.__getitem__)
                 if old in fits and load[old] - load[new] > 1:
                     new = next(
-                        n for n in sorted(fits, key=load.__getitem__) if self._spares_disks(gid, old, n)
+                        n
+                        for n in sorted(fits, key=load.__getitem__)
+                        if self._keeps_disks_balanced(gid, old, n)
                     )
                 if old not in fits or (gid != METADATA_GROUP and load[old] - load[new] > 1):
                     is_leader = old == roster.placements[gid].leader
-                    swaps.append((crowding(roster, [*rest, new]), load[new] - load[old], is_leader, old, new))
+                    swaps.append(
+                        (colocated_pairs(roster, [*rest, new]), load[new] - load[old], is_leader, old, new)
+                    )
         if swaps:
             *_, old, new = min(swaps)
             self._remove(gid, old)
             self._add(gid, new)
         return bool(swaps)
 
-    def _spares_disks(self, gid: int, old: int, new: int) -> bool:
-        usage, shares = self._usage, self._shares
+    def _keeps_disks_balanced(self, gid: int, old: int, new: int) -> bool:
+        usage, shares = self._usage, self._disk_shares
         if old == new or gid in self._spillover_shards:
             return old == new
         if not usage.stored.get(gid):
@@ -298,11 +327,13 @@ class _VoterPlanner:
 
     def _best_fits(self, voters: list[int], cramped: frozenset[int]) -> list[int]:
         key = (frozenset(voters), cramped)
-        if key not in self._fits:
-            self._fits[key] = self._least_crowding(voters, [n for n in self._candidates if n not in cramped])
-        return self._fits[key]
+        if key not in self._best_fits_cache:
+            self._best_fits_cache[key] = self._least_colocated(
+                voters, [n for n in self._candidates if n not in cramped]
+            )
+        return self._best_fits_cache[key]
 
-    def _least_crowding(self, voters: list[int], members: Iterable[int]) -> list[int]:
+    def _least_colocated(self, voters: list[int], members: Iterable[int]) -> list[int]:
         """Those of `members` that may vote beside `voters`, and share the fewest hosts and zones with them."""
         roster, node_of = self._roster, self._node_of
         taken = {node_of[node] for node in voters}
@@ -314,24 +345,24 @@ class _VoterPlanner:
                 alike.setdefault((profile.host if profile.host in hosts else "", profile.zone), []).append(
                     node
                 )
-        ranked = [(crowding(roster, [*voters, nodes[0]]), nodes) for nodes in alike.values()]
+        ranked = [(colocated_pairs(roster, [*voters, nodes[0]]), nodes) for nodes in alike.values()]
         least = min([rank for rank, _ in ranked], default=None)
         return sorted([node for rank, nodes in ranked if rank == least for node in nodes])
 
-    def _is_apart(self, node: int, voters: list[int]) -> bool:
+    def _is_on_separate_node(self, node: int, voters: list[int]) -> bool:
         return all(self._node_of[node] != self._node_of[each] for each in voters)
 
     def _add(self, gid: int, node: int) -> None:
-        self._voters[gid].append(node)
-        self._room.reserve(gid, node)
-        self._shares.add(node, self._usage.size_of(gid))
-        self._load[node] += gid != METADATA_GROUP
+        self._planned_voters[gid].append(node)
+        self._disk_headroom.reserve(gid, node)
+        self._disk_shares.add(node, self._usage.size_of(gid))
+        self._vote_counts[node] += gid != METADATA_GROUP
 
     def _remove(self, gid: int, node: int) -> None:
-        self._voters[gid].remove(node)
-        self._room.release(gid, node)
-        self._shares.add(node, -self._usage.size_of(gid))
-        self._load[node] -= gid != METADATA_GROUP
+        self._planned_voters[gid].remove(node)
+        self._disk_headroom.release(gid, node)
+        self._disk_shares.add(node, -self._usage.size_of(gid))
+        self._vote_counts[node] -= gid != METADATA_GROUP
 
 
 def _with_leaders(roster: Roster, voters: Sequence[Sequence[int]]) -> tuple[Placement, ...]:

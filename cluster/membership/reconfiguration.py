@@ -11,7 +11,7 @@ from collections.abc import Mapping
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.leadership_transfers import LeadershipTransfers
-from cluster.membership.planner import crowding
+from cluster.membership.planner import colocated_pairs
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.group import Group
 from cluster.roster import Placement, Roster, State
@@ -33,8 +33,10 @@ class Reconfiguration:
         self._groups = groups
         self._detector = detector
         self._transfers = transfers
-        self._attempts: dict[int, tuple[int, int]] = {}  # group -> own term and time of the last transfer
-        self._lagging_ms: dict[tuple[int, int], int] = {}  # (group, learner) -> since when its removal waits
+        # Group -> own term and time of the last transfer.
+        self._last_transfers: dict[int, tuple[int, int]] = {}
+        # (group, learner) -> since when its removal waits.
+        self._lagging_since_ms: dict[tuple[int, int], int] = {}
 
     def tick(self, roster: Roster, now_ms: int) -> bool:
         """Take the next step in each group that this node leads. Returns whether any of them has steps left."""
@@ -45,7 +47,7 @@ class Reconfiguration:
                 is_busy = True
                 self._step(roster, group, now_ms)
         if not is_busy:
-            self._lagging_ms.clear()
+            self._lagging_since_ms.clear()
         return is_busy
 
     def _step(self, roster: Roster, group: Group, now_ms: int) -> None:
@@ -66,10 +68,10 @@ class Reconfiguration:
         wanted = list(placement.voters)
         if len(wanted) < min(len(voters), roster.voter_count):
             return []  # the plan withdrew a vote that was being granted; the next plan keeps it
-        ready = {node for node in (*wanted, self._node) if self._is_ready(group, node)}
+        ready = {node for node in (*wanted, self._node) if self._is_caught_up(group, node)}
         if self._node not in wanted:
             if successor := self._successor(group, placement, ready):
-                self._transfer(group, successor, now_ms)
+                self._transfer_leadership(group, successor, now_ms)
                 return []
             wanted = _interim_voters(roster, wanted, voters, self._node)
         incoming = [node for node in wanted if node not in voters]
@@ -95,17 +97,19 @@ class Reconfiguration:
             if node in placement.voters and node in ready
             if not any((min(node, other), max(node, other)) in detector.broken for other in incoming)
         ]
-        return min(able, key=lambda node: (detector.broken_count(node), node != placement.leader), default=0)
+        return min(
+            able, key=lambda node: (detector.broken_link_count(node), node != placement.leader), default=0
+        )
 
     def _surplus_changes(self, roster: Roster, group: Group, now_ms: int) -> list[tuple[Operation, int]]:
         """A surplus copy goes only while the shard has all the others."""
         voters = group.configuration.voters
-        if not all(self._is_ready(group, node) for node in voters):
+        if not all(self._is_caught_up(group, node) for node in voters):
             return []
-        surplus = _surplus(roster, group)
-        return [(Operation.REMOVE, node) for node in surplus if self._can_relay(group, node, now_ms)]
+        surplus = _surplus_learners(roster, group)
+        return [(Operation.REMOVE, node) for node in surplus if self._can_drop_learner(group, node, now_ms)]
 
-    def _can_relay(self, group: Group, node: int, now_ms: int) -> bool:
+    def _can_drop_learner(self, group: Group, node: int, now_ms: int) -> bool:
         """Whether the relay can go on where a learner's replica stops, or whether waiting would not help.
 
         A learner that lags gets a grace period to catch up. Without that, its clients would be closed.
@@ -115,19 +119,23 @@ class Reconfiguration:
             return True
         if min(progress.match_index, progress.commit_sent) >= outbox.floor:
             return True
-        return now_ms - self._lagging_ms.setdefault((group.id, node), now_ms) > self._detector.grace_ms
+        return now_ms - self._lagging_since_ms.setdefault((group.id, node), now_ms) > self._detector.grace_ms
 
-    def _is_ready(self, group: Group, node: int) -> bool:
+    def _is_caught_up(self, group: Group, node: int) -> bool:
         if node == self._node:
             return True
         raft = group.raft
-        return node in self._detector.contacts and raft.keeps_up(node) and not raft.progress[node].recovering
+        return (
+            node in self._detector.contacts
+            and raft.is_peer_caught_up(node)
+            and not raft.progress[node].recovering
+        )
 
-    def _transfer(self, group: Group, successor: int, now_ms: int) -> None:
-        term, attempted_ms = self._attempts.get(group.id, (0, 0))
+    def _transfer_leadership(self, group: Group, successor: int, now_ms: int) -> None:
+        term, attempted_ms = self._last_transfers.get(group.id, (0, 0))
         is_due = term != group.raft.term or now_ms - attempted_ms >= TRANSFER_BACKOFF_MS
         if is_due and self._transfers.begin(group, successor):
-            self._attempts[group.id] = (group.raft.term, now_ms)
+            self._last_transfers[group.id] = (group.raft.term, now_ms)
 
 
 def is_placed(roster: Roster, group: Group) -> bool:
@@ -137,7 +145,7 @@ def is_placed(roster: Roster, group: Group) -> bool:
         configuration.voters == roster.placements[group.id].voters
         and not configuration.outgoing
         and not _learner_changes(roster, group)
-        and not _surplus(roster, group)
+        and not _surplus_learners(roster, group)
     )
 
 
@@ -154,18 +162,22 @@ def _interim_voters(roster: Roster, wanted: list[int], voters: tuple[int, ...], 
     ]
     return min(
         choices,
-        key=lambda each: (-len(roster.nodes_of(each)), crowding(roster, each)),
+        key=lambda each: (-len(roster.node_names_of(each)), colocated_pairs(roster, each)),
         default=[*wanted, leader],
     )
 
 
 def _learner_changes(roster: Roster, group: Group) -> list[tuple[Operation, int]]:
     voters, learners = group.raft.configuration.voters, group.raft.configuration.learners
-    wanted = roster.placements[group.id].voters if group.is_relayed else roster.members
+    wanted = roster.placements[group.id].voters if group.supports_gateways else roster.members
     added = [(Operation.ADD_LEARNER, node) for node in wanted if node not in voters + learners]
     return added + [(Operation.REMOVE, node) for node in learners if roster.has_removed(node)]
 
 
-def _surplus(roster: Roster, group: Group) -> list[int]:
+def _surplus_learners(roster: Roster, group: Group) -> list[int]:
     wanted = roster.placements[group.id].voters
-    return [node for node in group.configuration.learners if node not in wanted] if group.is_relayed else []
+    return (
+        [node for node in group.configuration.learners if node not in wanted]
+        if group.supports_gateways
+        else []
+    )

@@ -7,7 +7,7 @@ once its aim is reached. roster_requests.py repeats it until then.
 from collections.abc import Collection
 from dataclasses import replace
 
-from cluster.roster import NODE_ID_MAX, Departure, Member, Profile, Roster, State, Tombstone, node_name_of
+from cluster.roster import NODE_ID_MAX, LeaveReason, Member, Profile, Roster, State, Tombstone, node_name_of
 
 MEMBERS_MAX = 64
 """Each node has four streams to every other one."""
@@ -40,7 +40,7 @@ def admit(roster: Roster, profile: Profile, running: Collection[int]) -> Roster:
         if member.state is not State.JOINING:
             return roster.with_member(_with_profile(member, profile))
         # Two new nodes of one name must never share an id. This member has never voted, so nothing depends on it.
-        roster = remove(roster, member.id, Departure.DEAD)
+        roster = remove(roster, member.id, LeaveReason.DEAD)
     if len(roster.members) >= MEMBERS_MAX:
         kind = "nodes" if len(roster.node_names) == len(roster.members) else "processes"
         raise ChangeRefused(f"the cluster has {MEMBERS_MAX} {kind}, which is the limit")
@@ -80,8 +80,8 @@ def drain(roster: Roster, names: Collection[str], unfit: dict[int, str]) -> Rost
     if any(member.state is State.ACTIVE for member in members):
         _check_enough_left(roster, names, unfit)
     for member in members:
-        if member.departure is not Departure.DRAINED:
-            roster = set_state(roster, member.id, State.LEAVING, Departure.DRAINED)
+        if member.departure is not LeaveReason.DRAINED:
+            roster = set_state(roster, member.id, State.LEAVING, LeaveReason.DRAINED)
     return roster
 
 
@@ -118,7 +118,7 @@ def undrain(roster: Roster, name: str) -> Roster:
     """Cancel the drain of a node. If it was removed already, let it join again."""
     _check_node_name(roster, name)
     for member in roster.processes_of(name):
-        if member.departure is Departure.DRAINED:
+        if member.departure is LeaveReason.DRAINED:
             roster = set_state(roster, member.id, State.ACTIVE)
     tombstones = [
         replace(each, may_rejoin=True)
@@ -136,13 +136,15 @@ def set_replicas(roster: Roster, replicas: int) -> Roster:
     return replace(roster, replicas=replicas)
 
 
-def set_state(roster: Roster, node: int, state: State, departure: Departure | None = None) -> Roster:
+def set_state(roster: Roster, node: int, state: State, departure: LeaveReason | None = None) -> Roster:
     member = replace(roster.members[node], state=state, since=roster.revision + 1, departure=departure)
     return roster.with_member(member)
 
 
-def remove(roster: Roster, node: int, departure: Departure) -> Roster:
+def remove(roster: Roster, node: int, departure: LeaveReason) -> Roster:
     """Replace a member by its tombstone. No placement may name it."""
-    tombstone = Tombstone(node, roster.members[node].name, departure, may_rejoin=departure is Departure.DEAD)
+    tombstone = Tombstone(
+        node, roster.members[node].name, departure, may_rejoin=departure is LeaveReason.DEAD
+    )
     members = {each: member for each, member in roster.members.items() if each != node}
     return replace(roster, members=members, tombstones=(*roster.tombstones, tombstone)[-TOMBSTONES_MAX:])

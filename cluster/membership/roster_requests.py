@@ -50,7 +50,7 @@ class RosterRequests:
         self._messenger = messenger
         self.pending: list[RosterRequest] = []
         messenger.on(RosterProposal, self._receive)
-        metadata.register.on_applied = self._follow_applied
+        metadata.register.on_applied = self._on_roster_applied
 
     @property
     def is_enabled(self) -> bool:
@@ -73,7 +73,7 @@ class RosterRequests:
         for request in self.pending:
             request.follow(roster)
 
-    def _follow_applied(self, roster: Roster) -> None:
+    def _on_roster_applied(self, roster: Roster) -> None:
         """The node adopts only the last roster of a turn. A replica that lags also applies those before a request."""
         for request in self.pending:
             if 0 <= request.sent[0] < roster.revision:

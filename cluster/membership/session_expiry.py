@@ -41,9 +41,9 @@ class SessionExpiry:
 
     @property
     def _grace_ms(self) -> int:
-        return self._detector.grace_ms + self._overload.slack_ms
+        return self._detector.grace_ms + self._overload.extra_grace_ms
 
-    def end_origins(self, roster: Roster, now_ms: int, turn: Turn) -> None:
+    def end_dead_origins(self, roster: Roster, now_ms: int, turn: Turn) -> None:
         """As a leader, propose to end the pipelines of dead processes."""
         reports = self._detector.reports_health
         self._stall_expiry_terms = {
@@ -67,7 +67,7 @@ class SessionExpiry:
                 ):
                     continue
                 proposal = (epoch, group.raft.term)
-                if self._proposed_expiries.get((group.id, node)) != proposal and group.propose_gone(
+                if self._proposed_expiries.get((group.id, node)) != proposal and group.propose_origin_gone(
                     node, epoch
                 ):
                     self._proposed_expiries[(group.id, node)] = proposal
@@ -88,7 +88,7 @@ class SessionExpiry:
                 continue
             if metadata.origins.get(proxy.owner)[1] == ENDED_EPOCH_SEQ:
                 turn.lost.append(proxy.id)
-            elif not proxy.via and detector.has_majority(metadata.configuration.voters):
+            elif not proxy.next_hop and detector.has_majority(metadata.configuration.voters):
                 proxy.progress_ms = now_ms
                 continue
             elif now_ms - proxy.progress_ms > REACHABLE_NODE_GRACE_PERIODS * self._grace_ms:
@@ -110,7 +110,7 @@ class SessionExpiry:
         if not is_refusing and silent_ms <= grace_ms:
             return "it hears no majority" if self._has_lost_majority(peer, now_ms, led_ms) else ""
         # A firewall between two nodes may refuse connections, too.
-        if self._detector.relay_to(node):
+        if self._detector.find_relay_to(node):
             is_over = min(silent_ms, led_ms) > REACHABLE_NODE_GRACE_PERIODS * grace_ms
             return "it is silent, though others reach it" if is_over else ""
         return "its address refuses connections" if is_refusing else "it is silent"

@@ -6,21 +6,21 @@ shard is held where it helps most. An empty one is put there if need be, which c
 
 from collections.abc import Callable, Collection, Sequence
 
-from cluster.membership.disk_shares import LEAVING_HOLDER, NEGLIGIBLE, DiskShares
+from cluster.membership.disk_shares import LEAVING_PSEUDO_NODE, NEGLIGIBLE_FRACTION, DiskShares
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
 
 Voters = tuple[int, ...]
-Crowding = Callable[[Roster, Collection[int]], tuple[int, int]]
+CountColocatedPairs = Callable[[Roster, Collection[int]], tuple[int, int]]
 
 
 def find_spillover_shards(
-    roster: Roster, usage: Usage, able: Collection[int], crowding: Crowding
+    roster: Roster, usage: Usage, able: Collection[int], crowding: CountColocatedPairs
 ) -> dict[int, Voters]:
     """The voters that each spillover shard should have, by shard. `able`: the members that could take a vote now."""
     shares, spillover = DiskShares(roster, usage), dict[int, Voters]()
     shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid}
-    able = sorted(set(able) - usage.backing_off, key=lambda node: (shares.fill_of([node]), node))
+    able = sorted(set(able) - usage.recently_low_members, key=lambda node: (shares.fill_of([node]), node))
     for name in sorted(shares.overfull()):
         source = shards[max([g for g in shards if name in shares.holders(shards[g])], key=usage.size_of)]
         best = _best_voters(roster, shares, source, able, crowding)
@@ -41,7 +41,7 @@ def find_spillover_shards(
             if shares.fill_of(voters) <= shares.fill_of(best) + tolerance / 2
             if crowding(roster, voters) <= crowding(roster, best)
         ]
-        bytes_max = NEGLIGIBLE * min(map(shares.tolerance, shares.holders(best)))
+        bytes_max = NEGLIGIBLE_FRACTION * min(map(shares.tolerance, shares.holders(best)))
         empty = [
             gid for gid in shards if gid not in spillover and usage.stored.get(gid, bytes_max) < bytes_max
         ]
@@ -55,17 +55,19 @@ def find_spillover_shards(
 
 
 def _best_voters(
-    roster: Roster, shares: DiskShares, voters: Voters, able: Sequence[int], crowding: Crowding
+    roster: Roster, shares: DiskShares, voters: Voters, able: Sequence[int], crowding: CountColocatedPairs
 ) -> Voters:
     """With the emptiest members in place of the overfull ones, or during a drain only of those that leave."""
     relieved = (
-        {LEAVING_HOLDER} if LEAVING_HOLDER in shares.holders(voters) else shares.overfull() - {LEAVING_HOLDER}
+        {LEAVING_PSEUDO_NODE}
+        if LEAVING_PSEUDO_NODE in shares.holders(voters)
+        else shares.overfull() - {LEAVING_PSEUDO_NODE}
     )
     for old in sorted(voters, key=lambda node: -shares.fill_of([node])):
         for new in able if shares.holders([old]) <= relieved else ():
             changed = tuple(sorted([new if node == old else node for node in voters]))
-            is_apart = len(roster.nodes_of(changed)) == len(changed)
-            is_emptier = LEAVING_HOLDER in relieved or shares.fill_of([new]) < shares.mean_fill
+            is_apart = len(roster.node_names_of(changed)) == len(changed)
+            is_emptier = LEAVING_PSEUDO_NODE in relieved or shares.fill_of([new]) < shares.mean_fill
             if is_emptier and is_apart and crowding(roster, changed) <= crowding(roster, voters):
                 voters = changed
                 break

@@ -16,7 +16,7 @@ from operator import sub
 
 from cluster.backoff import Backoff
 from cluster.cluster_time import TICK_MS
-from cluster.membership.failure_detector import CONTACTS_PER_GRACE
+from cluster.membership.failure_detector import CONTACT_TIMEOUT_DIVISOR
 from cluster.replication.envelope import Health
 from cluster.timeouts import SESSION_GRACE_MS_MIN
 
@@ -24,7 +24,7 @@ LATE_MS = 500
 """A write or a pause that takes so long is late."""
 PAUSE_MS_MAX = 2 * LATE_MS
 """If turns and ticks are further apart, this process was paused. Then the silence of others proves nothing."""
-assert SESSION_GRACE_MS_MIN // CONTACTS_PER_GRACE + PAUSE_MS_MAX <= SESSION_GRACE_MS_MIN, (
+assert SESSION_GRACE_MS_MIN // CONTACT_TIMEOUT_DIVISOR + PAUSE_MS_MAX <= SESSION_GRACE_MS_MIN, (
     "even after an unnoticed pause, a lease lapses before a leader ends the node's sessions"
 )
 OUTLIER_FACTOR = 4
@@ -36,18 +36,18 @@ RECOVERY_MS = 5_000
 RECOVERY_MS_MAX = 16 * RECOVERY_MS
 """A state that comes back within this time lasts twice as long as before, up to this. Otherwise a node that is slow
 only under load would get its load back, and lose it again, every few seconds."""
-PROBE_MS = 500
+DISK_PROBE_MS = 500
 """While a disk is in doubt, an idle node writes so often."""
-BUSY_SHARE = 4
+BUSY_CPU_DIVISOR = 4
 """A process that has the processor for one part in so many of the time is busy, not starved."""
 SATURATED_CPU_SHARE = 0.8
 """A process that uses or awaits the processor for this share of the time is the cause of its own backlog."""
 SMOOTHING_MS = 1_000
 LOADED_CPU_SHARE = 0.5
 """A process that wants the processor for this share of the time shows how much of it it can get."""
-SHARE_MS = 30_000
+CPU_SHARE_TTL_MS = 30_000
 """That is remembered for so long. A node with a small share is quick only until it gets the clients of another."""
-PASS_MS = 100
+LOOP_PASS_CPU_MS = 100
 """The processor time of one pass of the event loop under load."""
 
 
@@ -96,7 +96,7 @@ class _Peak:
         self.ms = peaks[0][1] if peaks else 0
 
 
-class _Delay:
+class _DelayMonitor:
     """One kind of delay, and the states that follow from it. `cause` names it in reports."""
 
     def __init__(self, cause: Health, grace_ms: int) -> None:
@@ -141,9 +141,9 @@ class StallDetector:
         processor_ms: the processor time that this process has used, and that it has waited for.
 
     Attributes:
-        waiting_ms: for how long a write has been in flight, without the pauses of this process.
+        write_wait_ms: for how long a write has been in flight, without the pauses of this process.
         ticked_ms: the time of the last tick. Set it in place of a `tick` that is punctual and has nothing to time.
-        timed_turn: the one whose write is being timed; 0: none.
+        timed_write_turn: the one whose write is being timed; 0: none.
         write_peak, pause_peak: for the reports. A pause counts there even if the process was busy in it.
         processor_share: the part of a core that the process has lately got when it wanted one.
     """
@@ -155,19 +155,19 @@ class StallDetector:
         usual_ms: Callable[[], int | None],
         processor_ms: Callable[[], tuple[int, int]],
     ) -> None:
-        self._usual_ms = usual_ms
+        self._majority_delay_ms = usual_ms
         self._processor_ms = processor_ms
-        self.disk = _Delay(Health.SLOW_DISK, grace_ms)
-        self.loop = _Delay(Health.STARVED, grace_ms)
+        self.disk = _DelayMonitor(Health.SLOW_DISK, grace_ms)
+        self.loop = _DelayMonitor(Health.STARVED, grace_ms)
         self.write_peak, self.pause_peak = _Peak(), _Peak()
         self.processor_share = 1.0
-        self._loaded_ms = 0  # when that was measured
+        self._share_measured_ms = 0  # when that was measured
         self.health = Health(0)
-        self.waiting_ms = self.ticked_ms = 0
-        self.timed_turn = 0
-        self._durable = 0
-        self._took_ms = 0  # of the last write
-        self._idle_ms = self._behind_ms = 0
+        self.write_wait_ms = self.ticked_ms = 0
+        self.timed_write_turn = 0
+        self._durable_turn = 0
+        self._last_write_took_ms = 0  # of the last write
+        self._disk_idle_ms = self._behind_ms = 0
         self._last_tick_times: tuple[int, int, int] | None = None  # the time, and `processor_ms` then
         self._cpu_used_share = self._cpu_wait_share = 0.0  # as shares of the recent time
 
@@ -183,13 +183,17 @@ class StallDetector:
         rested_ms, self.ticked_ms = max(0, self.ticked_ms - before[0]), now_ms
         self._behind_ms = self._behind_ms + step_ms if is_behind else 0
         # Such work counts only as far as a lack of processor time explains it. Any node would be behind with the rest.
-        backlog_ms = max(backlog_ms, min(self._behind_ms, 2 * self.expected_ms))
+        backlog_ms = max(backlog_ms, min(self._behind_ms, 2 * self.expected_cpu_wait_ms))
         self._time_loop(step_ms, rested_ms, used_ms=used_ms, waited_ms=waited_ms, backlog_ms=backlog_ms)
         # During a pause, the end of a write goes unnoticed. That is not the fault of the disk.
         step_ms = rested_ms + min(step_ms - rested_ms, 2 * TICK_MS)
         self._time_write(step_ms, written=written, durable=durable)
-        self.disk.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms, usual_ms=self._usual_ms)
-        self.write_peak.observe(max(self.waiting_ms, self._took_ms), step_ms=step_ms)
+        self.disk.observe(
+            max(self.write_wait_ms, self._last_write_took_ms),
+            step_ms=step_ms,
+            usual_ms=self._majority_delay_ms,
+        )
+        self.write_peak.observe(max(self.write_wait_ms, self._last_write_took_ms), step_ms=step_ms)
         if self.health or self.is_in_doubt:
             self.health = self.disk.health | self.loop.health
 
@@ -202,9 +206,9 @@ class StallDetector:
         return self._cpu_used_share + self._cpu_wait_share >= SATURATED_CPU_SHARE
 
     @property
-    def expected_ms(self) -> int:
+    def expected_cpu_wait_ms(self) -> int:
         """How long a pass under load waits for the processor."""
-        return round(PASS_MS / self.processor_share) - PASS_MS
+        return round(LOOP_PASS_CPU_MS / self.processor_share) - LOOP_PASS_CPU_MS
 
     def _time_loop(
         self, step_ms: int, rested_ms: int, *, used_ms: int, waited_ms: int, backlog_ms: int
@@ -214,36 +218,38 @@ class StallDetector:
         self._cpu_used_share += (used_ms - self._cpu_used_share * step_ms) / span_ms
         self._cpu_wait_share += (waited_ms - self._cpu_wait_share * step_ms) / span_ms
         gap_ms = step_ms - rested_ms
-        pause_ms = 0 if used_ms * BUSY_SHARE >= gap_ms else gap_ms - TICK_MS
+        pause_ms = 0 if used_ms * BUSY_CPU_DIVISOR >= gap_ms else gap_ms - TICK_MS
         delay_ms = max(pause_ms, backlog_ms if self.is_saturated else 0)
-        self._measure_share()
-        self.pause_peak.observe(max(delay_ms, gap_ms - TICK_MS, self.expected_ms), step_ms=step_ms)
+        self._measure_cpu_share()
+        self.pause_peak.observe(max(delay_ms, gap_ms - TICK_MS, self.expected_cpu_wait_ms), step_ms=step_ms)
         # The load of a busy node would overwhelm the next one, too.
-        may_yield = pause_ms >= LATE_MS or self._cpu_used_share * BUSY_SHARE < 1
-        self.loop.observe(delay_ms, step_ms=step_ms, usual_ms=self._usual_ms if may_yield else lambda: None)
+        may_yield = pause_ms >= LATE_MS or self._cpu_used_share * BUSY_CPU_DIVISOR < 1
+        self.loop.observe(
+            delay_ms, step_ms=step_ms, usual_ms=self._majority_delay_ms if may_yield else lambda: None
+        )
 
-    def _measure_share(self) -> None:
+    def _measure_cpu_share(self) -> None:
         if self._cpu_used_share + self._cpu_wait_share >= LOADED_CPU_SHARE:
             self.processor_share = max(
                 self._cpu_used_share / (self._cpu_used_share + self._cpu_wait_share), 0.01
             )
-            self._loaded_ms = self.ticked_ms
-        elif self.ticked_ms - self._loaded_ms > SHARE_MS:
+            self._share_measured_ms = self.ticked_ms
+        elif self.ticked_ms - self._share_measured_ms > CPU_SHARE_TTL_MS:
             self.processor_share = 1.0
 
     def _time_write(self, step_ms: int, *, written: int, durable: int) -> None:
-        if self.timed_turn > durable:
-            self.waiting_ms += step_ms
+        if self.timed_write_turn > durable:
+            self.write_wait_ms += step_ms
         else:
-            if durable > self._durable:
-                self._took_ms = self.waiting_ms
-            self.timed_turn, self.waiting_ms = written if written > durable else 0, 0
-        self._idle_ms = self._idle_ms + step_ms if written <= durable == self._durable else 0
-        self._durable = durable
+            if durable > self._durable_turn:
+                self._last_write_took_ms = self.write_wait_ms
+            self.timed_write_turn, self.write_wait_ms = written if written > durable else 0, 0
+        self._disk_idle_ms = self._disk_idle_ms + step_ms if written <= durable == self._durable_turn else 0
+        self._durable_turn = durable
 
-    def wants_probe(self, *, is_compared: bool) -> bool:
+    def wants_probe_write(self, *, is_compared: bool) -> bool:
         """Whether to write although there is nothing to store: only a write shows how a disk is.
 
         `is_compared`: the disk of a peer is late, and that peer needs to know whether this one is better.
         """
-        return self._idle_ms >= PROBE_MS and (is_compared or self.disk.is_in_doubt)
+        return self._disk_idle_ms >= DISK_PROBE_MS and (is_compared or self.disk.is_in_doubt)

@@ -29,9 +29,9 @@ CANDIDATES_MAX = 6
 """Shards for which a partner is sought, for each swap. This bounds the time of a search."""
 SWAPS_MAX = 4
 """At a time."""
-DELAY_MS = 30_000
-DELAY_BYTES_PER_S = 32 << 20
-"""An imbalance must last for `DELAY_MS`, and a second more for each so many bytes that its swaps would copy."""
+IMBALANCE_MS_MIN = 30_000
+ASSUMED_COPY_BYTES_PER_S = 32 << 20
+"""An imbalance must last for `IMBALANCE_MS_MIN`, and a second more for each so many bytes that its swaps would copy."""
 
 Holder = TypeVar("Holder")
 Swap = dict[int, Placement]
@@ -42,7 +42,7 @@ class Swapper:
     """The hysteresis in time: a burst, or a backlog that soon goes, moves nothing."""
 
     def __init__(self) -> None:
-        self._since_ms: int | None = None  # from when on each check has found a swap
+        self._imbalanced_since_ms: int | None = None  # from when on each check has found a swap
 
     def check(self, roster: Roster, usage: Usage, now_ms: int) -> Roster:
         """The roster with the swaps that are due. The cluster must be as the roster wants it."""
@@ -50,20 +50,23 @@ class Swapper:
         if swapped == roster:
             self.reset()
             return roster
-        self._since_ms = now_ms if self._since_ms is None else self._since_ms
+        self._imbalanced_since_ms = now_ms if self._imbalanced_since_ms is None else self._imbalanced_since_ms
         copied_bytes = sum(
             [
                 usage.stored.get(gid, 0) * len({*new.voters} - {*old.voters})
                 for gid, (old, new) in enumerate(zip(roster.placements, swapped.placements, strict=True))
             ]
         )
-        if now_ms - self._since_ms < DELAY_MS + 1000 * copied_bytes // DELAY_BYTES_PER_S:
+        if (
+            now_ms - self._imbalanced_since_ms
+            < IMBALANCE_MS_MIN + 1000 * copied_bytes // ASSUMED_COPY_BYTES_PER_S
+        ):
             return roster
         self.reset()
         return swapped
 
     def reset(self) -> None:
-        self._since_ms = None
+        self._imbalanced_since_ms = None
 
 
 def swap(roster: Roster, usage: Usage) -> Roster:
@@ -78,7 +81,7 @@ def swap(roster: Roster, usage: Usage) -> Roster:
     market = _SwapSearch(roster, usage)
     for _ in range(SWAPS_MAX):
         candidates = market.candidates()
-        best = market.best(market.leader_swaps(candidates)) or market.best(market.place_swaps(candidates))
+        best = market.best(market.leader_swaps(candidates)) or market.best(market.placement_swaps(candidates))
         if best is None:
             break
         market.carry_out(best)
@@ -156,11 +159,13 @@ class _Resource(Generic[Holder]):
 class _SwapSearch:
     def __init__(self, roster: Roster, usage: Usage) -> None:
         self.placements = {gid: placement for gid, placement in enumerate(roster.placements) if gid}
-        self._room = DiskHeadroom(roster, usage, {gid: each.voters for gid, each in self.placements.items()})
+        self._disk_headroom = DiskHeadroom(
+            roster, usage, {gid: each.voters for gid, each in self.placements.items()}
+        )
         self._shares = DiskShares(roster, usage)
-        self._resources = (self._load(roster, usage), self._disk(roster, usage))
+        self._resources = (self._load_resource(roster, usage), self._disk(roster, usage))
 
-    def _load(self, roster: Roster, usage: Usage) -> _Resource[int]:
+    def _load_resource(self, roster: Roster, usage: Usage) -> _Resource[int]:
         def shares(placement: Placement) -> dict[int, int]:
             return dict.fromkeys(placement.voters, 1) | {placement.leader: LEADER_WEIGHT}
 
@@ -174,7 +179,7 @@ class _SwapSearch:
         def shares(placement: Placement) -> dict[str, int]:
             return {roster.members[node].profile.node_name: 1 for node in placement.voters}
 
-        capacities = {name: max(capacity, 1) for name, capacity in self._room.capacity.items()}
+        capacities = {name: max(capacity, 1) for name, capacity in self._disk_headroom.capacity.items()}
         mean = sum(capacities.values()) / len(capacities)
         sizes = {gid: usage.size_of(gid) for gid in self.placements}
         total = sum([sizes[gid] * len(each.voters) for gid, each in self.placements.items()])
@@ -205,7 +210,7 @@ class _SwapSearch:
                         other: theirs._replace(leader=ours.leader),
                     }
 
-    def place_swaps(self, candidates: list[int]) -> Iterator[Swap]:
+    def placement_swaps(self, candidates: list[int]) -> Iterator[Swap]:
         for gid in candidates:
             ours = self.placements[gid]
             for other, theirs in self.placements.items():
@@ -226,10 +231,10 @@ class _SwapSearch:
         """Two processes of one node may each get a replica, so the first one counts against the second."""
         incoming, fits = self._new_replicas(offer), self._shares.tolerates(self._resources[1].changes(offer))
         for gid, node in incoming:
-            fits = fits and self._room.fits(gid, node)
-            self._room.reserve(gid, node)
+            fits = fits and self._disk_headroom.fits(gid, node)
+            self._disk_headroom.reserve(gid, node)
         for gid, node in incoming:
-            self._room.release(gid, node)
+            self._disk_headroom.release(gid, node)
         return fits
 
     def carry_out(self, offer: Swap) -> None:
@@ -237,7 +242,7 @@ class _SwapSearch:
         for resource in self._resources:
             resource.carry_out(offer)
         for gid, node in self._new_replicas(offer):
-            self._room.reserve(gid, node)
+            self._disk_headroom.reserve(gid, node)
         self.placements.update(offer)
 
     def _new_replicas(self, offer: Swap) -> list[tuple[int, int]]:

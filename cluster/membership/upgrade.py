@@ -9,7 +9,7 @@ from operator import attrgetter
 
 from cluster.membership.peer import Peer
 from cluster.replication.group import Group
-from cluster.replication.version import is_dropped
+from cluster.replication.version import is_retired_dev_version
 from cluster.types import METADATA_GROUP
 
 _version_of = attrgetter("machine.version")
@@ -18,7 +18,7 @@ _version_of = attrgetter("machine.version")
 class Upgrade:
     def __init__(self, newest: int, groups: Mapping[int, Group], peers: Mapping[int, Peer]) -> None:
         """`newest` is the newest version that this program knows."""
-        self._newest = newest
+        self._newest_version = newest
         self._groups = groups
         self._peers = peers
         self._proposed_versions: dict[int, tuple[int, int]] = {}  # group -> version, own term
@@ -30,14 +30,14 @@ class Upgrade:
 
     def tick(self) -> None:
         """As a leader, bring each group to the newest version that every node knows."""
-        if min(map(_version_of, self._groups.values())) >= self._newest:
+        if min(map(_version_of, self._groups.values())) >= self._newest_version:
             return
-        common = self._newest
+        common = self._newest_version
         for peer in self._peers.values():
             common = min(common, peer.version if peer.up else 0)
         # A new shard need not wait for a node that is down.
         common = max(common, self._groups[METADATA_GROUP].version)
-        if is_dropped(common, self._newest):
+        if is_retired_dev_version(common, self._newest_version):
             return  # a peer runs an unreleased build, and this node could not follow its version
         for group in self._groups.values():
             if group.machine.version < common and group.leads:

@@ -11,7 +11,7 @@ from cluster.roster import Roster
 
 SPARE_SHARE = 0.2
 """A move that could wait leaves this share of a node's space free."""
-SMALL_BYTES_MAX = 64 << 20
+SMALL_SHARD_BYTES_MAX = 64 << 20
 """A shard up to this size is cheap to copy."""
 
 
@@ -36,7 +36,7 @@ class Usage:
         stored: by shard: the bytes of one replica.
         free: by member: the bytes that it can store before its disk alarm.
         evacuating: the members that should give up their votes, because they are low on disk (low_disks.py).
-        backing_off: the members that are low on disk, or were lately. They get no replica that could wait.
+        recently_low_members: the members that are low on disk, or were lately. They get no replica that could wait.
         moved_ms: by shard: when a queue has last moved to or from it. Its load is smoothed only from then on.
         disks: by member. This and the next two are reported only if there are more nodes than replicas.
         live: like `stored`, without the bytes that are about to be freed.
@@ -49,7 +49,7 @@ class Usage:
     stored: dict[int, int] = field(default_factory=dict)
     free: dict[int, int] = field(default_factory=dict)
     evacuating: frozenset[int] = frozenset()
-    backing_off: frozenset[int] = frozenset()
+    recently_low_members: frozenset[int] = frozenset()
     moved_ms: dict[int, int] = field(default_factory=dict)
     disks: dict[int, Disk] = field(default_factory=dict)
     live: dict[int, int] = field(default_factory=dict)
@@ -73,8 +73,8 @@ class DiskHeadroom:
 
     def __init__(self, roster: Roster, usage: Usage, voting: Mapping[int, Collection[int]]) -> None:
         self._stored_bytes = usage.stored
-        self._backing_off = usage.backing_off
-        self._voting = voting
+        self._recently_low_members = usage.recently_low_members
+        self._actual_voters = voting
         self._node_of = {n: each.profile.node_name for n, each in roster.members.items() if n in usage.free}
         self._free_bytes: dict[str, int] = {}
         for node, name in self._node_of.items():
@@ -90,38 +90,38 @@ class DiskHeadroom:
 
     def fits(self, gid: int, node: int, *, is_needed: bool = False) -> bool:
         """Whether a member can take a replica. `is_needed`: otherwise the shard lacks one, or a drain waits."""
-        if node in self._backing_off and not is_needed:
+        if node in self._recently_low_members and not is_needed:
             return False
-        if not (size_bytes := self._to_copy(gid, node)):
+        if not (size_bytes := self._bytes_to_copy(gid, node)):
             return True
         name = self._node_of[node]
         return size_bytes <= self._free_bytes[name] - (0 if is_needed else SPARE_SHARE * self.capacity[name])
 
     def members_without_room(self, gid: int, *, is_needed: bool = False) -> frozenset[int]:
         """The members on which a replica does not fit."""
-        members = {*self._backing_off, *(self._node_of if self._stored_bytes.get(gid) else ())}
+        members = {*self._recently_low_members, *(self._node_of if self._stored_bytes.get(gid) else ())}
         return frozenset([node for node in members if not self.fits(gid, node, is_needed=is_needed)])
 
-    def is_cheap(self, gid: int) -> bool:
+    def is_cheap_to_copy(self, gid: int) -> bool:
         """Whether a shard is known to be small, and fits everywhere."""
         return (
             gid in self._stored_bytes
-            and self._stored_bytes[gid] <= SMALL_BYTES_MAX
+            and self._stored_bytes[gid] <= SMALL_SHARD_BYTES_MAX
             and not self.members_without_room(gid)
         )
 
     def reserve(self, gid: int, node: int) -> None:
-        if size_bytes := self._to_copy(gid, node):
+        if size_bytes := self._bytes_to_copy(gid, node):
             self._free_bytes[self._node_of[node]] -= size_bytes
 
     def release(self, gid: int, node: int) -> None:
         """Undo `reserve`. The space of a replica that exists is free only after its move."""
-        if size_bytes := self._to_copy(gid, node):
+        if size_bytes := self._bytes_to_copy(gid, node):
             self._free_bytes[self._node_of[node]] += size_bytes
 
-    def _to_copy(self, gid: int, node: int) -> int:
+    def _bytes_to_copy(self, gid: int, node: int) -> int:
         return (
             self._stored_bytes.get(gid, 0)
-            if node in self._node_of and node not in self._voting.get(gid, ())
+            if node in self._node_of and node not in self._actual_voters.get(gid, ())
             else 0
         )

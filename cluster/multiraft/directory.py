@@ -6,7 +6,7 @@ from cluster.multiraft.replica_set import ReplicaSet
 from cluster.multiraft.transients import Transients
 from cluster.repair.entry_repair import EntryRepair
 from cluster.replication.version import RELEASE_0_4
-from cluster.types import METADATA_GROUP, Entry, owner_of
+from cluster.types import METADATA_GROUP, Entry, transient_owner_of
 
 
 class GroupDirectory(dict[int, AnyGroup]):
@@ -24,7 +24,7 @@ class GroupDirectory(dict[int, AnyGroup]):
 
     def __missing__(self, group: int) -> AnyGroup:
         """The metadata may still have exclusive queues of a removed node. A proxy to that node reports them as lost."""
-        if not owner_of(group):
+        if not transient_owner_of(group):
             raise KeyError(group)
         return self.setdefault(group, self._proxy(group))
 

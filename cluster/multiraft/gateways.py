@@ -8,7 +8,7 @@ from cluster.replication.envelope import RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
-from cluster.replication.relay import RelayInterface
+from cluster.replication.relay import EffectCodec
 from cluster.replication.take_over import SERVING
 from cluster.replication.turn import GroupOutput
 
@@ -22,7 +22,7 @@ class Gateways:
     def __init__(
         self,
         replicas: ReplicaSet,
-        frames: RelayInterface,
+        frames: EffectCodec,
         clock: Clock,
         *,
         messenger: Messenger,
@@ -31,11 +31,11 @@ class Gateways:
     ) -> None:
         self._replicas = replicas
         self._gateways = replicas.gateways
-        self._frames = frames
+        self._frame_codec = frames
         self._clock = clock
         self._messenger = messenger
         self._dispatch = dispatch
-        self._delete = delete
+        self._delete_replica = delete
         # By group: the sender and its status.
         self.postponed_statuses: dict[int, tuple[int, RelayStatus]] = {}
         messenger.on(RelayStatus, self._receive_status)
@@ -68,9 +68,9 @@ class Gateways:
             self.postponed_statuses[group.id] = (node, status)
             group.touch()
         else:
-            self._follow_status(node, status)
+            self._apply_status(node, status)
 
-    def follow_postponed(self) -> None:
+    def apply_postponed_statuses(self) -> None:
         """Call this between two turns."""
         postponed, self.postponed_statuses = self.postponed_statuses, {}
         for node, status in postponed.values():
@@ -78,12 +78,12 @@ class Gateways:
             if group is not None and group.id in self._replicas.touched and group.is_applying:
                 self.postponed_statuses[group.id] = (node, status)
             else:
-                self._follow_status(node, status)
+                self._apply_status(node, status)
 
-    def _follow_status(self, node: int, status: RelayStatus) -> None:
+    def _apply_status(self, node: int, status: RelayStatus) -> None:
         group = self._replicas.groups.get(status.group)
         if group is not None and self._replicas.is_surplus(group, status):
-            self._delete(group)
+            self._delete_replica(group)
         if (gateway := self._gateways.get(status.group)) is not None:
             output = GroupOutput()
             gateway.receive_status(node, status, self._clock.now_ms, output)
@@ -94,7 +94,7 @@ class Gateways:
             self._messenger.send(node, RelayRequest(frame.group, 0, 0))
             return
         output = GroupOutput()
-        gateway.receive_frame(frame, self._frames.unpack, self._clock.now_ms, output)
+        gateway.receive_frame(frame, self._frame_codec.unpack, self._clock.now_ms, output)
         self._carry_out(gateway, output)
 
     def _carry_out(self, gateway: Gateway, output: GroupOutput) -> None:

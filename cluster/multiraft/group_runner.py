@@ -15,26 +15,26 @@ from cluster.raft.rpc import HeartbeatReply, RaftMessage
 from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replication.envelope import Expect, Health
-from cluster.replication.group import IDLE_TICKS, Group, Handle
+from cluster.replication.group import IDLE_CHECK_TICKS, Group, Handle
 from cluster.replication.relay import Relay
 from cluster.replication.turn import GroupOutput
 from cluster.timeouts import RESEND_MS
 
-STATUS_REPORTS = 4
+STATUS_TIMEOUT_PERIODS = 4
 """A gateway knows no leader if it has had no status for so many periods of the health reports."""
-# A group rounds `outbox_ticks` down to whole `IDLE_TICKS`.
-assert IDLE_TICKS * TICK_MS <= RESEND_MS, "a gateway that is silent within its grace finds its effects"
+# A group rounds `outbox_retention_ticks` down to whole `IDLE_CHECK_TICKS`.
+assert IDLE_CHECK_TICKS * TICK_MS <= RESEND_MS, "a gateway that is silent within its grace finds its effects"
 
 
-def outbox_ticks(grace_ms: int) -> int:
+def outbox_retention_ticks(grace_ms: int) -> int:
     """How long a leader keeps effects for a gateway. One that is silent for longer is taken for dead."""
     return (grace_ms + RESEND_MS) // TICK_MS
 
 
 class GroupRunner:
     """Attributes:
-    uncommitted: the groups that this node leads, and that wait for a majority.
-    touched_next: the groups that take part in the next turn, not in this one.
+    groups_awaiting_commit: the groups that this node leads, and that wait for a majority.
+    next_turn_groups: the groups that take part in the next turn, not in this one.
     """
 
     def __init__(
@@ -49,8 +49,8 @@ class GroupRunner:
         consistency_check: ConsistencyCheck,
         senders: SnapshotSenders,
     ) -> None:
-        self.uncommitted: dict[int, None] = {}
-        self.touched_next: dict[int, Group] = {}
+        self.groups_awaiting_commit: dict[int, None] = {}
+        self.next_turn_groups: dict[int, Group] = {}
         self._replicas = replicas
         self._peers = peers
         self._clock = clock
@@ -58,7 +58,7 @@ class GroupRunner:
         self._health = health
         self._relay = relay
         self._consistency_check = consistency_check
-        self._senders = senders
+        self._snapshot_senders = senders
 
     # -- inputs ----------------------------------------------------------------------------------------
 
@@ -76,7 +76,7 @@ class GroupRunner:
 
     def tick_gateways(self) -> None:
         for gateway in self._replicas.gateways.values():
-            gateway.tick(self._clock.now_ms, STATUS_REPORTS * self._health.detector.report_ms)
+            gateway.tick(self._clock.now_ms, STATUS_TIMEOUT_PERIODS * self._health.detector.report_period_ms)
             if gateway.pipeline.pending and gateway.leader:
                 self._resend_overdue(gateway, gateway.leader)
 
@@ -87,9 +87,9 @@ class GroupRunner:
         oldest = pipeline.pending[0].seq
         # Its Expect may be lost; a leader that is not ready ignores the batches.
         pipeline.leader = leader
-        if pipeline.checked_seq == oldest:
+        if pipeline.oldest_seq_at_check == oldest:
             self._resend(handle)
-        pipeline.checked_seq = oldest
+        pipeline.oldest_seq_at_check = oldest
         pipeline.resent_at_ms = now_ms
 
     def _resend(self, handle: Handle) -> None:
@@ -105,7 +105,7 @@ class GroupRunner:
     def peer_up(self, node: int) -> None:
         for group in self._replicas.groups.values():
             if group.leads:
-                self._open.envelope(node).expects.append(group.intake.expect_of(node))
+                self._open.envelope(node).expects.append(group.intake.next_batch_request(node))
         # The leader's link to this node may have been up first, and its request has found no way back.
         for handle in self._replicas.handles.values():
             if handle.pipeline.pending and handle.pipeline.leader == node:
@@ -117,16 +117,16 @@ class GroupRunner:
             group.touch()
 
     def broadcast_if_stalled(self) -> None:
-        for gid in list(self.uncommitted):
+        for gid in list(self.groups_awaiting_commit):
             group = self._replicas.groups[gid]
             if not group.raft.broadcast_if_stalled():
-                del self.uncommitted[gid]
+                del self.groups_awaiting_commit[gid]
             elif group.raft.has_ready():
                 group.touch()
 
     def drop_group(self, gid: int) -> None:
-        self.touched_next.pop(gid, None)
-        self.uncommitted.pop(gid, None)
+        self.next_turn_groups.pop(gid, None)
+        self.groups_awaiting_commit.pop(gid, None)
 
     # -- a turn ----------------------------------------------------------------------------------------
 
@@ -149,9 +149,9 @@ class GroupRunner:
                 group.collect(number, now_ms, output)
                 self.dispatch(group, output)
                 if raft.is_leader and raft.log.commit < raft.log.last_index:
-                    self.uncommitted[group.id] = None
-                elif group.id in self.uncommitted:
-                    del self.uncommitted[group.id]
+                    self.groups_awaiting_commit[group.id] = None
+                elif group.id in self.groups_awaiting_commit:
+                    del self.groups_awaiting_commit[group.id]
 
     def finish_durable(self) -> None:
         """Finish what waited for a turn that is durable now. What waits for no write is finished at once."""
@@ -182,8 +182,8 @@ class GroupRunner:
             self._open.write(group, output)
         if output.messages:
             self.send(group, output.messages)
-        if output.has_taken_over:
-            self._replicas.on_take_over(group)
+        if output.has_replaced_gateway:
+            self._replicas.on_replica_caught_up(group)
         for node, expect in output.expects:
             if node == group.node:
                 self.receive_expect(group, node, expect)
@@ -191,14 +191,14 @@ class GroupRunner:
                 self._open.envelope(node).expects.append(expect)
         if output.batches or output.effects or output.passed or output.reset:
             self.dispatch_batches(group.id, output)
-        if group.raft.is_leader and (group.outboxes.fresh or group.has_new_status) and group.leads:
+        if group.raft.is_leader and (group.outboxes.fresh or group.is_relay_status_due) and group.leads:
             self._relay.publish(group)
         for report in output.checksums:
             self._consistency_check.applied(group, report)
         if output.goes_on:
-            self.touched_next[group.id] = group
+            self.next_turn_groups[group.id] = group
         for peer in output.snapshots_wanted:
-            self._senders.offer(group, peer)
+            self._snapshot_senders.offer(group, peer)
 
     def _dispatch_any(self, handle: Handle, output: GroupOutput) -> None:
         if isinstance(handle, Group):
@@ -217,17 +217,19 @@ class GroupRunner:
         if output.passed:
             turn.passed += self._health.leases.renew(gid, output.passed)
         if output.reset:
-            turn.resets.append(gid)
+            turn.reset_groups.append(gid)
             self._health.leases.revoke(gid)
 
     def send(self, group: Group, messages: list[RaftMessage]) -> None:
         for message in messages:
             if type(message) is not HeartbeatReply:
                 self._open.envelope(message.target).messages.append((group.id, message))
-            elif not (self._health.stalls.waiting_ms > PAUSE_MS_MAX and self._backs_off(group)):
+            elif not (
+                self._health.stalls.write_wait_ms > PAUSE_MS_MAX and self._withholds_heartbeat_reply(group)
+            ):
                 self._open.reply(group.id, message)
 
-    def _backs_off(self, group: Group) -> bool:
+    def _withholds_heartbeat_reply(self, group: Group) -> bool:
         """After each answer to a heartbeat, a leader sends again what still waits for this disk."""
         detector = self._health.detector
-        return Health.STALLED in detector.health and detector.can_spare(group.configuration.voters)
+        return Health.STALLED in detector.health and detector.can_spare_this_node(group.configuration.voters)

@@ -26,7 +26,7 @@ class HealthMonitor:
     pause_ms_max: if turns and ticks are further apart, call `resume`.
     healthy_until_ms: if nothing new arrives, `update` finds nothing new before this time. 0: something is amiss.
     report_due_ms: when the next health report is due.
-    late_ms: when a tick last came late.
+    last_late_tick_ms: when a tick last came late.
     has_news: `update` has run. Whoever follows the readiness and the shortages clears this.
     """
 
@@ -62,7 +62,7 @@ class HealthMonitor:
         self.shortage = Health(0)
         self.has_stalled = self._is_drained = False
         self.pause_ms_max = min(PAUSE_MS_MAX, detector.grace_ms // 2)
-        self.healthy_until_ms = self.report_due_ms = self.late_ms = 0
+        self.healthy_until_ms = self.report_due_ms = self.last_late_tick_ms = 0
         self.has_news = True
         self.clock = clock
         self._store = store
@@ -96,15 +96,15 @@ class HealthMonitor:
     def backlog_ms(self) -> int:
         return self.detector.backlog_ms(self.clock.now_ms)
 
-    def is_only_busy(self) -> bool:
+    def is_slow_from_load(self) -> bool:
         """Whether answers are late because of the load, and not because some group lacks its leader."""
         overload = self.overload
-        return overload.is_busy and (overload.slack_ms > 0 or self.leases.are_on_their_way())
+        return overload.is_busy and (overload.extra_grace_ms > 0 or self.leases.are_being_renewed())
 
     def resume(self, pause_ms: int) -> None:
         """This node stood still. That is no silence of the others, but they may have taken it for dead."""
         now_ms = self.clock.now_ms
-        if self.detector.peers and pause_ms > self.detector.grace_ms - 2 * self.detector.report_ms:
+        if self.detector.peers and pause_ms > self.detector.grace_ms - 2 * self.detector.report_period_ms:
             self.has_stalled = True
         self.availability.resume(now_ms)
         self.update()
@@ -122,9 +122,13 @@ class HealthMonitor:
         """Time this node's writes and pauses. Call this first in each tick."""
         stalls, detector, now_ms = self.stalls, self.detector, self.clock.now_ms
         if now_ms - stalls.ticked_ms > 2 * TICK_MS and stalls.ticked_ms:
-            self.healthy_until_ms, self.late_ms = 0, now_ms
+            self.healthy_until_ms, self.last_late_tick_ms = 0, now_ms
         written, durable = self._open.written, self._open.durable
-        if now_ms < self.healthy_until_ms and written <= durable and not (is_periodic or stalls.timed_turn):
+        if (
+            now_ms < self.healthy_until_ms
+            and written <= durable
+            and not (is_periodic or stalls.timed_write_turn)
+        ):
             stalls.ticked_ms = now_ms
             return
         stalls.tick(
@@ -141,18 +145,20 @@ class HealthMonitor:
             self.healthy_until_ms = 0
         if self.healthy_until_ms:
             return
-        if stalls.wants_probe(is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full):
+        if stalls.wants_probe_write(
+            is_compared=detector.longest_write_ms >= LATE_MS and not self._store.is_full
+        ):
             self._open.turn.writes.append(GroupWrite(METADATA_GROUP))
 
     def tick(self, *, is_pass: bool, are_reports_due: bool) -> None:
         """Call this after the groups have had their tick. A pass makes an `update` even if all is calm."""
         if are_reports_due:  # so that reports and beats stay in step
             for node in self.detector.peers:
-                self.detector.reset_reported(node)
+                self.detector.make_report_due(node)
         if is_pass or not (self.are_all_healthy() and self.leases.are_valid()):
             self.update()
         elif are_reports_due or self.clock.now_ms >= self.report_due_ms:
-            self._report()
+            self._send_due_reports()
 
     def update(self) -> None:
         """Update the contacts, the leases and the readiness, and send the health reports that are due."""
@@ -163,11 +169,11 @@ class HealthMonitor:
         self.metadata_lease.update()
         detector.health |= self._health()
         self.availability.update(now_ms)
-        self._report()
+        self._send_due_reports()
         self._transients.reroute(detector)
         self.has_news = True
 
-    def _report(self) -> None:
+    def _send_due_reports(self) -> None:
         detector = self.detector
         for node, report in detector.due_reports(self.clock.now_ms, self._open.turn.envelopes):
             self._messenger.send(node, self.metadata_lease.with_promise(node, report))

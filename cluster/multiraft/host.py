@@ -21,7 +21,7 @@ from cluster.membership.session_expiry import SessionExpiry
 from cluster.membership.upgrade import Upgrade
 from cluster.multiraft.directory import GroupDirectory
 from cluster.multiraft.gateways import Gateways
-from cluster.multiraft.group_runner import GroupRunner, outbox_ticks
+from cluster.multiraft.group_runner import GroupRunner, outbox_retention_ticks
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.multiraft.open_turn import OpenTurn
 from cluster.multiraft.quiescence import Quiescence
@@ -35,7 +35,7 @@ from cluster.repair.consistency_check import ConsistencyCheck
 from cluster.repair.entry_repair import EntryRepair
 from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
-from cluster.replication.checkpoint import Loaded
+from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.envelope import (
     Batch,
     Envelope,
@@ -47,7 +47,7 @@ from cluster.replication.gateway import Gateway
 from cluster.replication.group import Group, Handle
 from cluster.replication.messenger import Messenger
 from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, CommandPipeline
-from cluster.replication.relay import Relay, RelayInterface
+from cluster.replication.relay import EffectCodec, Relay
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientProxy
@@ -55,9 +55,9 @@ from cluster.replication.turn import GroupOutput, Turn
 from cluster.replication.version import FIRST
 from cluster.roster import Roster, State
 from cluster.timeouts import SESSION_GRACE_MS
-from cluster.types import METADATA_GROUP, owner_of, transient_group_of
+from cluster.types import METADATA_GROUP, transient_group_of, transient_owner_of
 
-TICK_TASKS = 500 // TICK_MS
+TASK_PERIOD_TICKS = 500 // TICK_MS
 """Ticks between two rounds of the host's background tasks."""
 
 
@@ -74,7 +74,7 @@ class HostOptions:
         copy_bytes_per_s_max: for all snapshots that this node sends, and for all that it receives. 0: no limit.
         version: the newest version that the state machines of this program know (cluster/replication/version.py).
         processor_ms: the processor time that this process has used, and that it has waited for.
-        work_ns: the clock by which a turn's budget is spent (cluster/replication/steps.py).
+        work_clock_ns: the clock by which a turn's budget is spent (cluster/replication/steps.py).
         loaded: by group, stored checkpoints that are loaded already. The host takes them out.
     """
 
@@ -89,8 +89,8 @@ class HostOptions:
     dead_node_ms: int = 600_000
     copy_bytes_per_s_max: int = 0
     processor_ms: Callable[[], tuple[int, int]] = lambda: (0, 0)
-    work_ns: Callable[[], int] = int
-    loaded: dict[int, Loaded] = field(default_factory=dict)
+    work_clock_ns: Callable[[], int] = int
+    loaded: dict[int, StagedCheckpoint] = field(default_factory=dict)
 
 
 class Host:
@@ -107,7 +107,7 @@ class Host:
         draw: Callable[[int, int], int],
         now_ms: int,
         *,
-        frames: RelayInterface,
+        frames: EffectCodec,
         on_handle: Callable[[Handle], None] = lambda _: None,
     ) -> None:
         """Args:
@@ -116,14 +116,14 @@ class Host:
         """
 
         def use(handle: Handle) -> None:
-            self._register(handle)
+            self._register_handle(handle)
             on_handle(handle)
 
         node, epoch = options.node, options.boot << EPOCH_SHIFT
         self.options, self.node, self._store = options, node, store
         self.clock = Clock(now_ms, len(options.roster.node_names))
         self.peers: dict[int, Peer] = {}  # the other members of the roster, ascending
-        self.budget = TurnBudget(options.work_ns)
+        self.budget = TurnBudget(options.work_clock_ns)
         self.open = OpenTurn(node, options.boot, self.peers, self.budget)
         self.messenger = Messenger(self.open.envelope, self.peers)
         self.messenger.on(HealthReport, self._receive_report)
@@ -131,22 +131,22 @@ class Host:
         self.transients = Transients(
             node, epoch, transient, self.clock, peers=self.peers, open_turn=self.open
         )
-        replicated = {gid: machine for gid, machine in machines.items() if not owner_of(gid)}
+        replicated = {gid: machine for gid, machine in machines.items() if not transient_owner_of(gid)}
         self.replicas = ReplicaSet(
             node, epoch, store, replicated, new_group=partial(self._new_group, draw), on_handle=use
         )
         self.groups, self.handles = self.replicas.groups, self.replicas.handles
         self.windows = SendWindows(self.groups, self.handles, self.transients.proxies)
-        self._open_repairs()
+        self._build_repair_parts()
         self.directory = GroupDirectory(self.replicas, self.transients, store, self.repair, self.clock)
         self.replicas.follow(options.roster)
-        self._open_runners(frames)
-        self._open_control_loops()
+        self._build_runners(frames)
+        self._build_control_loops()
         self._update_peers(options.roster)
         self._adopt_applied_roster()
         self.lease.update()
 
-    def _register(self, handle: Handle | TransientProxy) -> None:
+    def _register_handle(self, handle: Handle | TransientProxy) -> None:
         self.directory[handle.id] = handle
         handle.pipeline.admits = partial(self.windows.admits_batch, handle.id)
 
@@ -171,12 +171,12 @@ class Host:
             self.replicas.touched,
             gateway=gateway,
             newest=own.version,
-            outbox_ticks=outbox_ticks(own.silent_ms_max),
+            outbox_retention_ticks=outbox_retention_ticks(own.silent_ms_max),
             budget=self.budget,
             loaded=own.loaded.pop(pipeline.group, None),
         )
 
-    def _open_repairs(self) -> None:
+    def _build_repair_parts(self) -> None:
         """Whatever compares or copies entries or states outside of Raft."""
         groups, store, clock, messenger = self.groups, self._store, self.clock, self.messenger
         rate = self.options.copy_bytes_per_s_max
@@ -190,10 +190,10 @@ class Host:
             groups, store, clock, write=self.open.write, bytes_per_s_max=rate, messenger=messenger
         )
         self.consistency_check = ConsistencyCheck(
-            self.node, groups, self.peers, clock, messenger, unrecovered=self.replicas.unrecovered
+            self.node, groups, self.peers, clock, messenger, unrecovered=self.replicas.count_unrecovered
         )
 
-    def _open_runners(self, frames: RelayInterface) -> None:
+    def _build_runners(self, frames: EffectCodec) -> None:
         replicas, peers, clock, messenger = self.replicas, self.peers, self.clock, self.messenger
         self.relay = Relay(self.groups, peers, messenger, frames, self.directory.entry_nowait)
         self.health = HealthMonitor(
@@ -238,7 +238,7 @@ class Host:
             self.groups, self.transients.own, self.transients.proxies, self.options.version
         )
 
-    def _open_control_loops(self) -> None:
+    def _build_control_loops(self) -> None:
         options, groups, peers, detector = self.options, self.groups, self.peers, self.health.detector
         self.balancer = LeaderBalancer(self.node, groups, peers, detector)
         self.lease = self.health.metadata_lease
@@ -284,7 +284,7 @@ class Host:
             membership=self.membership,
             backups=self.backups,
             repair=self.repair,
-            periods=(self.quiescence.period_ticks, TICK_TASKS),
+            periods=(self.quiescence.period_ticks, TASK_PERIOD_TICKS),
         )
         self.is_resting = False
 
@@ -326,7 +326,7 @@ class Host:
                 self.peers[node] = Peer(
                     mark=self.options.marks.get(node, 0), heard_ms=now_ms, alive_ms=now_ms
                 )
-                self._register(self.transients.proxy(transient_group_of(node)))
+                self._register_handle(self.transients.proxy(transient_group_of(node)))
             self.peers[node].is_active = member.state is State.ACTIVE
         self.receivers.follow(roster)
         names = {node: member.profile.node_name for node, member in roster.members.items()}
@@ -348,8 +348,8 @@ class Host:
 
     def set_clock(self, now_ms: int) -> None:
         """Take the present time. A tick or a turn does so, too."""
-        if self.rest.idle_ticks:
-            self.rest.count_slept(now_ms)
+        if self.rest.ticks_to_sleep:
+            self.rest.add_slept_ticks(now_ms)
         pause_ms = now_ms - self.clock.now_ms
         # Even if no time has passed: the clocks that others have reported must count before this node can lead.
         self.clock.advance(now_ms if pause_ms > 0 else self.clock.now_ms)
@@ -363,37 +363,37 @@ class Host:
         self.set_clock(now_ms)
         health, rest = self.health, self.rest
         self.clock.ticks = ticks = self.clock.ticks + 1
-        is_beat_due, are_tasks_due = ticks % self.quiescence.period_ticks == 0, ticks % TICK_TASKS == 0
+        is_beat_due, are_tasks_due = ticks % self.quiescence.period_ticks == 0, ticks % TASK_PERIOD_TICKS == 0
         is_periodic = is_beat_due or are_tasks_due
         health.check_progress(is_periodic=is_periodic)
         rest.tick()
         self.is_resting = rest.is_on and not is_periodic and self.clock.now_ms < health.report_due_ms
         if not self.is_resting:
             self._tick_groups(is_beat_due=is_beat_due)
-            health.tick(is_pass=is_periodic and not rest.skips_passes, are_reports_due=are_tasks_due)
+            health.tick(is_pass=is_periodic and not rest.skips_group_passes, are_reports_due=are_tasks_due)
             self._tick_control_loops()
-            if are_tasks_due and not rest.skips_passes:
-                self._run_tasks()
+            if are_tasks_due and not rest.skips_group_passes:
+                self._run_periodic_tasks()
         self.transients.tick(now_ms)
 
     def _tick_groups(self, *, is_beat_due: bool) -> None:
-        if not self.rest.skips_passes:
+        if not self.rest.skips_group_passes:
             self._runner.tick()
         if self.replicas.gateways:
             self._runner.tick_gateways()
         if self.windows.waiting:
             self.windows.wake_next()
         if is_beat_due:
-            self.quiescence.beat(is_unchanged=self.rest.skips_passes)
+            self.quiescence.beat(is_unchanged=self.rest.skips_group_passes)
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
         if self.clock.ticks % self.options.heartbeat_ticks == 0:
-            self.open.send_replies()
+            self.open.send_deferred_replies()
 
     def _tick_control_loops(self) -> None:
         if self.invalidations.is_busy:
             self.invalidations.tick()
             self.rest.note_activity()
-        if not self.rest.skips_passes:
+        if not self.rest.skips_group_passes:
             self.repair.tick(self.membership.roster)
             if self.health.has_news or self.backups.is_busy:
                 is_low_on_disk = Health.LOW_ON_DISK in self.health.shortage
@@ -401,10 +401,10 @@ class Host:
             self.upgrade.tick()
         self.membership.tick(self.clock.now_ms)
 
-    def _run_tasks(self) -> None:
+    def _run_periodic_tasks(self) -> None:
         self._expire_sessions()
         self._check_own_boot(self.newest_boot(self.node))
-        self.balancer.yield_leaderships()
+        self.balancer.step_down_if_degraded()
         self.balancer.avoid_broken_links(self.clock.now_ms)
         self.balancer.rebalance(self.roster, self.clock.now_ms)
         self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.health.shortage)
@@ -413,9 +413,9 @@ class Host:
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """Make sure that no commit waits for a slow member. Returns whether to call this again in some milliseconds."""
         self.set_clock(now_ms)
-        if self._runner.uncommitted:
+        if self._runner.groups_awaiting_commit:
             self._runner.broadcast_if_stalled()
-        return bool(self._runner.uncommitted)
+        return bool(self._runner.groups_awaiting_commit)
 
     def persisted(self, number: int) -> None:
         if number > self.open.durable:
@@ -432,13 +432,13 @@ class Host:
         peer = self.peers.get(node)
         if peer is None or envelope.boot < peer.boot or envelope.to_boot not in (0, self.options.boot):
             return
-        validator.check_process(envelope)
+        validator.check_envelope_header(envelope)
         if envelope.boot > peer.boot:
             self._peer_restarted(node, envelope.boot)
         if peer.record_envelope(envelope, self.clock.now_ms):
             self.clock.observe(node, envelope.clock_ms)
         for gid, message in envelope.messages:
-            if gid in self.groups or self._creates_replica(gid, message):
+            if gid in self.groups or self._try_create_replica(gid, message):
                 group = validator.check_message(gid, message)
                 if messages := group.step(message):
                     self._runner.send(group, messages)
@@ -454,20 +454,20 @@ class Host:
             self._receive_expect(node, expect)
         for each in envelope.peer_messages:
             if each.__class__ not in ROUTINE_MESSAGES:
-                self.rest.active_at = self.clock.ticks
+                self.rest.last_active_tick = self.clock.ticks
             if validator.admits(each):
                 self.messenger.receive(node, each)
         if self.windows.waiting:
             self.windows.wake_next()
 
     def _receive_batch_without_replica(self, envelope: Envelope, batch: Batch) -> None:
-        if owner_of(batch.group):
+        if transient_owner_of(batch.group):
             self._validator.check_batch(envelope.sender, envelope.boot, batch)
             self.transients.receive_batch(envelope.sender, batch)
         else:
             check_shard(batch.group)  # its next leader requests the batch
 
-    def _creates_replica(self, gid: int, message: RaftMessage) -> bool:
+    def _try_create_replica(self, gid: int, message: RaftMessage) -> bool:
         check_shard(gid)
         return isinstance(message, AppendEntries | Heartbeat) and self.replicas.create(gid) is not None
 
@@ -477,7 +477,7 @@ class Host:
             self._check_own_boot(expect.epoch >> EPOCH_SHIFT)
         if expect.group in self.handles:
             self._runner.receive_expect(self.handles[expect.group], node, expect)
-        elif owner_of(expect.group):
+        elif transient_owner_of(expect.group):
             self.transients.receive_expect(expect)
 
     def _receive_report(self, node: int, report: HealthReport) -> None:
@@ -498,7 +498,7 @@ class Host:
             self._peer_restarted(node, boot)
         peer.up, peer.ended, peer.version = True, False, version
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.clock.now_ms
-        self.health.detector.reset_reported(node)
+        self.health.detector.make_report_due(node)
         self.relay.drop_peer(node)
         self.quiescence.drop_peer(node)
         self.health.update()
@@ -525,12 +525,12 @@ class Host:
         peer.boot, peer.ended, peer.version = boot, False, 0
         peer.report, peer.clock_ms = None, 0
         self.quiescence.drop_peer(node)
-        self.transients.follow_owner(self.transients.proxies[transient_group_of(node)], boot)
+        self.transients.note_owner_boot(self.transients.proxies[transient_group_of(node)], boot)
         self.senders.drop_peer(node)
         self.open.drop_replies(node)
 
     def _expire_sessions(self) -> None:
-        self._session_expiry.end_origins(self.roster, self.clock.now_ms, self.open.turn)
+        self._session_expiry.end_dead_origins(self.roster, self.clock.now_ms, self.open.turn)
         self._session_expiry.give_up_proxies(self.clock.now_ms, self.open.turn)
 
     def newest_boot(self, node: int) -> int:
@@ -554,16 +554,16 @@ class Host:
         turn, transients = self.open.turn, self.transients
         if self.replicas.touched:
             self._runner.collect()
-            self.rest.active_at = self.clock.ticks
+            self.rest.last_active_tick = self.clock.ticks
         if self.replicas.touched_gateways:
             self.gateways.collect(turn.number)
         if METADATA_GROUP in self.open.active:
             self._adopt_applied_roster()
-            self.replicas.check_intact()
+            self.replicas.update_store_intact()
             # Behind a broken link, only the metadata shows a restart, and it does so before it has its queues.
             origins = self.groups[METADATA_GROUP].origins
             for proxy in transients.proxies.values():
-                transients.follow_owner(proxy, origins.get(proxy.owner)[0] >> EPOCH_SHIFT)
+                transients.note_owner_boot(proxy, origins.get(proxy.owner)[0] >> EPOCH_SHIFT)
             self.lease.update()
             if self.invalidations.is_busy:
                 self.invalidations.advance()
@@ -571,7 +571,7 @@ class Host:
             self.backups.collect()
         if transients.own.dirty or transients.dirty_proxies:
             transients.collect()
-            self.rest.active_at = self.clock.ticks
+            self.rest.last_active_tick = self.clock.ticks
         if self.windows.waiting:
             self.windows.after_turn()
         if self.senders.transfers:
@@ -602,12 +602,12 @@ class Host:
         if self.consistency_check.unreported or self.consistency_check.resync_lock.reason:
             self.consistency_check.report(turn)
         self.open.close()
-        if runner.touched_next:
-            self.replicas.touched.update(runner.touched_next)
-            runner.touched_next.clear()
+        if runner.next_turn_groups:
+            self.replicas.touched.update(runner.next_turn_groups)
+            runner.next_turn_groups.clear()
         if self.gateways.postponed_statuses:
-            self.gateways.follow_postponed()
-        turn.awaits_commit, turn.more = bool(runner.uncommitted), self.has_work()
+            self.gateways.apply_postponed_statuses()
+        turn.awaits_commit, turn.more = bool(runner.groups_awaiting_commit), self.has_work()
         return turn
 
     def has_work(self) -> bool:

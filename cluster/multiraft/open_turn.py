@@ -16,7 +16,7 @@ from cluster.replication.group import Group
 from cluster.replication.steps import TurnBudget
 from cluster.replication.turn import GroupOutput, Turn
 
-_new: Final = tuple.__new__  # makes a named tuple without a call
+_new_tuple: Final = tuple.__new__  # makes a named tuple without a call
 
 
 class AwaitingPersist(NamedTuple):
@@ -68,7 +68,7 @@ class OpenTurn:
         else:
             self.envelope(reply.target).messages.append((group, reply))
 
-    def send_replies(self) -> None:
+    def send_deferred_replies(self) -> None:
         for node in list(self._deferred_replies):
             self.envelope(node)
 
@@ -82,7 +82,9 @@ class OpenTurn:
             turn.writes.append(write)
         number = turn.number if turn.writes else self.written
         self.waiting.append(
-            _new(AwaitingPersist, (number, group, output.ready_number, output.messages_after_persist, write))
+            _new_tuple(
+                AwaitingPersist, (number, group, output.ready_number, output.messages_after_persist, write)
+            )
         )
 
     def delete(self, group: Group, write: GroupWrite) -> None:

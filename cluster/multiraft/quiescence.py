@@ -29,7 +29,7 @@ assert MISSED_BEATS + 1 < BEATS_PER_ELECTION
 
 Positions = dict[int, tuple[int, int]]
 """Term and last index, by group."""
-_EMPTY = Beat(())
+_EMPTY_BEAT = Beat(())
 
 
 class Quiescence:
@@ -47,7 +47,7 @@ class Quiescence:
         election_ticks: int,
     ) -> None:
         longest = max(heartbeat_ticks, election_ticks // BEATS_PER_ELECTION)
-        self.period_ticks = max(1, min(detector.report_ms // TICK_MS, longest))
+        self.period_ticks = max(1, min(detector.report_period_ms // TICK_MS, longest))
         self._heard_ticks_max = self.period_ticks + max(self.period_ticks, heartbeat_ticks)
         self._groups = replicas.groups
         self._store = store
@@ -72,7 +72,7 @@ class Quiescence:
             self._last_sent_beats = self._sweep()
         for node in self._messenger.peers:
             if node in self._last_sent_beats or node in told:
-                self._messenger.send(node, self._last_sent_beats.get(node, _EMPTY))
+                self._messenger.send(node, self._last_sent_beats.get(node, _EMPTY_BEAT))
 
     def _sweep(self) -> dict[int, Beat]:
         """Decide anew which groups are quiescent. Returns the beats that name any, by peer."""
@@ -87,11 +87,11 @@ class Quiescence:
                 group.wake()
                 continue
             position = (raft.term, raft.log.last_index)
-            for node in self._decide(group, position):
+            for node in self._quiesce_or_wake(group, position):
                 numbers.setdefault(node, []).extend((gid, *position))
         return {node: Beat(tuple(each)) for node, each in numbers.items()}
 
-    def _decide(self, group: Group, position: tuple[int, int]) -> Collection[int]:
+    def _quiesce_or_wake(self, group: Group, position: tuple[int, int]) -> Collection[int]:
         """Let a settled group be quiescent, or wake it. Returns the peers to name it to."""
         raft, named = group.raft, self._positions_by_peer
         lead = raft.leadership

@@ -57,25 +57,26 @@ class ReplicaSet:
         self._node = node
         self._epoch = epoch
         self._store = store
-        self._machines = dict(machines)  # those that no replica has taken yet
-        self._template = machines[max(machines)].blank().blank  # not of one in use, which it would keep alive
+        self._unused_machines = dict(machines)  # those that no replica has taken yet
+        # Not of one in use, which it would keep alive.
+        self._new_blank_machine = machines[max(machines)].blank().blank
         self._new_group = new_group
         self.deleting: dict[int, int] = {}  # group -> the turn that deletes it
-        self._deleted_installs = 0
+        self._deleted_replica_installs = 0
         # The store has every group in which this node ever took part, so it may found a new one.
-        self._is_intact = not store.view(METADATA_GROUP).initial_state()[0].recovering
+        self._is_store_intact = not store.view(METADATA_GROUP).initial_state()[0].recovering
 
     @property
     def installs(self) -> int:
         """Snapshots installed since this process started."""
-        return self._deleted_installs + sum([group.installs for group in self.groups.values()])
+        return self._deleted_replica_installs + sum([group.installs for group in self.groups.values()])
 
     @property
     def is_recovering(self) -> bool:
         """Whether a majority lacks this node, because it lacks data. A copy for a planned move does not count."""
-        return any(self._is_missed(group) for group in self.groups.values() if group.raft.recovering)
+        return any(self._is_needed_as_voter(group) for group in self.groups.values() if group.raft.recovering)
 
-    def unrecovered(self) -> int:
+    def count_unrecovered(self) -> int:
         """In how many groups an earlier store of this node may have entries that the group cannot do without.
 
         The roster does not tell: a node keeps a vote that is to move until the shard's leader has moved it. Only a
@@ -84,13 +85,13 @@ class ReplicaSet:
         recovering = {gid for gid, group in self.groups.items() if group.raft.recovering}
         return len(recovering | {gid for gid, gateway in self.gateways.items() if not gateway.term})
 
-    def _is_missed(self, group: Group) -> bool:
+    def _is_needed_as_voter(self, group: Group) -> bool:
         if group.state is MUTE:
             # Voters get no status, so a gateway that has a leader is none.
             gateway = self.gateways[group.id]
             known = (gateway.configuration, group.configuration)
             return not gateway.leader and any(is_voter(each, self._node) for each in known)
-        return not group.is_relayed or is_voter(group.configuration, self._node)
+        return not group.supports_gateways or is_voter(group.configuration, self._node)
 
     def count_busy(self) -> int:
         """The groups in which this node waits for a round: for its own commands, or as the leader."""
@@ -101,9 +102,9 @@ class ReplicaSet:
                 count += group.pipeline.is_busy or (raft.is_leader and raft.log.commit < raft.log.last_index)
         return count
 
-    def check_intact(self) -> None:
+    def update_store_intact(self) -> None:
         """Call this after a turn of the metadata. A lost store knows all shards by the time that this has caught up."""
-        self._is_intact = not self.groups[METADATA_GROUP].raft.recovering
+        self._is_store_intact = not self.groups[METADATA_GROUP].raft.recovering
 
     def follow(self, roster: Roster) -> range:
         """Have a handle for each group of the roster, and a replica of each that it wants here. Returns the new ids."""
@@ -118,7 +119,7 @@ class ReplicaSet:
     def _add(self, gid: int) -> None:
         first = first_configuration_of(self._roster, gid)
         if self._node in first.voters and gid not in self._store.groups():
-            self._store.add(gid, first, recovering=not self._is_intact)
+            self._store.add(gid, first, recovering=not self._is_store_intact)
         pipeline = CommandPipeline(self._node, gid, self._epoch)
         is_stored = gid == METADATA_GROUP or self._is_stored(gid)
         if gid != METADATA_GROUP and (not is_stored or self._store.view(gid).initial_state()[0].recovering):
@@ -136,7 +137,7 @@ class ReplicaSet:
 
     def _open(self, pipeline: CommandPipeline) -> None:
         """Load a replica from the store. It is mute if the shard has a gateway."""
-        machine = self._machines.pop(pipeline.group, None) or self._template()
+        machine = self._unused_machines.pop(pipeline.group, None) or self._new_blank_machine()
         group = self.groups[pipeline.group] = self._new_group(
             machine, pipeline, self.gateways.get(pipeline.group)
         )
@@ -164,7 +165,7 @@ class ReplicaSet:
             self._open(self.gateways[gid].pipeline)
         return self.groups.get(gid)
 
-    def on_take_over(self, group: Group) -> None:
+    def on_replica_caught_up(self, group: Group) -> None:
         """A new replica has caught up with its gateway."""
         del self.gateways[group.id]
         self.touched_gateways.pop(group.id, None)
@@ -180,7 +181,7 @@ class ReplicaSet:
         gid, raft = group.id, group.raft
         del self.groups[gid]
         self.touched.pop(gid, None)
-        self._deleted_installs += group.installs
+        self._deleted_replica_installs += group.installs
         self.deleting[gid] = turn
         was_serving, barriers = group.state is SERVING, group.delete()
         if was_serving:

@@ -15,8 +15,8 @@ from operator import attrgetter
 
 from cluster.backup.manager import BackupManager
 from cluster.cluster_time import TICK_MS
-from cluster.membership.leader_balancer import SETTLED_MS
-from cluster.membership.lifecycle import REVIEW_MS
+from cluster.membership.leader_balancer import PEER_STABLE_MS
+from cluster.membership.lifecycle import BALANCE_CHECK_MS
 from cluster.membership.manager import MembershipManager
 from cluster.membership.stall_detector import RECOVERY_MS
 from cluster.multiraft.health_monitor import HealthMonitor
@@ -40,9 +40,9 @@ IDLE_AFTER_MS = 2_000
 assert FREEZE_MS_MAX < IDLE_AFTER_MS, "a freeze ends on time"
 DEEP_AFTER_MS = 10_000
 """A rest that has lasted so long is deep."""
-assert SETTLED_MS < DEEP_AFTER_MS, "a node that returns gets its leaderships on time"
-REVIEW_TICKS = 500 // TICK_MS
-"""A deep rest has a review in each `REVIEW_MS`: for so many ticks, all periodic work runs as usual."""
+assert PEER_STABLE_MS < DEEP_AFTER_MS, "a node that returns gets its leaderships on time"
+FULL_PASS_TICKS = 500 // TICK_MS
+"""A deep rest has a review in each `BALANCE_CHECK_MS`: for so many ticks, all periodic work runs as usual."""
 ROUTINE_MESSAGES = frozenset(
     (Beat, HealthReport, MemoryReport, UsageReport, DiskReport, StoredBytes, RelayStatus)
 )
@@ -55,10 +55,10 @@ class Rest:
     """Args: periods: the host has periodic work in the ticks whose numbers are multiples of one of these.
 
     Attributes:
-        active_at: the tick of the last `note_activity`. On the path of messages, set it directly.
+        last_active_tick: the tick of the last `note_activity`. On the path of messages, set it directly.
         is_on, is_deep: the node rested at its last tick, and had done so for `DEEP_AFTER_MS`.
-        skips_passes: that tick was in a deep rest, and in no review.
-        idle_ticks: so many of the next ticks are slept through.
+        skips_group_passes: that tick was in a deep rest, and in no review.
+        ticks_to_sleep: so many of the next ticks are slept through.
     """
 
     def __init__(
@@ -76,67 +76,72 @@ class Rest:
         self._health = health
         self._clock = health.clock
         self._transients = transients
-        self._requests = membership.requests
+        self._roster_requests = membership.requests
         self._backups = backups
         self._repair = repair
-        self._periods = periods
-        self.active_at = self._began_at = self._clock.ticks
-        self.is_on = self.is_deep = self.skips_passes = False
-        self.idle_ticks = 0
+        self._periodic_work_ticks = periods
+        self.last_active_tick = self._began_at_tick = self._clock.ticks
+        self.is_on = self.is_deep = self.skips_group_passes = False
+        self.ticks_to_sleep = 0
 
     def note_activity(self) -> None:
         """Something has happened that may leave work for the next ticks."""
-        self.active_at = self._clock.ticks
+        self.last_active_tick = self._clock.ticks
 
     def tick(self) -> None:
         ticks = self._clock.ticks
-        self.idle_ticks, self.is_on = 0, self.is_possible()
+        self.ticks_to_sleep, self.is_on = 0, self.is_possible()
         if not self.is_on:
-            self._began_at = ticks
-        self.is_deep = (ticks - self._began_at) * TICK_MS > DEEP_AFTER_MS
-        self.skips_passes = self.is_deep and ticks % (REVIEW_MS // TICK_MS) >= REVIEW_TICKS
+            self._began_at_tick = ticks
+        self.is_deep = (ticks - self._began_at_tick) * TICK_MS > DEEP_AFTER_MS
+        self.skips_group_passes = self.is_deep and ticks % (BALANCE_CHECK_MS // TICK_MS) >= FULL_PASS_TICKS
 
     def is_possible(self) -> bool:
         """Whether a tick has nothing to do now, unless it is the turn of periodic work."""
-        if self._clock.ticks - self.active_at <= IDLE_AFTER_MS // TICK_MS:
+        if self._clock.ticks - self.last_active_tick <= IDLE_AFTER_MS // TICK_MS:
             return False
         if not all(map(_is_quiescent, self._replicas.groups.values())):
             return False
         for gateway in self._replicas.gateways.values():
-            if gateway.pipeline.pending or gateway.pipeline.has_gathered:
+            if gateway.pipeline.pending or gateway.pipeline.has_unbatched:
                 return False
-        if self._requests.pending or self._repair.pending or self._backups.running or self._backups.served:
+        if (
+            self._roster_requests.pending
+            or self._repair.pending
+            or self._backups.running
+            or self._backups.served
+        ):
             return False
-        return not self._health.stalls.timed_turn and self._health.are_all_healthy()
+        return not self._health.stalls.timed_write_turn and self._health.are_all_healthy()
 
     # -- sleep -----------------------------------------------------------------------------------------
 
     def plan_sleep(self, until_ms: int) -> int:
         """Sleep as long as possible, but have a tick once it is `until_ms`. Returns the time of the next tick."""
         health, ticked_ms = self._health, self._health.stalls.ticked_ms
-        self.idle_ticks = 0
+        self.ticks_to_sleep = 0
         if until_ms > ticked_ms + TICK_MS and self._may_sleep():
-            idle_ticks = min([(-self._clock.ticks - 1) % period for period in self._periods])
-            health.metadata_lease.extend_beyond(ticked_ms + idle_ticks * TICK_MS)
+            idle_ticks = min([(-self._clock.ticks - 1) % period for period in self._periodic_work_ticks])
+            health.metadata_lease.renew_if_ending_by(ticked_ms + idle_ticks * TICK_MS)
             until_ms = min(
                 until_ms, health.healthy_until_ms, health.report_due_ms, health.metadata_lease.ends_ms
             )
-            self.idle_ticks = max(0, min(idle_ticks, (until_ms - ticked_ms - 1) // TICK_MS))
-        return ticked_ms + (self.idle_ticks + 1) * TICK_MS
+            self.ticks_to_sleep = max(0, min(idle_ticks, (until_ms - ticked_ms - 1) // TICK_MS))
+        return ticked_ms + (self.ticks_to_sleep + 1) * TICK_MS
 
     def _may_sleep(self) -> bool:
         """A sleep hides the part of a pause that falls into it. So after a late tick, the next pauses are measured."""
         health, now_ms = self._health, self._clock.now_ms
-        if now_ms >= health.stalls.ticked_ms + TICK_MS or now_ms < health.late_ms + RECOVERY_MS:
+        if now_ms >= health.stalls.ticked_ms + TICK_MS or now_ms < health.last_late_tick_ms + RECOVERY_MS:
             return False
         return self.is_possible() and not self._transients.is_busy
 
-    def count_slept(self, now_ms: int) -> None:
-        """Count the `idle_ticks` that have passed by now."""
+    def add_slept_ticks(self, now_ms: int) -> None:
+        """Count the `ticks_to_sleep` that have passed by now."""
         stalls, clock = self._health.stalls, self._clock
-        count = min(self.idle_ticks, (now_ms - stalls.ticked_ms) // TICK_MS)
+        count = min(self.ticks_to_sleep, (now_ms - stalls.ticked_ms) // TICK_MS)
         if count > 0:
-            self.idle_ticks -= count
+            self.ticks_to_sleep -= count
             clock.ticks += count
             stalls.ticked_ms += count * TICK_MS
             for group in self._replicas.groups.values():

@@ -1,10 +1,10 @@
 """Bounds what all groups of a node together have in flight, by the free memory of the nodes.
 
 Each group bounds its own appends and batches, but it sends at least one, however large. With many shards that is more
-than a node can hold: one message for all shards is as many entries. So each group may have `OWN_BYTES` in flight
-whatever the others do, and for more it takes its turn in a window that all share. There is one window for the appends
-to each peer, and one for this node's batches. What waits for its turn stays in the log, or in the one copy that its
-publisher has sent.
+than a node can hold: one message for all shards is as many entries. So each group may have `GUARANTEED_INFLIGHT_BYTES`
+in flight whatever the others do, and for more it takes its turn in a window that all share. There is one window for the
+appends to each peer, and one for this node's batches. What waits for its turn stays in the log, or in the one copy that
+its publisher has sent.
 
 No window can deadlock. One that is empty admits any size. An append leaves its window when the peer's disk has it,
 which waits for no window. A batch leaves when it is applied, which waits only for appends, or when its group has no
@@ -17,11 +17,11 @@ from collections.abc import Mapping
 
 from cluster.replication.group import Group, Handle
 from cluster.replication.transient_group import TransientProxy
-from cluster.types import OWN_BYTES
+from cluster.types import GUARANTEED_INFLIGHT_BYTES
 
 WINDOW_BYTES_MAX = 32 << 20
 """Half of what the lane to a peer takes."""
-BATCHES = 0
+BATCH_WINDOW_ID = 0
 """Names the window of the batches. That of a peer has the peer's id."""
 
 
@@ -50,11 +50,17 @@ class SendWindows:
         self.bytes_max = min(max(bytes_max, 1), WINDOW_BYTES_MAX)
 
     def admits_batch(self, gid: int) -> bool:
-        """Whether this node may form a batch beyond `OWN_BYTES`. Without a leader, that would only be a copy."""
-        return bool(self._sender(gid).leader) and self.admits(gid, BATCHES)
+        """Whether this node may form a batch beyond `GUARANTEED_INFLIGHT_BYTES`.
+
+        Without a leader, that would only be a copy.
+        """
+        return bool(self._handle_of(gid).leader) and self.admits(gid, BATCH_WINDOW_ID)
 
     def admits(self, gid: int, window: int) -> bool:
-        """Whether a group may send beyond `OWN_BYTES` now. If not, it is woken when its turn has come."""
+        """Whether a group may send beyond `GUARANTEED_INFLIGHT_BYTES` now.
+
+        If not, it is woken when its turn has come.
+        """
         line = self.waiting.get(window, {})
         if next(iter(line), gid) != gid or not self._has_room(window):
             self.waiting.setdefault(window, {})[gid] = None
@@ -85,7 +91,7 @@ class SendWindows:
             del self.waiting[window]
 
     def _has_room(self, window: int) -> bool:
-        if window == BATCHES:
+        if window == BATCH_WINDOW_ID:
             senders: list[Handle | TransientProxy] = [*self._handles.values(), *self._proxies.values()]
             sizes = [each.pipeline.unapplied_bytes for each in senders if each.leader]
         else:
@@ -93,14 +99,14 @@ class SendWindows:
             sizes = [
                 lead.progress[window].inflight_bytes for lead in leads if lead and window in lead.progress
             ]
-        return sum([size for size in sizes if size > OWN_BYTES]) < self.bytes_max
+        return sum([size for size in sizes if size > GUARANTEED_INFLIGHT_BYTES]) < self.bytes_max
 
     def _wake(self, gid: int, window: int) -> None:
-        if window == BATCHES:
-            self._sender(gid).touch()
+        if window == BATCH_WINDOW_ID:
+            self._handle_of(gid).touch()
         elif (group := self._groups.get(gid)) is not None and group.raft.leadership is not None:
             group.raft.leadership.wants_broadcast = True
             group.touch()
 
-    def _sender(self, gid: int) -> Handle | TransientProxy:
+    def _handle_of(self, gid: int) -> Handle | TransientProxy:
         return self._handles.get(gid) or self._proxies[gid]

@@ -10,7 +10,7 @@ from cluster.replication.envelope import Batch, Expect
 from cluster.replication.origin import CommandPipeline
 from cluster.replication.state_machine import StateMachine
 from cluster.replication.transient_group import TransientGroup, TransientProxy
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 
 
 class Transients:
@@ -45,7 +45,9 @@ class Transients:
         own = self.own
         if batch.group == own.id:
             own.receive_batch(node, batch)
-        elif (owner := owner_of(batch.group)) in self._peers and self._peers[owner].report is not None:
+        elif (owner := transient_owner_of(batch.group)) in self._peers and self._peers[
+            owner
+        ].report is not None:
             self._open.envelope(owner).batches.append(batch)
 
     def receive_expect(self, expect: Expect) -> None:
@@ -56,16 +58,16 @@ class Transients:
         ):
             self._open.turn.effects.append((proxy.id, replies))
 
-    def follow_owner(self, proxy: TransientProxy, boot: int) -> None:
+    def note_owner_boot(self, proxy: TransientProxy, boot: int) -> None:
         if proxy.follow(boot):
             self._open.turn.lost.append(proxy.id)
 
     def reroute(self, detector: FailureDetector) -> None:
         for proxy in self.proxies.values():
-            via = proxy.owner if proxy.owner in detector.contacts else detector.relay_to(proxy.owner)
-            if via != proxy.via:
-                proxy.via = via
-                if proxy.pipeline.has_gathered:
+            via = proxy.owner if proxy.owner in detector.contacts else detector.find_relay_to(proxy.owner)
+            if via != proxy.next_hop:
+                proxy.next_hop = via
+                if proxy.pipeline.has_unbatched:
                     proxy.touch()
                 self._send(proxy, proxy.resend(self._clock.now_ms))
 
@@ -99,4 +101,4 @@ class Transients:
 
     def _send(self, proxy: TransientProxy, batches: list[Batch]) -> None:
         if batches:
-            self._open.envelope(proxy.via).batches += batches
+            self._open.envelope(proxy.next_hop).batches += batches

@@ -12,7 +12,7 @@ recovering member may have lost its votes (recovering.py).
 from cluster.interfaces import RepairPending
 from cluster.raft import follower, leader
 from cluster.raft.membership import is_voter
-from cluster.raft.quorum import Election, vote_outcome
+from cluster.raft.quorum import VoteOutcome, vote_outcome
 from cluster.raft.ready import Role
 from cluster.raft.rpc import AppendEntries, Heartbeat, InstallSnapshot, RequestVote, TimeoutNow, VoteReply
 from cluster.raft.state import RaftState
@@ -70,15 +70,15 @@ def leader_lost(raft: RaftState, lost: int) -> None:
     if rank == 0:
         campaign(raft)
     else:
-        raft.campaign_in = rank * STAGGER_TICKS
+        raft.campaign_in_ticks = rank * STAGGER_TICKS
 
 
 def tick(raft: RaftState) -> None:
     """One tick of a member that does not lead."""
     raft.election_elapsed += 1
-    if raft.campaign_in > 0:
-        raft.campaign_in -= 1
-        if raft.campaign_in == 0:
+    if raft.campaign_in_ticks > 0:
+        raft.campaign_in_ticks -= 1
+        if raft.campaign_in_ticks == 0:
             campaign(raft)
             return
     if raft.election_elapsed >= raft.election_timeout:
@@ -133,9 +133,9 @@ def record_vote(raft: RaftState, voter: int, *, granted: bool) -> None:
     """Count a voter's answer. Only the first answer of each voter counts."""
     raft.votes.setdefault(voter, granted)
     outcome = vote_outcome(raft.configuration.voters, raft.configuration.outgoing, raft.votes)
-    if outcome is Election.LOST:
+    if outcome is VoteOutcome.LOST:
         raft.become_follower(raft.term, 0)
-    elif outcome is Election.WON:
+    elif outcome is VoteOutcome.WON:
         if raft.role is Role.PRE_CANDIDATE:
             become_candidate(raft)
         else:
@@ -148,7 +148,7 @@ def step_vote_reply(raft: RaftState, message: VoteReply) -> None:
         # A membership change is committed that this member has not applied. So it has asked the voters of an old
         # configuration. It asks again in the next tick: after a transfer, nobody else would before a timeout.
         raft.become_follower(raft.term, 0)
-        raft.campaign_in = 1
+        raft.campaign_in_ticks = 1
         return
     if message.pre is not (raft.role is Role.PRE_CANDIDATE):
         return
@@ -217,4 +217,4 @@ def step_timeout_now(raft: RaftState, message: TimeoutNow) -> None:
 def step_leader_message(raft: RaftState, message: AppendEntries | Heartbeat | InstallSnapshot) -> None:
     """Another member leads this term: give up the campaign and follow it (Raft 5.2)."""
     raft.become_follower(raft.term, message.source)
-    follower.STEPS[message.__class__](raft, message)
+    follower.MESSAGE_HANDLERS[message.__class__](raft, message)

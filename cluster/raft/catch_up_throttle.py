@@ -12,11 +12,11 @@ off by not answering for a while. Once the others have deleted the messages, a s
 from cluster.raft.core import Raft
 from cluster.raft.log import size_bytes
 from cluster.raft.rpc import AppendEntries, HeartbeatReply, RaftMessage
-from cluster.types import OWN_BYTES
+from cluster.types import GUARANTEED_INFLIGHT_BYTES
 
-CATCH_UP_BYTES_MAX = 64 << 10
+FULL_DISK_APPEND_BYTES_MAX = 64 << 10
 """Committed data that a full member takes from one message: a member that keeps up gets acks and purges that way."""
-SNAPSHOT_BYTES_MAX = 4 << 20
+FULL_DISK_SNAPSHOT_BYTES_MAX = 4 << 20
 """Data of entries that a full member takes with a snapshot. It holds them in memory until it has seen them all."""
 BACKOFF_TICKS = 40
 
@@ -36,7 +36,7 @@ class CatchUpThrottle:
         raft = self._raft
         if isinstance(message, AppendEntries) and self.declines(message):
             self.back_off()
-            self._has_declined_large = size_bytes(message.entries) > OWN_BYTES
+            self._has_declined_large = size_bytes(message.entries) > GUARANTEED_INFLIGHT_BYTES
             return []
         is_probe = isinstance(message, AppendEntries) and not (message.entries or message.quiet)
         if is_probe and self._has_declined_large and self.is_backing_off:
@@ -51,7 +51,7 @@ class CatchUpThrottle:
         """Whether a message brings much data that the group has committed without this member."""
         last = self._raft.log.last_index
         missed = (entry for entry in message.entries if last < entry.index <= message.leader_commit)
-        return sum(len(entry.data) for entry in missed) > CATCH_UP_BYTES_MAX
+        return sum(len(entry.data) for entry in missed) > FULL_DISK_APPEND_BYTES_MAX
 
     def back_off(self) -> None:
         """Something was declined: keep the leader from sending it again at once."""

@@ -24,7 +24,7 @@ def offer_for(raft: RaftState, progress: Progress) -> int:
     voters, index = raft.configuration.voters, min(log.persisted, progress.next_index - 1)
     is_majority = len(voters) <= 3 and progress.id in voters and not raft.configuration.outgoing
     # Without a change in flight, any later configuration comes into force only after this entry is committed.
-    is_settled = lead.pending_change <= log.applied and progress.flow is REPLICATE
+    is_settled = lead.pending_change_index <= log.applied and progress.flow is REPLICATE
     return index if is_majority and is_settled and index > log.commit else 0
 
 

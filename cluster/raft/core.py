@@ -14,7 +14,7 @@ from typing import Final
 
 from cluster.raft import candidate, follower, leader, membership
 from cluster.raft.commit_offers import commit_offered
-from cluster.raft.log import HANDED_ENTRIES_MAX
+from cluster.raft.log import APPLYING_ENTRIES_MAX
 from cluster.raft.membership import MembershipChange, MembershipRefused
 from cluster.raft.ready import Ready, Role, SoftState
 from cluster.raft.rpc import (
@@ -31,11 +31,11 @@ from cluster.raft.rpc import (
 from cluster.raft.state import RaftOptions, RaftState
 from cluster.types import Configuration, Entry, EntryKind, HardState
 
-__all__ = ["STEPS", "Raft", "RaftOptions"]
+__all__ = ["HANDLERS_BY_ROLE", "Raft", "RaftOptions"]
 
 _CANDIDATE: Final = Role.CANDIDATE
 _MEMBERSHIP: Final = EntryKind.MEMBERSHIP
-_new: Final = tuple.__new__  # makes a named tuple without a call
+_new_tuple: Final = tuple.__new__  # makes a named tuple without a call
 
 
 class Raft(RaftState):
@@ -55,9 +55,9 @@ class Raft(RaftState):
 
     def step(self, message: RaftMessage) -> None:
         """Take a message of another member. The host has checked the group and the boot epochs."""
-        if message.term != self.term and not self._admit(message):
+        if message.term != self.term and not self._handle_other_term(message):
             return
-        handler = STEPS[self.role].get(message.__class__)
+        handler = HANDLERS_BY_ROLE[self.role].get(message.__class__)
         if handler is not None:
             handler(self, message)
 
@@ -80,7 +80,9 @@ class Raft(RaftState):
     def apply_membership(self, entry: Entry) -> Configuration:
         """Put the change of an applied MEMBERSHIP entry in force. Returns the configuration that is in force then."""
         try:
-            self.configuration = membership.changed(self.configuration, membership.decode_change(entry.data))
+            self.configuration = membership.apply_change(
+                self.configuration, membership.decode_change(entry.data)
+            )
         except MembershipRefused:
             return self.configuration
         if self.leadership is not None:
@@ -121,7 +123,7 @@ class Raft(RaftState):
 
     def peer_waits(self, peer: int, index: int) -> None:
         """A client of the peer waits for the entry at `index`."""
-        leader.peer_waits(self, peer, index)
+        leader.note_peer_awaits_commit(self, peer, index)
 
     def set_lazy(self, *, is_lazy: bool) -> None:
         """Whether no client of this member waits for the commits of others. The leader learns at once that one does."""
@@ -150,7 +152,7 @@ class Raft(RaftState):
         is_committed = (
             log.commit > log.applying_index < log.persisted and log.applying_index + 1 not in log.damaged
         )
-        if is_committed and not (self.applying and self.is_applying_full):
+        if is_committed and not (self.applying and self.is_apply_window_full):
             return True
         if (lead is not None and lead.wants_broadcast) or self.read_states or self.snapshots_wanted:
             return True
@@ -163,11 +165,11 @@ class Raft(RaftState):
         )
 
     @property
-    def is_applying_full(self) -> bool:
+    def is_apply_window_full(self) -> bool:
         """Whether further committed entries wait until some of those in `applying` are applied."""
         return (
             self.applying_bytes >= self.options.applying_bytes_max
-            or self.log.applying_index - self.log.applied >= HANDED_ENTRIES_MAX
+            or self.log.applying_index - self.log.applied >= APPLYING_ENTRIES_MAX
         )
 
     def take_messages(self) -> list[RaftMessage]:
@@ -197,7 +199,7 @@ class Raft(RaftState):
             or self.voted_for != stored.vote
             or self.recovering is not stored.recovering
         ):
-            hard_state = self.stored = _new(
+            hard_state = self.stored = _new_tuple(
                 HardState, (self.term, self.voted_for, log.commit, self.recovering)
             )
         ready = Ready(
@@ -219,7 +221,7 @@ class Raft(RaftState):
         return ready
 
     def _take_committed(self) -> list[Entry]:
-        if (self.applying and self.is_applying_full) or self.log.applying_index + 1 in self.log.damaged:
+        if (self.applying and self.is_apply_window_full) or self.log.applying_index + 1 in self.log.damaged:
             return []
         entries, size = self.log.take_committed(self.options.applying_bytes_max - self.applying_bytes), 0
         if not entries:
@@ -255,7 +257,7 @@ class Raft(RaftState):
 
     # Terms ----------------------------------------------------------------------------------------
 
-    def _admit(self, message: RaftMessage) -> bool:
+    def _handle_other_term(self, message: RaftMessage) -> bool:
         """Handle a message of another term (Raft 5.1). Returns whether this member is to process the message."""
         if message.term < self.term:
             self._answer_stale(message)
@@ -290,7 +292,7 @@ class Raft(RaftState):
         return self.leader != 0 and self.election_elapsed < self.options.election_ticks
 
 
-CANDIDATE_STEPS: dict[type, Callable[..., None]] = {
+CANDIDATE_HANDLERS: dict[type, Callable[..., None]] = {
     AppendEntries: candidate.step_leader_message,
     Heartbeat: candidate.step_leader_message,
     InstallSnapshot: candidate.step_leader_message,
@@ -298,14 +300,14 @@ CANDIDATE_STEPS: dict[type, Callable[..., None]] = {
     RequestVote: candidate.step_request_vote,
 }
 
-STEPS: dict[Role, dict[type, Callable[..., None]]] = {
+HANDLERS_BY_ROLE: dict[Role, dict[type, Callable[..., None]]] = {
     Role.FOLLOWER: {
-        **follower.STEPS,
+        **follower.MESSAGE_HANDLERS,
         RequestVote: candidate.step_request_vote,
         TimeoutNow: candidate.step_timeout_now,
     },
-    Role.PRE_CANDIDATE: CANDIDATE_STEPS,
-    Role.CANDIDATE: CANDIDATE_STEPS,
-    Role.LEADER: {**leader.STEPS, RequestVote: candidate.step_request_vote},
+    Role.PRE_CANDIDATE: CANDIDATE_HANDLERS,
+    Role.CANDIDATE: CANDIDATE_HANDLERS,
+    Role.LEADER: {**leader.MESSAGE_HANDLERS, RequestVote: candidate.step_request_vote},
 }
 """role -> class of message -> the function that handles it. A role ignores all messages that it does not list."""

@@ -20,7 +20,7 @@ from cluster.raft.log import RaftLog
 from cluster.raft.state import RaftState
 from cluster.types import Entry
 
-STUCK_MS = 2_000
+STEP_DOWN_AFTER_MS = 2_000
 """A leader that cannot read an entry steps down when it has committed nothing for this long."""
 NO_CAMPAIGN_TIMEOUTS = 4
 """For so many election timeouts it then lets the others campaign. Each of them tries at least twice in that time."""
@@ -42,9 +42,9 @@ def intact_entries(log: RaftLog, first: int, last: int) -> Iterator[Entry]:
 def blocks_followers(raft: RaftState) -> bool:
     """Whether another member should lead: this one commits nothing, and cannot read an entry that others may need."""
     lead, log, now_ms = raft.leadership, raft.log, raft.clock.now_ms
-    if lead is None or log.commit == log.last_index or now_ms - lead.moved_ms <= STUCK_MS:
+    if lead is None or log.commit == log.last_index or now_ms - lead.moved_ms <= STEP_DOWN_AFTER_MS:
         return False
-    return bool(log.damaged) or now_ms <= lead.lacks_until_ms
+    return bool(log.damaged) or now_ms <= lead.unreadable_until_ms
 
 
 def step_down(raft: RaftState) -> None:
@@ -56,7 +56,7 @@ def step_down(raft: RaftState) -> None:
 def on_snapshot_unavailable(raft: RaftState) -> None:
     """A member waits for a snapshot, and this leader cannot read an entry of that state now."""
     if raft.leadership is not None:
-        raft.leadership.lacks_until_ms = raft.clock.now_ms + STUCK_MS
+        raft.leadership.unreadable_until_ms = raft.clock.now_ms + STEP_DOWN_AFTER_MS
 
 
 def on_repaired(raft: RaftState, index: int) -> None:

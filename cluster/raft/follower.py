@@ -111,7 +111,7 @@ def step_read_reply(raft: RaftState, message: ReadIndexReply) -> None:
     raft.read_states.append(ReadState(message.token, message.index))
 
 
-STEPS: dict[type, Callable[..., None]] = {
+MESSAGE_HANDLERS: dict[type, Callable[..., None]] = {
     AppendEntries: step_append,
     Heartbeat: step_heartbeat,
     InstallSnapshot: step_snapshot,

@@ -15,15 +15,15 @@ from cluster.raft.membership import MembershipChange, Operation, encode_change
 from cluster.raft.state import RaftState
 from cluster.types import Entry, EntryKind
 
-PAUSE_ELECTIONS = 10
+PAUSE_ELECTION_TIMEOUTS = 10
 """A pause ends by itself after so many election timeouts: whoever asked for it may have died."""
-CAMPAIGN_TICKS = 2
+CAMPAIGN_DELAY_TICKS = 2
 
 
 def pause(raft: RaftState) -> None:
     """Neither lead nor campaign for a while. Once all members are paused, their logs stand still."""
     raft.become_follower(raft.term, 0)
-    raft.no_campaign_until = raft.ticks + PAUSE_ELECTIONS * raft.options.election_ticks
+    raft.no_campaign_until = raft.ticks + PAUSE_ELECTION_TIMEOUTS * raft.options.election_ticks
 
 
 def force(
@@ -39,4 +39,4 @@ def force(
         log.append([Entry(log.last_index + 1, term, kind, ts, data)])
     log.commit_to(log.last_index)
     raft.recovering = False
-    raft.no_campaign_until, raft.campaign_in = 0, CAMPAIGN_TICKS
+    raft.no_campaign_until, raft.campaign_in_ticks = 0, CAMPAIGN_DELAY_TICKS

@@ -11,14 +11,14 @@ others little.
 
 from operator import attrgetter
 
-from cluster.raft.progress import NEVER, REPLICATE, Progress
-from cluster.raft.quorum import Election, vote_outcome
+from cluster.raft.progress import NEVER_CAUGHT_UP, REPLICATE, Progress
+from cluster.raft.quorum import VoteOutcome, vote_outcome
 from cluster.raft.state import RaftState
 
 LAZY_BYTES_MAX = 512 << 10
 """A lazy follower that lacks more than this gets its entries now: one more message costs little beside them (ADR 17).
 """
-BEHIND_BYTES_MAX = 2 << 20
+CATCH_UP_WINDOW_BYTES = 2 << 20
 """Data in flight to a member that catches up. Clients publish less in a round trip, so the member does catch up."""
 COMMIT_MS_MAX = 10
 """If a commit takes longer, all members get the entries: the quick ones may be slow now, or have died in silence."""
@@ -30,7 +30,7 @@ def lazy_followers(raft: RaftState) -> list[Progress]:
     """Peers to which the leader need not send its newest entries yet."""
     lead, log, voters = raft.leadership, raft.log, raft.configuration.voters
     assert lead is not None
-    if raft.configuration.outgoing or is_stuck(raft):
+    if raft.configuration.outgoing or is_commit_late(raft):
         return []
     idle: list[Progress] = []
     spare = -(len(voters) >> 1)  # the voters that get entries, beyond those that a majority needs
@@ -38,8 +38,8 @@ def lazy_followers(raft: RaftState) -> list[Progress]:
         if progress.flow is REPLICATE and not progress.recovering:
             spare += progress.id in voters
             # It is needed for no lost append, leadership transfer, membership change or client.
-            is_needed = progress.wants_echo or progress.id == lead.transferee or not progress.is_lazy
-            if not (is_needed or lead.pending_change > progress.commit_sent or progress.is_awaited):
+            is_needed = progress.needs_empty_append or progress.id == lead.transferee or not progress.is_lazy
+            if not (is_needed or lead.pending_change_index > progress.commit_sent or progress.is_awaited):
                 idle.append(progress)
     lazy: list[Progress] = []
     # Peers with the oldest logs become lazy first. So peers that answer quickly stay in the majority that gets
@@ -49,7 +49,7 @@ def lazy_followers(raft: RaftState) -> list[Progress]:
             continue
         spare -= votes
         if (
-            lead.appended_bytes - progress.fed_bytes <= LAZY_BYTES_MAX
+            lead.appended_bytes - progress.caught_up_at_bytes <= LAZY_BYTES_MAX
             and progress.next_index <= log.last_index
             and not progress.is_held_back  # with one window for each heartbeat, it might never catch up
         ):
@@ -63,18 +63,18 @@ def window_bytes(raft: RaftState, progress: Progress) -> int:
     The entries that the peer has missed are read, sent and written beside those for which clients wait.
     """
     usual = raft.options.inflight_bytes_max
-    if progress.fed_bytes != NEVER or is_stuck(raft):
+    if progress.caught_up_at_bytes != NEVER_CAUGHT_UP or is_commit_late(raft):
         return usual
     lead, configuration = raft.leadership, raft.configuration
     assert lead is not None
     helpful = [peer for peer in lead.peers if peer is not progress and not peer.recovering]
-    others = {peer.id: True for peer in helpful if peer.fed_bytes != NEVER}
+    others = {peer.id: True for peer in helpful if peer.caught_up_at_bytes != NEVER_CAUGHT_UP}
     others[raft.id] = True
-    do_without = vote_outcome(configuration.voters, configuration.outgoing, others) is Election.WON
-    return min(usual, BEHIND_BYTES_MAX) if do_without else usual
+    do_without = vote_outcome(configuration.voters, configuration.outgoing, others) is VoteOutcome.WON
+    return min(usual, CATCH_UP_WINDOW_BYTES) if do_without else usual
 
 
-def is_stuck(raft: RaftState) -> bool:
+def is_commit_late(raft: RaftState) -> bool:
     """Whether entries have waited for a majority for too long."""
     lead, log = raft.leadership, raft.log
     assert lead is not None

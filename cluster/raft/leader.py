@@ -9,7 +9,7 @@ Each node answers its own clients from what it has applied. So a peer with waiti
 new commit index at once. Two kinds of peers learn of it later:
 
 - A peer at which nobody waits learns the new commit index with the next append or heartbeat. The peer says whether it
-  has consumers (`AppendReply.lazy`), and the leader knows of its batches and reads (`peer_waits`).
+  has consumers (`AppendReply.lazy`), and the leader knows of its batches and reads (`note_peer_awaits_commit`).
 - A peer with a batch of its own still uncommitted learns the new commit index together with that batch.
 
 `lazy_followers` says which peers also get new entries later, and `commit_offers` which learn of a commit sooner.
@@ -22,11 +22,11 @@ from cluster.interfaces import Compacted, RepairPending
 from cluster.raft import membership, recovering
 from cluster.raft.commit_offers import offer_for
 from cluster.raft.damaged_entries import blocks_followers, step_down
-from cluster.raft.lazy_followers import is_stuck, lazy_followers, window_bytes
+from cluster.raft.lazy_followers import is_commit_late, lazy_followers, window_bytes
 from cluster.raft.log import size_bytes
 from cluster.raft.membership import LEAVE_JOINT, MembershipChange, MembershipRefused
 from cluster.raft.progress import REPLICATE, Progress, ProgressState
-from cluster.raft.quorum import Election, joint_value, vote_outcome
+from cluster.raft.quorum import VoteOutcome, joint_value, vote_outcome
 from cluster.raft.read_index import are_majority
 from cluster.raft.ready import ReadState, Role
 from cluster.raft.rpc import (
@@ -39,12 +39,12 @@ from cluster.raft.rpc import (
     TimeoutNow,
 )
 from cluster.raft.state import Leadership, RaftState
-from cluster.types import OWN_BYTES, Entry, EntryKind
+from cluster.types import GUARANTEED_INFLIGHT_BYTES, Entry, EntryKind
 
-Slices = dict[int, tuple[tuple[Entry, ...], int]]
+AppendCache = dict[int, tuple[tuple[Entry, ...], int]]
 """first index -> entries for one message, and their bytes. Most peers need the same, so a broadcast reads them once."""
 
-_new: Final = tuple.__new__  # makes a named tuple without a call
+_new_tuple: Final = tuple.__new__  # makes a named tuple without a call
 
 
 def become_leader(raft: RaftState) -> None:
@@ -53,9 +53,9 @@ def become_leader(raft: RaftState) -> None:
     raft.reset_election_timer()
     log = raft.log
     # The log may have a membership change of an older leader. A new change must wait until all of this log is applied.
-    raft.leadership = Leadership(term_start=log.last_index + 1, pending_change=log.last_index)
+    raft.leadership = Leadership(term_start=log.last_index + 1, pending_change_index=log.last_index)
     raft.time.last_ts = _last_ts(raft)
-    _sync_progress(raft, is_active=False)
+    _rebuild_progress(raft, is_active=False)
     _append(raft, EntryKind.NOOP, [b""])
 
 
@@ -66,7 +66,7 @@ def _last_ts(raft: RaftState) -> int:
     return log.view.snapshot_meta().ts
 
 
-def _sync_progress(raft: RaftState, *, is_active: bool) -> None:
+def _rebuild_progress(raft: RaftState, *, is_active: bool) -> None:
     lead = raft.leadership
     assert lead is not None
     progress_before, next_index = lead.progress, raft.log.last_index + 1
@@ -83,9 +83,9 @@ def _append(raft: RaftState, kind: int, payloads: list[bytes]) -> int:
     ts = raft.time.stamp()
     first, term = log.last_index + 1, raft.term
     if log.commit == log.last_index:
-        lead.moved_ms, lead.is_round_new = raft.clock.now_ms, True
+        lead.moved_ms, lead.has_unsent_round = raft.clock.now_ms, True
     for index, data in enumerate(payloads, first):
-        log.append((_new(Entry, (index, term, kind, ts, data)),))
+        log.append((_new_tuple(Entry, (index, term, kind, ts, data)),))
     lead.wants_broadcast = True
     return first
 
@@ -106,22 +106,24 @@ def propose(raft: RaftState, kind: int, payloads: list[bytes]) -> int | None:
 def propose_membership(raft: RaftState, change: MembershipChange) -> int | None:
     """Append a change, if all earlier changes are applied and the present configuration allows this one."""
     lead = raft.leadership
-    if lead is None or lead.transferee or lead.pending_change > raft.log.applied:
+    if lead is None or lead.transferee or lead.pending_change_index > raft.log.applied:
         return None
     try:
-        membership.changed(raft.configuration, change)
+        membership.apply_change(raft.configuration, change)
     except MembershipRefused:
         return None
-    lead.pending_change = _append(raft, EntryKind.MEMBERSHIP, [membership.encode_change(change)])
-    return lead.pending_change
+    lead.pending_change_index = _append(raft, EntryKind.MEMBERSHIP, [membership.encode_change(change)])
+    return lead.pending_change_index
 
 
 def leave_joint(raft: RaftState) -> None:
     """Propose the end of an applied joint change, once all earlier changes are applied. Each tick tries it."""
     lead = raft.leadership
-    if lead is not None and raft.configuration.auto_leave and lead.pending_change <= raft.log.applied:
+    if lead is not None and raft.configuration.auto_leave and lead.pending_change_index <= raft.log.applied:
         # `propose_membership` refuses during a leadership transfer, but this entry must not get lost.
-        lead.pending_change = _append(raft, EntryKind.MEMBERSHIP, [membership.encode_change(LEAVE_JOINT)])
+        lead.pending_change_index = _append(
+            raft, EntryKind.MEMBERSHIP, [membership.encode_change(LEAVE_JOINT)]
+        )
 
 
 def configuration_changed(raft: RaftState) -> None:
@@ -132,7 +134,7 @@ def configuration_changed(raft: RaftState) -> None:
         # The peers know of the commit: the Ready that handed out this change also sent them the commit index.
         raft.become_follower(raft.term, 0)
         return
-    _sync_progress(raft, is_active=True)
+    _rebuild_progress(raft, is_active=True)
     if lead.transferee and not membership.is_voter(raft.configuration, lead.transferee):
         lead.transferee = 0
     lead.wants_broadcast = True
@@ -171,7 +173,7 @@ def _has_quorum(raft: RaftState, lead: Leadership) -> bool:
     for progress in lead.peers:
         progress.is_active = False
     configuration = raft.configuration
-    return vote_outcome(configuration.voters, configuration.outgoing, active) is Election.WON
+    return vote_outcome(configuration.voters, configuration.outgoing, active) is VoteOutcome.WON
 
 
 def _send_heartbeats(raft: RaftState, lead: Leadership) -> None:
@@ -190,7 +192,7 @@ def on_persisted(raft: RaftState) -> None:
     maybe_commit(raft)
     if not lead.wants_broadcast and not raft.has_next_batch:  # else the commit index rides on its append
         for progress in lead.peers:
-            if (offer := offer_for(raft, progress)) and _needs_commit(lead, progress, offer):
+            if (offer := offer_for(raft, progress)) and _needs_commit_notice(lead, progress, offer):
                 _send_commit(raft, progress)
 
 
@@ -210,7 +212,7 @@ def maybe_commit(raft: RaftState) -> None:
         lead.moved_ms = raft.clock.now_ms
         for progress in lead.peers:
             offer = offer_for(raft, progress) if log.persisted > index else 0
-            if _needs_commit(lead, progress, offer or index):
+            if _needs_commit_notice(lead, progress, offer or index):
                 lead.wants_broadcast = True
         if lead.reads.count:
             lead.wants_broadcast = True
@@ -222,9 +224,9 @@ def broadcast(raft: RaftState) -> None:
     lead = raft.leadership
     assert lead is not None
     lead.wants_broadcast = False
-    if lead.is_round_new:
-        lead.moved_ms, lead.is_round_new = raft.clock.now_ms, False
-    slices: Slices = {}
+    if lead.has_unsent_round:
+        lead.moved_ms, lead.has_unsent_round = raft.clock.now_ms, False
+    slices: AppendCache = {}
     lazy = lazy_followers(raft)
     for progress in lead.peers:
         try:
@@ -242,7 +244,7 @@ def broadcast(raft: RaftState) -> None:
         _answer_reads(raft, lead)
 
 
-def _send_entries(raft: RaftState, progress: Progress, slices: Slices) -> None:
+def _send_entries(raft: RaftState, progress: Progress, slices: AppendCache) -> None:
     """Send entries until the window is full. If there are none, send the commit index, if the peer needs it now."""
     lead, log, options = raft.leadership, raft.log, raft.options
     assert lead is not None
@@ -254,31 +256,33 @@ def _send_entries(raft: RaftState, progress: Progress, slices: Slices) -> None:
             and progress.inflight_bytes < window_bytes(raft, progress)
         )
     ):
-        own_bytes = OWN_BYTES - progress.inflight_bytes
-        is_known_to_exceed = progress.next_bytes > own_bytes
+        own_bytes = GUARANTEED_INFLIGHT_BYTES - progress.inflight_bytes
+        is_known_to_exceed = progress.next_append_bytes > own_bytes
         if is_known_to_exceed and not raft.admits(progress.id):
             break
-        piece = _slice(raft, progress.next_index, slices)
+        piece = _entries_for_append(raft, progress.next_index, slices)
         if piece is None:
             _want_snapshot(raft, progress)
             return
         entries, size = piece
         if size > own_bytes and not is_known_to_exceed and not raft.admits(progress.id):
-            progress.next_bytes = size
+            progress.next_append_bytes = size
             break
         progress.sent(entries[-1].index, size)
         _send_append(raft, progress, entries[0].index - 1, entries)
         has_sent = True
     progress.is_held_back = progress.next_index <= log.last_index
     if not progress.is_held_back:
-        progress.fed_bytes = lead.appended_bytes
+        progress.caught_up_at_bytes = lead.appended_bytes
     if has_sent:
-        progress.wants_echo = False
-    elif progress.wants_echo or _needs_commit(lead, progress, offer_for(raft, progress) or log.commit):
+        progress.needs_empty_append = False
+    elif progress.needs_empty_append or _needs_commit_notice(
+        lead, progress, offer_for(raft, progress) or log.commit
+    ):
         _send_commit(raft, progress)
 
 
-def _needs_commit(lead: Leadership, progress: Progress, index: int) -> bool:
+def _needs_commit_notice(lead: Leadership, progress: Progress, index: int) -> bool:
     """Whether the peer must get a message for this commit index or offer alone.
 
     It need not if nobody waits at the peer, or if a batch of the peer is still uncommitted: then it learns of both
@@ -287,7 +291,7 @@ def _needs_commit(lead: Leadership, progress: Progress, index: int) -> bool:
     if progress.commit_sent >= index:
         return False
     is_waiting = index >= progress.awaited_index and (not progress.is_lazy or progress.is_awaited)
-    return is_waiting or lead.pending_change > progress.commit_sent
+    return is_waiting or lead.pending_change_index > progress.commit_sent
 
 
 def _send_commit(raft: RaftState, progress: Progress) -> None:
@@ -295,27 +299,29 @@ def _send_commit(raft: RaftState, progress: Progress) -> None:
     if progress.next_index < raft.log.first_index:
         _want_snapshot(raft, progress)
         return
-    _send_append(raft, progress, progress.next_index - 1, (), quiet=not progress.wants_echo)
-    progress.wants_echo = False
+    _send_append(raft, progress, progress.next_index - 1, (), quiet=not progress.needs_empty_append)
+    progress.needs_empty_append = False
 
 
-def _probe(raft: RaftState, progress: Progress, slices: Slices) -> None:
+def _probe(raft: RaftState, progress: Progress, slices: AppendCache) -> None:
     """Send one message to find out where the logs match. It is repeated at each heartbeat, so it has no large entry."""
     log = raft.log
     progress.is_paused = True
-    piece: tuple[tuple[Entry, ...], int] | None = ((), progress.next_bytes)
-    if progress.next_index <= log.last_index and not progress.next_bytes:
-        piece = _slice(raft, progress.next_index, slices)
+    piece: tuple[tuple[Entry, ...], int] | None = ((), progress.next_append_bytes)
+    if progress.next_index <= log.last_index and not progress.next_append_bytes:
+        piece = _entries_for_append(raft, progress.next_index, slices)
     if piece is None or progress.next_index < log.first_index:
         _want_snapshot(raft, progress)
         return
     entries, size = piece
-    if size > OWN_BYTES:
-        entries, progress.next_bytes = (), size
+    if size > GUARANTEED_INFLIGHT_BYTES:
+        entries, progress.next_append_bytes = (), size
     _send_append(raft, progress, progress.next_index - 1, entries)
 
 
-def _slice(raft: RaftState, first: int, slices: Slices) -> tuple[tuple[Entry, ...], int] | None:
+def _entries_for_append(
+    raft: RaftState, first: int, slices: AppendCache
+) -> tuple[tuple[Entry, ...], int] | None:
     """Entries for one message from `first` on, with their bytes. None if they are compacted."""
     piece = slices.get(first)
     if piece is None:
@@ -412,7 +418,7 @@ def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
         progress.is_paused = False
         lead.wants_broadcast = True
     elif progress.flow is REPLICATE and progress.match_index < raft.log.last_index:
-        progress.wants_echo = True
+        progress.needs_empty_append = True
         lead.wants_broadcast = True
     if lead.transferee == progress.id:
         # The follower ignores a TimeoutNow that comes before it has applied a membership change.
@@ -447,7 +453,7 @@ def _answer_reads(raft: RaftState, lead: Leadership) -> None:
             if node == raft.id:
                 raft.read_states.append(ReadState(token, confirmed.commit))
             else:
-                peer_waits(raft, node, confirmed.commit)
+                note_peer_awaits_commit(raft, node, confirmed.commit)
                 raft.messages.append(ReadIndexReply(raft.id, node, raft.term, token, confirmed.commit))
 
 
@@ -457,12 +463,12 @@ def broadcast_if_stalled(raft: RaftState) -> bool:
     if lead is None or not raft.awaits_commit:
         return False
     last_index = raft.log.last_index
-    if any(progress.next_index <= last_index for progress in lead.peers) and is_stuck(raft):
+    if any(progress.next_index <= last_index for progress in lead.peers) and is_commit_late(raft):
         lead.wants_broadcast = True
     return True
 
 
-def peer_waits(raft: RaftState, peer: int, index: int) -> None:
+def note_peer_awaits_commit(raft: RaftState, peer: int, index: int) -> None:
     """A client of this peer waits until the entry at `index` is committed."""
     lead = raft.leadership
     progress = lead.progress.get(peer) if lead is not None else None
@@ -515,7 +521,7 @@ def snapshot_reported(raft: RaftState, peer: int, *, ok: bool) -> None:
         progress.become_probe(paused=True, shipped=ok)
 
 
-STEPS: dict[type, Callable[..., None]] = {
+MESSAGE_HANDLERS: dict[type, Callable[..., None]] = {
     AppendReply: step_append_reply,
     HeartbeatReply: step_heartbeat_reply,
     ReadIndex: step_read_index,

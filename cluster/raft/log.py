@@ -7,9 +7,9 @@ last_index. Only while a snapshot is being installed, `persisted` is below the s
 - `applying_index`: the last index handed out for applying; `applied`: the last index that is applied.
 
 Leaders count `persisted` towards a majority. So it must never cover an entry that was replaced in memory after its
-write began. `_writes` prevents this: for each Ready in flight it has the number, and the last index whose entry is
-still the same. A truncation lowers these indexes at once. An entry that is written again belongs to its new write, even
-if its index and term are the old ones.
+write began. `_writes_in_flight` prevents this: for each Ready in flight it has the number, and the last index whose
+entry is still the same. A truncation lowers these indexes at once. An entry that is written again belongs to its new
+write, even if its index and term are the old ones.
 
 All entries above `persisted` are read from `_tail`, never from the store. So it does not matter here when the store
 begins to show a write.
@@ -17,10 +17,10 @@ begins to show a write.
 
 from collections import deque
 
-from cluster.interfaces import Compacted, DamagedRow, LogView, RepairPending, Unavailable
+from cluster.interfaces import BeyondLogEnd, Compacted, DamagedRow, LogView, RepairPending
 from cluster.types import Entry, SnapshotMeta
 
-HANDED_ENTRIES_MAX = 128
+APPLYING_ENTRIES_MAX = 128
 """No more are handed out while so many wait to be applied. After a restart, all groups read theirs in the same turn."""
 TAIL_BYTES_MAX = 4 << 20
 """Durable entries stay in memory until they are handed out for applying, unless the tail is larger than this."""
@@ -34,12 +34,12 @@ class RaftLog:
     """
 
     __slots__ = (
-        "_offset",
         "_tail",
         "_tail_bytes",
+        "_tail_first_index",
         "_term_start",
         "_truncate_from",
-        "_writes",
+        "_writes_in_flight",
         "applied",
         "applying_index",
         "commit",
@@ -69,10 +69,10 @@ class RaftLog:
         self.installing: tuple[int, SnapshotMeta] | None = None
         self._tail: list[Entry] = []
         self._tail_bytes = 0
-        self._offset = self.last_index + 1
+        self._tail_first_index = self.last_index + 1
         self._term_start = self.last_index
         self._truncate_from: int | None = None
-        self._writes: deque[tuple[int, int]] = deque()
+        self._writes_in_flight: deque[tuple[int, int]] = deque()
 
     def term(self, index: int) -> int:
         """The term of the entry at `index`, which may be the last compacted one.
@@ -82,9 +82,9 @@ class RaftLog:
         if self._term_start <= index <= self.last_index:
             return self.last_term
         if index > self.last_index:
-            raise Unavailable(index)
-        if index >= self._offset:
-            return self._tail[index - self._offset].term
+            raise BeyondLogEnd(index)
+        if index >= self._tail_first_index:
+            return self._tail[index - self._tail_first_index].term
         if index < self.first_index - 1:
             raise Compacted(index)
         if self.installing is not None and index == self.installing[1].index:
@@ -139,7 +139,7 @@ class RaftLog:
         and the entries after them must stay.
         """
         if prev_index != self.last_index:
-            entries = self._without_known(entries)
+            entries = self._skip_matching_entries(entries)
         if entries:
             self.append(entries)
 
@@ -152,16 +152,18 @@ class RaftLog:
             self._truncate_from = index if before is None else min(before, index)
             self.written, self.has_unwritten = index - 1, True
         self.persisted = min(self.persisted, index - 1)
-        self._writes = deque((number, min(last, index - 1)) for number, last in self._writes)
-        if index <= self._offset:
-            self._tail, self._tail_bytes, self._offset = [], 0, index
+        self._writes_in_flight = deque(
+            (number, min(last, index - 1)) for number, last in self._writes_in_flight
+        )
+        if index <= self._tail_first_index:
+            self._tail, self._tail_bytes, self._tail_first_index = [], 0, index
         else:
-            self._tail_bytes -= size_bytes(self._tail[index - self._offset :])
-            del self._tail[index - self._offset :]
+            self._tail_bytes -= size_bytes(self._tail[index - self._tail_first_index :])
+            del self._tail[index - self._tail_first_index :]
         self.last_index, self.last_term = index - 1, last_term
         self._term_start = min(self._term_start, index - 1)
 
-    def _without_known(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
+    def _skip_matching_entries(self, entries: tuple[Entry, ...]) -> tuple[Entry, ...]:
         for position, entry in enumerate(entries):
             if entry.index > self.last_index:
                 return entries[position:]
@@ -182,9 +184,9 @@ class RaftLog:
         """
         if lo < self.first_index:
             raise Compacted(lo)
-        if lo < self._offset:
+        if lo < self._tail_first_index:
             try:
-                stored = self.view.entries(lo, min(hi, self._offset), bytes_max)
+                stored = self.view.entries(lo, min(hi, self._tail_first_index), bytes_max)
             except DamagedRow as damage:
                 index = damage.index
                 if index is None or index > self.commit:
@@ -193,11 +195,14 @@ class RaftLog:
                 if index == lo:
                     raise RepairPending from damage
                 return self.view.entries(lo, index, bytes_max)
-            if lo + len(stored) == self._offset and size_bytes(stored) + self._tail_bytes <= bytes_max:
-                return stored + self._tail[: hi - self._offset]
+            if (
+                lo + len(stored) == self._tail_first_index
+                and size_bytes(stored) + self._tail_bytes <= bytes_max
+            ):
+                return stored + self._tail[: hi - self._tail_first_index]
             return stored
-        start = lo - self._offset
-        entries = self._tail[start : hi - self._offset]
+        start = lo - self._tail_first_index
+        entries = self._tail[start : hi - self._tail_first_index]
         if self._tail_bytes <= bytes_max:
             return entries
         total = 0
@@ -224,9 +229,9 @@ class RaftLog:
         """Replace the whole log by a snapshot above the commit index. The snapshot is durable when its Ready is."""
         assert meta.index > self.commit
         self.pending_snapshot, self.installing, self.has_unwritten = meta, None, True
-        self._tail, self._tail_bytes, self._offset = [], 0, meta.index + 1
+        self._tail, self._tail_bytes, self._tail_first_index = [], 0, meta.index + 1
         self._truncate_from = None
-        self._writes.clear()
+        self._writes_in_flight.clear()
         self.first_index = meta.index + 1
         self.last_index = self._term_start = self.written = meta.index
         self.last_term = meta.term
@@ -235,20 +240,20 @@ class RaftLog:
 
     def take_unwritten(self, number: int) -> tuple[SnapshotMeta | None, int | None, list[Entry]]:
         """Hand over what Ready `number` is to store: snapshot, truncate_from, entries."""
-        entries = self._tail[self.written + 1 - self._offset :]
+        entries = self._tail[self.written + 1 - self._tail_first_index :]
         snapshot, truncate_from = self.pending_snapshot, self._truncate_from
         if snapshot is not None:
             self.installing = (number, snapshot)
         self.pending_snapshot = self._truncate_from = None
         self.written, self.has_unwritten = self.last_index, False
         if entries or snapshot is not None:
-            self._writes.append((number, self.last_index))
+            self._writes_in_flight.append((number, self.last_index))
         return snapshot, truncate_from, entries
 
     def on_persisted(self, number: int) -> bool:
         """All Readys up to `number` are durable. Returns whether `persisted` rose."""
         before = self.persisted
-        writes = self._writes
+        writes = self._writes_in_flight
         while writes and writes[0][0] <= number:
             # A truncation between two writes can make the later index the lower one. Each of them is durable.
             if (last := writes.popleft()[1]) > self.persisted:
@@ -256,29 +261,29 @@ class RaftLog:
         if self.installing is not None and self.installing[0] <= number:
             self.installing = None
         if self._tail_bytes > TAIL_BYTES_MAX:
-            self._drop_tail(self.persisted)
+            self._evict_tail_up_to(self.persisted)
         return self.persisted > before
 
     def take_committed(self, bytes_max: int) -> list[Entry]:
         """Hand out committed, durable entries for applying: at least one, or none if the first one's row is damaged."""
         last = self.commit if self.commit < self.persisted else self.persisted
-        if last - self.applying_index > HANDED_ENTRIES_MAX:
-            last = self.applying_index + HANDED_ENTRIES_MAX
+        if last - self.applying_index > APPLYING_ENTRIES_MAX:
+            last = self.applying_index + APPLYING_ENTRIES_MAX
         try:
             entries = self.entries(self.applying_index + 1, last + 1, bytes_max)
         except RepairPending:
             return []
         self.applying_index = entries[-1].index
-        self._drop_tail(self.persisted if self._tail_bytes > TAIL_BYTES_MAX else self.applying_index)
+        self._evict_tail_up_to(self.persisted if self._tail_bytes > TAIL_BYTES_MAX else self.applying_index)
         return entries
 
-    def _drop_tail(self, last: int) -> None:
-        count = last + 1 - self._offset
+    def _evict_tail_up_to(self, last: int) -> None:
+        count = last + 1 - self._tail_first_index
         if count > 0:
             for entry in self._tail[:count]:
                 self._tail_bytes -= len(entry.data)
             del self._tail[:count]
-            self._offset += count
+            self._tail_first_index += count
 
 
 def size_bytes(entries: list[Entry] | tuple[Entry, ...]) -> int:

@@ -15,7 +15,7 @@ from enum import IntEnum
 
 from cluster.types import Configuration
 
-OPERATION = struct.Struct(">BI")
+OPERATION_LAYOUT = struct.Struct(">BI")
 
 
 class Operation(IntEnum):
@@ -42,15 +42,17 @@ class MembershipRefused(Exception): ...
 
 def encode_change(change: MembershipChange) -> bytes:
     """Write a change as the data of a MEMBERSHIP entry: for each operation its number as u8 and the node id as u32."""
-    return b"".join([OPERATION.pack(operation, node) for operation, node in change.operations])
+    return b"".join([OPERATION_LAYOUT.pack(operation, node) for operation, node in change.operations])
 
 
 def decode_change(data: bytes) -> MembershipChange:
     """Read the data of a MEMBERSHIP entry. Raises ValueError or struct.error if the data are not a change."""
-    return MembershipChange(tuple((Operation(code), node) for code, node in OPERATION.iter_unpack(data)))
+    return MembershipChange(
+        tuple((Operation(code), node) for code, node in OPERATION_LAYOUT.iter_unpack(data))
+    )
 
 
-def changed(configuration: Configuration, change: MembershipChange) -> Configuration:
+def apply_change(configuration: Configuration, change: MembershipChange) -> Configuration:
     """Return the configuration after the change.
 
     Raises:

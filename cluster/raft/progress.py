@@ -11,7 +11,7 @@ Invariant: match_index < next_index.
 from collections import deque
 from enum import Enum
 
-NEVER = -1 << 62
+NEVER_CAUGHT_UP = -1 << 62
 
 
 class ProgressState(Enum):
@@ -29,8 +29,8 @@ class Progress:
 
     __slots__ = (
         "awaited_index",
+        "caught_up_at_bytes",
         "commit_sent",
-        "fed_bytes",
         "flow",
         "id",
         "inflight_bytes",
@@ -40,12 +40,12 @@ class Progress:
         "is_lazy",
         "is_paused",
         "match_index",
-        "next_bytes",
+        "needs_empty_append",
+        "next_append_bytes",
         "next_index",
         "recovering",
         "snapshot_index",
         "takes_offers",
-        "wants_echo",
     )
 
     def __init__(self, peer: int, next_index: int, *, is_active: bool = False) -> None:
@@ -53,17 +53,19 @@ class Progress:
         self.flow = ProgressState.PROBE
         self.match_index = 0
         self.next_index = next_index
-        self.next_bytes = 0  # of an append that was read and had to wait, so that it is not read at each try
+        # Of an append that was read and had to wait, so that it is not read at each try.
+        self.next_append_bytes = 0
         self.is_active = is_active
         self.recovering = False  # the entries of the peer do not count (see recovering.py)
         self.is_lazy = False  # no client waits at the peer for commits, except up to `awaited_index`
         self.is_paused = False  # PROBE: the one message is sent and not answered
         self.is_held_back = False  # REPLICATE: the window was full before all entries were sent
-        self.wants_echo = False  # send an append even without entries: its answer shows what was lost
+        self.needs_empty_append = False  # send an append even without entries: its answer shows what was lost
         self.awaited_index = 0  # the newest entry for which a client of the peer waits
         self.takes_offers = False  # see commit_offers.py
         self.commit_sent = 0  # or offered
-        self.fed_bytes = NEVER  # `Leadership.appended_bytes` when the peer had last been sent all entries
+        # `Leadership.appended_bytes` when the peer had last been sent all entries.
+        self.caught_up_at_bytes = NEVER_CAUGHT_UP
         self.snapshot_index = 0
         self.inflights: deque[tuple[int, int]] = deque()  # (last index, bytes) of each append not answered
         self.inflight_bytes = 0
@@ -96,15 +98,15 @@ class Progress:
 
     def _enter(self, flow: ProgressState) -> None:
         self.flow = flow
-        self.is_paused = self.is_held_back = self.wants_echo = False
-        self.commit_sent = self.snapshot_index = self.next_bytes = 0
-        self.fed_bytes = NEVER
+        self.is_paused = self.is_held_back = self.needs_empty_append = False
+        self.commit_sent = self.snapshot_index = self.next_append_bytes = 0
+        self.caught_up_at_bytes = NEVER_CAUGHT_UP
         self.inflights.clear()
         self.inflight_bytes = 0  # otherwise the window would look full for ever
 
     def sent(self, last_index: int, size_bytes: int) -> None:
         """Entries up to last_index were sent in REPLICATE."""
-        self.next_index, self.next_bytes = last_index + 1, 0
+        self.next_index, self.next_append_bytes = last_index + 1, 0
         self.inflights.append((last_index, size_bytes))
         self.inflight_bytes += size_bytes
 

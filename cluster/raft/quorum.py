@@ -11,7 +11,7 @@ from itertools import repeat
 _ZEROS = repeat(0)
 
 
-class Election(Enum):
+class VoteOutcome(Enum):
     PENDING = 0
     WON = 1
     LOST = 2
@@ -29,16 +29,18 @@ def joint_value(voters: tuple[int, ...], outgoing: tuple[int, ...], values: Mapp
     return min(value, majority_value(outgoing, values)) if outgoing else value
 
 
-def vote_outcome(voters: tuple[int, ...], outgoing: tuple[int, ...], votes: Mapping[int, bool]) -> Election:
+def vote_outcome(
+    voters: tuple[int, ...], outgoing: tuple[int, ...], votes: Mapping[int, bool]
+) -> VoteOutcome:
     """Judge an election. It is won if a majority of each set granted the vote, and lost once one set no longer can."""
     outcome = _majority_outcome(voters, votes)
-    if not outgoing or outcome is Election.LOST:
+    if not outgoing or outcome is VoteOutcome.LOST:
         return outcome
     other = _majority_outcome(outgoing, votes)
-    return other if outcome is Election.WON or other is Election.LOST else outcome
+    return other if outcome is VoteOutcome.WON or other is VoteOutcome.LOST else outcome
 
 
-def _majority_outcome(voters: tuple[int, ...], votes: Mapping[int, bool]) -> Election:
+def _majority_outcome(voters: tuple[int, ...], votes: Mapping[int, bool]) -> VoteOutcome:
     needed = len(voters) // 2 + 1
     granted = refused = 0
     for voter in voters:
@@ -49,5 +51,5 @@ def _majority_outcome(voters: tuple[int, ...], votes: Mapping[int, bool]) -> Ele
         else:
             refused += 1
     if granted >= needed:
-        return Election.WON
-    return Election.LOST if len(voters) - refused < needed else Election.PENDING
+        return VoteOutcome.WON
+    return VoteOutcome.LOST if len(voters) - refused < needed else VoteOutcome.PENDING

@@ -22,7 +22,7 @@ class Role(IntEnum):
     LEADER = 3
 
 
-MAY_BECOME: dict[Role, tuple[Role, ...]] = {
+ROLE_TRANSITIONS: dict[Role, tuple[Role, ...]] = {
     Role.FOLLOWER: (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE),
     Role.PRE_CANDIDATE: (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.CANDIDATE),
     Role.CANDIDATE: (Role.FOLLOWER, Role.PRE_CANDIDATE, Role.LEADER),

@@ -9,13 +9,13 @@ from cluster.interfaces import LogView
 from cluster.raft.log import RaftLog
 from cluster.raft.progress import Progress
 from cluster.raft.read_index import ReadRounds
-from cluster.raft.ready import MAY_BECOME, ReadState, Role, SoftState
+from cluster.raft.ready import ROLE_TRANSITIONS, ReadState, Role, SoftState
 from cluster.raft.rpc import (
     RaftMessage,
 )
 from cluster.types import HardState
 
-CLOSE_ENTRIES = 64
+CAUGHT_UP_LAG_MAX = 64
 """A member that lacks no more entries than this gets them quickly enough for a leadership transfer."""
 
 
@@ -58,20 +58,20 @@ class Leadership:
     Args:
         term_start: index of this leader's first entry, the no-op. Only entries from here on are committed by counting
             (Raft 5.4.2).
-        pending_change: no new membership change is accepted until this index is applied.
+        pending_change_index: no new membership change is accepted until this index is applied.
         offered: the highest index that a follower may have committed by itself.
         uncommitted_bytes: data of this leader's entries that were not handed out for applying yet.
         appended_bytes: data of all entries that this leader was asked to append.
         moved_ms: when the commit index last rose, or when an entry came while all others were committed.
-        is_round_new: such an entry is not sent yet. If a peer's batch has brought it, the clock was still that of the
-            last turn, so its broadcast sets `moved_ms` again.
-        lacks_until_ms: until then this leader counts as one that cannot read an entry of a snapshot; see
+        has_unsent_round: such an entry is not sent yet. If a peer's batch has brought it, the clock was still that of
+            the last turn, so its broadcast sets `moved_ms` again.
+        unreadable_until_ms: until then this leader counts as one that cannot read an entry of a snapshot; see
             damaged_entries.py.
         transferee: the member that is to lead next, 0 if none.
     """
 
     term_start: int
-    pending_change: int
+    pending_change_index: int
     progress: dict[int, Progress] = field(default_factory=dict)
     peers: list[Progress] = field(default_factory=list)  # the values of `progress`, by ascending id
     reads: ReadRounds = field(default_factory=ReadRounds)
@@ -79,8 +79,8 @@ class Leadership:
     uncommitted_bytes: int = 0
     appended_bytes: int = 0
     moved_ms: int = 0
-    is_round_new: bool = False
-    lacks_until_ms: int = 0
+    has_unsent_round: bool = False
+    unreadable_until_ms: int = 0
     transferee: int = 0
     transfer_elapsed: int = 0
     wants_broadcast: bool = True
@@ -101,7 +101,7 @@ class RaftState:
         "applying",
         "applying_bytes",
         "awaits_winner_until",
-        "campaign_in",
+        "campaign_in_ticks",
         "clock",
         "commit_offer",
         "configuration",
@@ -166,7 +166,7 @@ class RaftState:
         self.admits: Callable[[int], bool] = lambda _: True
         self.is_transfer = False  # the old leader requested this campaign
         self.self_vote_number = 0  # number of the Ready that makes the own vote durable; 0: none yet
-        self.campaign_in = 0  # ticks until a campaign after the leader's death; 0: none planned
+        self.campaign_in_ticks = 0  # ticks until a campaign after the leader's death; 0: none planned
         self.number = 0
         self.messages: list[RaftMessage] = []
         self.messages_after_persist: list[RaftMessage] = []
@@ -210,18 +210,18 @@ class RaftState:
         """What this leader knows of each peer, by node id. Empty if this member does not lead."""
         return self.leadership.progress if self.leadership is not None else {}
 
-    def keeps_up(self, peer: int) -> bool:
+    def is_peer_caught_up(self, peer: int) -> bool:
         """Whether a peer has acknowledged an entry of this term and is close to the end of the log."""
         lead = self.leadership
         match_index = self.progress[peer].match_index if lead is not None and not lead.transferee else -1
-        return lead is not None and match_index >= max(lead.term_start, self.last_index - CLOSE_ENTRIES)
+        return lead is not None and match_index >= max(lead.term_start, self.last_index - CAUGHT_UP_LAG_MAX)
 
     @property
     def is_reconfiguring(self) -> bool:
         """Whether this leader has a membership change in flight. A transferee cannot win until it has applied that."""
         lead = self.leadership
         return lead is not None and (
-            lead.pending_change > self.log.applied or bool(self.configuration.outgoing)
+            lead.pending_change_index > self.log.applied or bool(self.configuration.outgoing)
         )
 
     @property
@@ -231,7 +231,7 @@ class RaftState:
 
     def enter(self, role: Role, *, leader: int) -> None:
         """Change the role, and drop the state of the old one."""
-        assert role in MAY_BECOME[self.role], f"{self.role.name} cannot become {role.name}"
+        assert role in ROLE_TRANSITIONS[self.role], f"{self.role.name} cannot become {role.name}"
         self.role, self.is_leader, self.leader = role, role is Role.LEADER, leader
         self.leadership = None
         self.commit_offer = 0
@@ -251,11 +251,11 @@ class RaftState:
         assert self.leader in (0, leader), f"two leaders in term {self.term}: {self.leader} and {leader}"
         self.leader = leader
         self.election_elapsed = 0
-        self.campaign_in = 0
+        self.campaign_in_ticks = 0
 
     def reset_election_timer(self) -> None:
         """Begin the election timeout again, with a new random length: then split votes do not repeat (Raft 5.2)."""
         ticks = self.options.election_ticks
         self.election_elapsed = 0
         self.election_timeout = self.draw(ticks, 2 * ticks - 1)
-        self.campaign_in = 0
+        self.campaign_in_ticks = 0

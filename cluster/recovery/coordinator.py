@@ -16,9 +16,9 @@ from collections.abc import Collection, Generator, Sequence
 from typing import TypeAlias
 
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.recovery.participant import RecoveryStep, Repairs, Reply, Survivor
-from cluster.recovery.plan import Plan, Report, Restart, make_plan
-from cluster.recovery.survey import Loss, Replica
+from cluster.recovery.participant import RecoveryStep, RepairCommands, Reply, Survivor
+from cluster.recovery.plan import GroupRestart, Plan, Report, make_plan
+from cluster.recovery.survey import Loss, ReplicaReport
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 
@@ -28,7 +28,7 @@ Procedure: TypeAlias = Generator[RecoveryStep, list[Reply], Plan]
 PLAN_OUTDATED_TEXT = "the cluster has changed since the plan was shown: run the command again"
 
 
-def survey(survivor: Survivor, names: Collection[str], paused: Sequence[Restart] = ()) -> Procedure:
+def survey(survivor: Survivor, names: Collection[str], paused: Sequence[GroupRestart] = ()) -> Procedure:
     """Make the plan, once all nodes that answer have the same roster. Without `paused`, no replica changes."""
     pause = [restart.group for restart in paused]
     create = [(restart.group, restart.source) for restart in paused if restart.loss is Loss.ALL]
@@ -41,7 +41,7 @@ def survey(survivor: Survivor, names: Collection[str], paused: Sequence[Restart]
         for each in rosters:
             survivor.adopt_roster(each)
         if all(each.revision == roster.revision for each in rosters):
-            reports = _reports(roster, replies)
+            reports = _decode_reports(roster, replies)
             plan = make_plan(roster, names, reports)
             _check_coordinator(survivor.membership.node, plan, reports)
             return plan
@@ -57,7 +57,7 @@ def _check_coordinator(node: int, plan: Plan, reports: dict[int, Report]) -> Non
         )
 
 
-def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: Repairs) -> Procedure:
+def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: RepairCommands) -> Procedure:
     """Carry out the plan with this id. It returns when all groups are restarted, which is before they serve."""
     plan = yield from survey(survivor, names)
     if plan.id != plan_id:
@@ -70,7 +70,7 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
         gid: (0, 0) for gid in survivor.replicas.handles if gid not in plan.keepers and gid != METADATA_GROUP
     }
     while True:
-        _repair(survivor, repairing, repairs)
+        _submit_repairs(survivor, repairing, repairs)
         plan = yield from survey(survivor, names, paused)
         if plan.id != plan_id:
             raise ChangeRefused(PLAN_OUTDATED_TEXT)
@@ -81,7 +81,7 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
         force=list(plan.restarts),
         keepers=list(plan.keepers.items()),
     )
-    reports = _reports(plan.roster, replies)
+    reports = _decode_reports(plan.roster, replies)
     for group, source, _, term, _ in plan.restarts:
         replica = reports[source].replicas.get(group) if source in reports else None
         if replica is None or replica.end[0] < term:
@@ -91,7 +91,9 @@ def recover(survivor: Survivor, names: Collection[str], plan_id: str, repairs: R
     return plan
 
 
-def _repair(survivor: Survivor, positions: dict[int, tuple[int, int]], repairs: Repairs) -> None:
+def _submit_repairs(
+    survivor: Survivor, positions: dict[int, tuple[int, int]], repairs: RepairCommands
+) -> None:
     """Submit the repairs of these groups, by epoch and position in the pipeline, and drop those that are applied."""
     for gid, (epoch, position) in list(positions.items()):
         pipeline = survivor.replicas.handles[gid].pipeline
@@ -102,11 +104,11 @@ def _repair(survivor: Survivor, positions: dict[int, tuple[int, int]], repairs: 
             del positions[gid]
 
 
-def _reports(roster: Roster, replies: list[Reply]) -> dict[int, Report]:
+def _decode_reports(roster: Roster, replies: list[Reply]) -> dict[int, Report]:
     return {
         reply["node"]: Report(
             reply["contacts"],
-            {gid: Replica.decode(each) for gid, each in enumerate(reply["replicas"]) if each},
+            {gid: ReplicaReport.decode(each) for gid, each in enumerate(reply["replicas"]) if each},
         )
         for reply in replies
         if reply["node"] in roster.members

@@ -10,24 +10,25 @@ from cluster.membership.upgrade import Upgrade
 from cluster.multiraft.gateways import Gateways
 from cluster.multiraft.replica_set import ReplicaSet
 from cluster.raft import forced
-from cluster.recovery.plan import Restart
-from cluster.recovery.survey import Loss, Replica, describe
+from cluster.recovery.plan import GroupRestart
+from cluster.recovery.survey import Loss, ReplicaReport, describe
 from cluster.replication import version
 from cluster.replication.group import Group
-from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT
-from cluster.replication.rollback import HAS_LOST, ORIGIN
+from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT
+from cluster.replication.rollback import DATA_LOSS_FLAG, ORIGIN
 from cluster.replication.transient_group import TransientGroup
 from cluster.roster import Roster
 from cluster.types import EntryKind, Query
 
 Reply = dict[str, Any]
 """It is sent as JSON."""
-Repairs = Callable[[int], bytes]
+RepairCommands = Callable[[int], bytes]
 """The commands that a group must apply before any group goes on with fewer entries than it had."""
 
-# The epoch of `ORIGIN` records what happened: generation, one bit for whether the group was emptied, term, `HAS_LOST`.
+# The epoch of `ORIGIN` records what happened: generation, one bit for whether the group was emptied, term,
+# `DATA_LOSS_FLAG`.
 _GENERATION_SHIFT = 40
-_EMPTIED = 1 << 39
+_EMPTIED_FLAG = 1 << 39
 
 
 class RecoveryStep(Query, about="recovery step"):
@@ -37,14 +38,14 @@ class RecoveryStep(Query, about="recovery step"):
         roster: the coordinator's, encoded.
         pause: the groups whose logs must not move.
         create: (group, node) of each empty replica that is needed.
-        force: each a `Restart`.
+        force: each a `GroupRestart`.
         keepers: (group, the members that it keeps).
     """
 
     roster: str
     pause: Sequence[int] = ()
     create: Sequence[tuple[int, int]] = ()
-    force: Sequence[Restart] = ()
+    force: Sequence[GroupRestart] = ()
     keepers: Sequence[tuple[int, Collection[int]]] = ()
 
 
@@ -60,7 +61,7 @@ class Survivor(NamedTuple):
     adopt_roster: Callable[[Roster], None]
 
 
-def answer(survivor: Survivor, step: RecoveryStep, repairs: Repairs) -> Reply:
+def run_step(survivor: Survivor, step: RecoveryStep, repairs: RepairCommands) -> Reply:
     """The reply has the roster as it was before this step. So a roster in a reply is stored already."""
     known, roster = survivor.membership.roster, Roster.decode(step.roster.encode())
     survivor.adopt_roster(roster)
@@ -68,8 +69,10 @@ def answer(survivor: Survivor, step: RecoveryStep, repairs: Repairs) -> Reply:
         keepers = dict(step.keepers)
         for gid, source, end, term, loss in step.force:
             if source == survivor.membership.node and gid in survivor.replicas.groups:
-                restart = Restart(gid, source, (end[0], end[1]), term, Loss(loss))
-                _force(survivor, restart, keepers.get(gid, survivor.membership.roster.members), repairs(gid))
+                restart = GroupRestart(gid, source, (end[0], end[1]), term, Loss(loss))
+                _force_restart(
+                    survivor, restart, keepers.get(gid, survivor.membership.roster.members), repairs(gid)
+                )
     for gid, node in step.create:
         if node == survivor.membership.node:
             survivor.replicas.create(gid)
@@ -85,7 +88,7 @@ def answer(survivor: Survivor, step: RecoveryStep, repairs: Repairs) -> Reply:
     }
 
 
-def _describe(group: Group, roster: Roster) -> Replica:
+def _describe(group: Group, roster: Roster) -> ReplicaReport:
     replica = replace(describe(group.raft, group.id, group.version), loss=loss_of(group, roster))
     if group.gateway is not None and not replica.last_index:
         return replace(replica, configurations=(group.gateway.configuration,))
@@ -101,7 +104,9 @@ def _pause(survivor: Survivor, gids: Collection[int]) -> None:
             group.touch()
 
 
-def _force(survivor: Survivor, restart: Restart, members: Collection[int], commands: bytes) -> None:
+def _force_restart(
+    survivor: Survivor, restart: GroupRestart, members: Collection[int], commands: bytes
+) -> None:
     """Does nothing if the replica has changed since the plan was made."""
     group = survivor.replicas.groups[restart.group]
     raft, roster = group.raft, survivor.membership.roster
@@ -110,10 +115,10 @@ def _force(survivor: Survivor, restart: Restart, members: Collection[int], comma
     if group.installing or raft.log.pending_snapshot is not None:
         return
     losses = {restart.loss, loss_of(group, roster)} - {Loss.NONE}
-    flags = (_EMPTIED if Loss.ALL in losses else 0) | (HAS_LOST if losses else 0)
+    flags = (_EMPTIED_FLAG if Loss.ALL in losses else 0) | (DATA_LOSS_FLAG if losses else 0)
     epoch = roster.generation << _GENERATION_SHIFT | restart.term << 1 | flags
     entries = [
-        (EntryKind.BATCH, HEADER.pack(ORIGIN, epoch, 1) + commands),
+        (EntryKind.BATCH, BATCH_HEADER.pack(ORIGIN, epoch, 1) + commands),
         (EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(ORIGIN, epoch)),
     ]
     if not raft.last_index:  # its queues must not be created by the rules of the first version
@@ -125,6 +130,6 @@ def _force(survivor: Survivor, restart: Restart, members: Collection[int], comma
 def loss_of(group: Group, roster: Roster) -> Loss:
     """What the last recovery has cost a group. `UNKNOWN` counts as `NEWEST` here."""
     epoch = group.origins.get(ORIGIN)[0]
-    if epoch >> _GENERATION_SHIFT != roster.generation or not epoch & HAS_LOST:
+    if epoch >> _GENERATION_SHIFT != roster.generation or not epoch & DATA_LOSS_FLAG:
         return Loss.NONE
-    return Loss.ALL if epoch & _EMPTIED else Loss.NEWEST
+    return Loss.ALL if epoch & _EMPTIED_FLAG else Loss.NEWEST

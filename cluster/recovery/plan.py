@@ -9,9 +9,9 @@ from cluster.membership import planner, roster_changes
 from cluster.membership.roster_changes import MEMBERS_MAX, ChangeRefused, UnknownMember
 from cluster.raft.membership import is_voter
 from cluster.raft.quorum import joint_value
-from cluster.recovery.survey import Loss, Replica
+from cluster.recovery.survey import Loss, ReplicaReport
 from cluster.replication import version
-from cluster.roster import GENERATION_SHIFT, NODE_ID_MAX, Departure, Placement, Roster, State
+from cluster.roster import GENERATION_SHIFT, NODE_ID_MAX, LeaveReason, Placement, Roster, State
 from cluster.types import METADATA_GROUP, Configuration
 
 
@@ -19,7 +19,7 @@ class Report(NamedTuple):
     """Of one node. `contacts`: the peers that it is in contact with. `replicas`: by group, those that it has."""
 
     contacts: Collection[int]
-    replicas: Mapping[int, Replica]
+    replicas: Mapping[int, ReplicaReport]
 
     @property
     def is_blank(self) -> bool:
@@ -31,8 +31,8 @@ class Report(NamedTuple):
         )
 
 
-class Restart(NamedTuple):
-    """A group goes on from the log of `source`, which has the `end` of `Replica`, in a new term."""
+class GroupRestart(NamedTuple):
+    """A group goes on from the log of `source`, which has the `end` of `ReplicaReport`, in a new term."""
 
     group: int
     source: int
@@ -55,7 +55,7 @@ class Plan:
     lost: tuple[str, ...]
     roster: Roster
     is_begun: bool
-    restarts: tuple[Restart, ...]
+    restarts: tuple[GroupRestart, ...]
     keepers: Mapping[int, tuple[int, ...]]
     losses: Mapping[int, Loss]
 
@@ -82,7 +82,7 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
     restarts = tuple([each for each in planned if each is not None])
     if lost and not restarts:
         gone = " ".join(dict.fromkeys([roster.members[node].profile.node_name for node in lost]))
-        first = "add nodes, and then " if len(roster.nodes_of(survivors)) < roster.replicas else ""
+        first = "add nodes, and then " if len(roster.node_names_of(survivors)) < roster.replicas else ""
         raise ChangeRefused(
             f"every group still has a majority, so there is nothing to recover: {first}`warren drain {gone}` "
             "removes nodes without any loss"
@@ -90,7 +90,7 @@ def make_plan(roster: Roster, names: Collection[str], reports: Mapping[int, Repo
     keepers = {each.group: tuple([replica.node for replica in by_group[each.group]]) for each in restarts}
     earlier = [(gid, each.loss) for gid, replicas in enumerate(by_group) for each in replicas if not lost]
     losses = worst_losses([*earlier, *[(each.group, each.loss) for each in restarts]])
-    fencing = _without(roster, lost) if lost else roster
+    fencing = _roster_without(roster, lost) if lost else roster
     return Plan(tuple(sorted(set(names))), fencing, not lost, restarts, keepers, losses)
 
 
@@ -102,7 +102,7 @@ def worst_losses(losses: Iterable[tuple[int, Loss]]) -> dict[int, Loss]:
 
 def _lost_members(roster: Roster, names: Collection[str], reports: Mapping[int, Report]) -> list[int]:
     """The ids to fence. A name that is fenced already may belong to a new member by now."""
-    fenced = {each.name for each in roster.tombstones if each.departure is Departure.LOST}
+    fenced = {each.name for each in roster.tombstones if each.departure is LeaveReason.LOST}
     lost = []
     processes = [member.name for name in names for member in roster.processes_of(name)]
     for name in sorted({*names, *processes}):
@@ -140,14 +140,14 @@ def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int,
         )
 
 
-def _with_logged_shards(roster: Roster, metadata: Sequence[Replica]) -> Roster:
+def _with_logged_shards(roster: Roster, metadata: Sequence[ReplicaReport]) -> Roster:
     """A restart commits the whole log, which may have queues in shards that no survivor's roster has yet."""
     added = max([roster.added_shards, *[replica.added_shards for replica in metadata]], key=len)
     unplaced = (Placement((), 0),) * (len(added) - len(roster.added_shards))
     return replace(roster, added_shards=added, placements=roster.placements + unplaced)
 
 
-def _plan_group(gid: int, replicas: Sequence[Replica], survivors: Sequence[int]) -> Restart | None:
+def _plan_group(gid: int, replicas: Sequence[ReplicaReport], survivors: Sequence[int]) -> GroupRestart | None:
     """None: the group goes on by itself."""
     if any(_can_lead(replica, replicas) for replica in replicas):
         return None
@@ -158,17 +158,17 @@ def _plan_group(gid: int, replicas: Sequence[Replica], survivors: Sequence[int])
                 "no surviving node has a copy of the definitions: bring a lost node back, or restore a backup"
             )
         # Not by the placement, which may change: two runs must never restart a shard on two nodes.
-        return Restart(gid, survivors[gid % len(survivors)], (0, 0), term, Loss.ALL)
+        return GroupRestart(gid, survivors[gid % len(survivors)], (0, 0), term, Loss.ALL)
     source = choose_source(replicas)
     whole = [replica.node for replica in replicas if replica.is_whole]
-    if all(_needs_one_of(configuration, whole) for configuration in source.configurations):
+    if all(_every_quorum_has_one_of(configuration, whole) for configuration in source.configurations):
         loss = Loss.NONE
     else:
         loss = Loss.NEWEST if whole else Loss.UNKNOWN
-    return Restart(gid, source.node, source.end, term, loss)
+    return GroupRestart(gid, source.node, source.end, term, loss)
 
 
-def choose_source(replicas: Sequence[Replica]) -> Replica:
+def choose_source(replicas: Sequence[ReplicaReport]) -> ReplicaReport:
     """The most advanced replica of those that have all that any survivor has committed.
 
     A recovering replica comes first only if it is ahead. It then has all that the whole ones have committed, and has
@@ -178,7 +178,7 @@ def choose_source(replicas: Sequence[Replica]) -> Replica:
     return max(covering, key=lambda replica: (replica.end, replica.is_whole, -replica.node))
 
 
-def _can_lead(candidate: Replica, replicas: Sequence[Replica]) -> bool:
+def _can_lead(candidate: ReplicaReport, replicas: Sequence[ReplicaReport]) -> bool:
     """Whether the survivors would elect this replica, and stay a quorum through the changes in its log."""
     votes = {each.node: 1 for each in replicas if each.is_whole and each.end <= candidate.end}
     whole = {each.node: 1 for each in replicas if each.is_whole}
@@ -191,13 +191,13 @@ def _can_lead(candidate: Replica, replicas: Sequence[Replica]) -> bool:
     )
 
 
-def _needs_one_of(configuration: Configuration, nodes: Collection[int]) -> bool:
+def _every_quorum_has_one_of(configuration: Configuration, nodes: Collection[int]) -> bool:
     """Whether every quorum has one of these nodes."""
     others = {node: 1 for node in (*configuration.voters, *configuration.outgoing) if node not in nodes}
     return not joint_value(configuration.voters, configuration.outgoing, others)
 
 
-def _without(roster: Roster, lost: list[int]) -> Roster:
+def _roster_without(roster: Roster, lost: list[int]) -> Roster:
     """The next generation of a roster. Any survivor may have to vote now, so joins and drains end."""
     # The lost nodes may have given out ids that no survivor knows of.
     roster = replace(
@@ -207,7 +207,7 @@ def _without(roster: Roster, lost: list[int]) -> Roster:
     )
     for node, member in roster.members.items():
         if node in lost:
-            roster = roster_changes.remove(roster, node, Departure.LOST)
+            roster = roster_changes.remove(roster, node, LeaveReason.LOST)
         elif member.state is not State.ACTIVE:
             roster = roster_changes.set_state(roster, node, State.ACTIVE)
     placements = planner.plan(roster, roster.members, dict.fromkeys(range(len(roster.placements)), ()))

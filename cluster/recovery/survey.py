@@ -22,7 +22,7 @@ class Loss(StrEnum):
 
 
 @dataclass(slots=True, frozen=True)
-class Replica:
+class ReplicaReport:
     """One node's replica of one group.
 
     Args:
@@ -51,7 +51,7 @@ class Replica:
         """Term and index of the last entry: this orders logs by how up to date they are (Raft 5.4.1)."""
         return self.terms[-1][1], self.last_index
 
-    def covers(self, other: "Replica") -> bool:
+    def covers(self, other: "ReplicaReport") -> bool:
         """Whether this replica has every entry that the other one knows to be committed."""
         if other.commit <= self.commit:
             return True
@@ -62,7 +62,7 @@ class Replica:
         return asdict(self)
 
     @classmethod
-    def decode(cls, fields: dict[str, Any]) -> "Replica":
+    def decode(cls, fields: dict[str, Any]) -> "ReplicaReport":
         configurations = [
             Configuration(tuple(each["voters"]), outgoing=tuple(each["outgoing"]))
             for each in fields["configurations"]
@@ -81,7 +81,7 @@ class Replica:
         )
 
 
-def describe(raft: Raft, group: int, applied_version: int) -> Replica:
+def describe(raft: Raft, group: int, applied_version: int) -> ReplicaReport:
     """It reads the entries that are not applied: after a restart, a replica may not know that they are committed."""
     log = raft.log
     terms, configurations, newest = (
@@ -99,9 +99,9 @@ def describe(raft: Raft, group: int, applied_version: int) -> Replica:
             added_shards = roster_register.decode(entry.data).added_shards
         elif entry.kind == EntryKind.MEMBERSHIP:
             with suppress(membership.MembershipRefused):
-                changed = membership.changed(configurations[-1], membership.decode_change(entry.data))
+                changed = membership.apply_change(configurations[-1], membership.decode_change(entry.data))
                 configurations = [*configurations, changed] if entry.index > log.commit else [changed]
-    return Replica(
+    return ReplicaReport(
         raft.id,
         raft.term,
         log.commit,

@@ -23,13 +23,13 @@ from cluster.types import EntryKind
 
 COMPARE_MS = 60_000
 """Time from one comparison of a whole group to the next. There is none if nothing was applied in between."""
-PART_MS = 1_000
+PART_INTERVAL_MS = 1_000
 """Time from one part of a group to the next."""
-FIRST_MS = 5_000
+FIRST_CHECK_DELAY_MS = 5_000
 """A new leader waits this long before its first comparison: just after a change of leader, clients come first."""
 PART_SIZE = 500
 """Queues, or rows of the metadata, in a part: about a millisecond of work."""
-KEPT_MAX = 8
+CHECKS_KEPT_MAX = 8
 """Comparisons of a group whose checksums are kept, because some members come to a comparison late."""
 
 
@@ -57,8 +57,8 @@ class ConsistencyCheck:
         *,
         unrecovered: Callable[[], int],
     ) -> None:
-        """Args: unrecovered: `ReplicaSet.unrecovered`."""
-        self._unrecovered = unrecovered
+        """Args: unrecovered: `ReplicaSet.count_unrecovered`."""
+        self._count_unrecovered = unrecovered
         self._node = node
         self._groups = groups
         self._peers = peers
@@ -100,7 +100,7 @@ class ConsistencyCheck:
         for gid, group in self._groups.items():
             state = self._state(gid)
             if not group.leads or len(members(group.raft.configuration)) < 2:
-                state.due_ms = now_ms + FIRST_MS
+                state.due_ms = now_ms + FIRST_CHECK_DELAY_MS
             elif state.due_ms <= now_ms and (
                 state.following or group.applied > state.index or state.divergence
             ):
@@ -117,7 +117,7 @@ class ConsistencyCheck:
         """This node's replica has computed its checksums for a comparison: send them to the others."""
         state = self._state(group.id)
         state.index, state.following = own.index, own.following
-        state.due_ms = self._clock.now_ms + (PART_MS if own.following else COMPARE_MS)
+        state.due_ms = self._clock.now_ms + (PART_INTERVAL_MS if own.following else COMPARE_MS)
         if not own.start:
             if state.divergence is not None and state.divergence.index < state.first_part_index:
                 state.divergence = None
@@ -128,12 +128,12 @@ class ConsistencyCheck:
         self._receive_report(self._node, own)
 
     def _receive_resync_vote(self, node: int, message: ResyncVote) -> None:
-        self.resync_lock.receive(node, message, is_intact=not self._unrecovered())
+        self.resync_lock.receive(node, message, is_intact=not self._count_unrecovered())
 
     def _receive_report(self, node: int, report: ChecksumReport) -> None:
         state = self._state(report.group)
         state.reports.setdefault(report.index, {})[node] = report
-        while len(state.reports) > KEPT_MAX:
+        while len(state.reports) > CHECKS_KEPT_MAX:
             oldest = min(state.reports)
             del state.reports[oldest]
             state.open.pop(oldest, None)
@@ -146,7 +146,7 @@ class ConsistencyCheck:
         own = reports.get(self._node)
         if own is None:
             return
-        sides = _sides(reports)
+        sides = _group_by_checksum(reports)
         nodes = members(group.raft.configuration)
         state.lacks_rolling_hash = any(not each.rolling_hash for each in reports.values())
         if len(sides) < 2:
@@ -169,9 +169,11 @@ class ConsistencyCheck:
         state.open.pop(index, None)
         wrong = tuple(sorted(node for side in sides[1:] for node in side)) if has_majority else ()
         entities = _differing_uids(reports, sides)
-        self._record(state, Divergence(group.id, index, sides, wrong, entities, self._clock.now_ms))
+        self._record_divergence(
+            state, Divergence(group.id, index, sides, wrong, entities, self._clock.now_ms)
+        )
 
-    def _record(self, state: _CheckState, divergence: Divergence) -> None:
+    def _record_divergence(self, state: _CheckState, divergence: Divergence) -> None:
         previous = state.divergence
         if previous is not None and (
             previous.sides == divergence.sides or (previous.wrong and not divergence.wrong)
@@ -195,7 +197,7 @@ class ConsistencyCheck:
         return state
 
 
-def _sides(reports: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]:
+def _group_by_checksum(reports: Mapping[int, ChecksumReport]) -> tuple[tuple[int, ...], ...]:
     """The members, put together by equal checksums. The largest side comes first."""
     has_rolling_hashes = all(each.rolling_hash for each in reports.values())
     sides: dict[tuple[bytes, int, int], list[int]] = {}

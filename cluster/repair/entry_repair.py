@@ -25,11 +25,11 @@ from cluster.types import METADATA_GROUP, Entry, EntryKind
 
 RETRY_MS = 500
 """If a member does not answer within this time, the next member is asked."""
-NEEDED_MS = 2_000
+UNWANTED_AFTER_MS = 2_000
 """Whoever waits for an entry tries to read it more often than this. If nobody did, nobody waits for it any more."""
 GIVE_UP_MS = 10_000
 """An entry is given up if it has been missing for this long, and all other members have said that they lack it too."""
-REQUESTS_MAX = 16
+REQUESTS_PER_TICK_MAX = 16
 """This many entries are requested in one tick, because each may have megabytes."""
 
 
@@ -39,20 +39,20 @@ class PendingRepair:
 
     Args:
         since_ms: when it was missed first.
-        needed_ms: when it was missed last.
+        last_needed_ms: when it was missed last.
         requested_ms: when it was last requested from a member; 0: never.
         attempts: how often members were asked.
         holders: the peers that may have it, as of the last request.
-        lacking: members that have no undamaged copy of it either.
+        members_without_copy: members that have no undamaged copy of it either.
         is_awaited: False if only the scrubber has asked. Such a repair ends before the entry would be given up.
     """
 
     since_ms: int
-    needed_ms: int
+    last_needed_ms: int
     requested_ms: int = 0
     attempts: int = 0
     holders: tuple[int, ...] = ()
-    lacking: dict[int, None] = field(default_factory=dict)
+    members_without_copy: dict[int, None] = field(default_factory=dict)
     is_awaited: bool = True
 
 
@@ -88,9 +88,9 @@ class EntryRepair:
         self._write = write
         self.pending: dict[tuple[int, int], PendingRepair] = {}
         self.received: list[tuple[int, int]] = []  # to be stored with this turn
-        self._source = 0  # it had the last copy, and is asked first: members that lag do not answer
-        self._scanned = 0  # the metadata's log was searched for rosters up to this index
-        self._logged: Roster | None = None  # the last one found
+        self._last_source_peer = 0  # it had the last copy, and is asked first: members that lag do not answer
+        self._roster_scanned_index = 0  # the metadata's log was searched for rosters up to this index
+        self._last_logged_roster: Roster | None = None  # the last one found
         self.lost: dict[tuple[int, int], int] = {}
         self.former_entry: Callable[[int, int], Entry | None] = lambda _gid, _index: None
         """A committed entry that a recovering replica had before it was emptied. It may be the last intact copy."""
@@ -129,7 +129,7 @@ class EntryRepair:
         if group.machine.is_counting:
             return True
         if index <= group.applied and index not in group.machine.live():
-            if not group.compactor.awaits_member():
+            if not group.compactor.awaits_lagging_follower():
                 group.compactor.request()
             return False
         if group.compactor.checkpoint.index < index <= group.applied:
@@ -145,7 +145,7 @@ class EntryRepair:
         """Entries that were requested more often than there are members to ask, and have not come."""
         for (gid, index), repair in self.pending.items():
             if repair.is_awaited and repair.attempts > len(repair.holders):
-                away = tuple(node for node in repair.holders if node not in repair.lacking)
+                away = tuple(node for node in repair.holders if node not in repair.members_without_copy)
                 yield OverdueRepair(gid, index, repair.since_ms, away)
 
     def tick(self, roster: Roster) -> None:
@@ -161,14 +161,14 @@ class EntryRepair:
         if not self.pending:
             return
         due = [key for key, repair in self.pending.items() if now_ms - repair.requested_ms >= RETRY_MS]
-        for gid, index in islice(due, REQUESTS_MAX):
+        for gid, index in islice(due, REQUESTS_PER_TICK_MAX):
             # Put it at the end again: then an entry that nobody has does not delay the others.
             repair = self.pending.pop((gid, index))
-            if now_ms - repair.needed_ms <= NEEDED_MS:
+            if now_ms - repair.last_needed_ms <= UNWANTED_AFTER_MS:
                 self.pending[gid, index] = repair
                 holders = self._holders(self._groups[gid], roster)
                 if not set(repair.holders) <= set(holders):
-                    repair.lacking.clear()  # one that has left may have passed its copy on
+                    repair.members_without_copy.clear()  # one that has left may have passed its copy on
                 repair.holders = holders
                 self._request(self._groups[gid], index, repair)
 
@@ -183,14 +183,14 @@ class EntryRepair:
         if repair is None or not repair.is_awaited:
             self.pending[gid, index] = PendingRepair(self._clock.now_ms, self._clock.now_ms)
         else:
-            repair.needed_ms = self._clock.now_ms
+            repair.last_needed_ms = self._clock.now_ms
 
     def _holders(self, group: Group, roster: Roster) -> tuple[int, ...]:
         """The peers that may have a replica. The configuration is as old as the entry at which this one is stuck."""
         if group.id == METADATA_GROUP:
             roster = self._newest_roster(group, roster)
             return tuple([node for node in self._peers if node in roster.members])
-        if not group.is_relayed:
+        if not group.supports_gateways:
             return tuple(self._peers)
         nodes = {*members(group.configuration), *roster.placements[group.id].voters, group.leader}
         return tuple([node for node in self._peers if node in nodes])
@@ -199,23 +199,23 @@ class EntryRepair:
         """The removal of a member may be committed behind the damaged entry. That member will never answer."""
         log = metadata.raft.log
         for entry in damaged_entries.intact_entries(
-            log, max(self._scanned + 1, log.applied + 1, log.first_index), log.commit
+            log, max(self._roster_scanned_index + 1, log.applied + 1, log.first_index), log.commit
         ):
             if entry.kind == EntryKind.ROSTER:
-                self._logged = roster_register.decode(entry.data)
-        self._scanned = log.commit
-        return max(known, self._logged or known, key=lambda roster: roster.revision)
+                self._last_logged_roster = roster_register.decode(entry.data)
+        self._roster_scanned_index = log.commit
+        return max(known, self._last_logged_roster or known, key=lambda roster: roster.revision)
 
     def _request(self, group: Group, index: int, repair: PendingRepair) -> None:
         others = repair.holders
-        candidates = [node for node in others if node not in repair.lacking]
+        candidates = [node for node in others if node not in repair.members_without_copy]
         if not candidates and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
         if not candidates and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
             del self.pending[group.id, index]
             self.lost[group.id, index] = self._clock.now_ms
             return
-        if repair.lacking and index <= group.applied and index in group.raft.log.damaged:
+        if repair.members_without_copy and index <= group.applied and index in group.raft.log.damaged:
             # Only slow members need this entry. The others have applied it, and may have deleted it. A snapshot
             # helps the slow ones.
             group.compactor.request()
@@ -224,8 +224,8 @@ class EntryRepair:
         repair.requested_ms = self._clock.now_ms
         repair.attempts += 1
         if reached:
-            is_first = repair.attempts == 1 and self._source in reached
-            node = self._source if is_first else reached[repair.attempts % len(reached)]
+            is_first = repair.attempts == 1 and self._last_source_peer in reached
+            node = self._last_source_peer if is_first else reached[repair.attempts % len(reached)]
             self._messenger.send(node, RepairRequest(group.id, index))
 
     def _receive_request(self, node: int, request: RepairRequest) -> None:
@@ -246,7 +246,7 @@ class EntryRepair:
     def _receive_reply(self, node: int, reply: RepairReply) -> None:
         repair = self.pending.get((reply.group, reply.index))
         if repair is not None:
-            self._take(node, reply, repair)
+            self._accept_reply(node, reply, repair)
 
     def _intact_copy(self, gid: int, index: int) -> tuple[Entry, ...]:
         try:
@@ -254,18 +254,20 @@ class EntryRepair:
         except (KeyError, DamagedRow):
             return ()
 
-    def _take(self, node: int, reply: RepairReply, repair: PendingRepair) -> None:
+    def _accept_reply(self, node: int, reply: RepairReply, repair: PendingRepair) -> None:
         if not reply.entries:
-            repair.lacking[node] = None
+            repair.members_without_copy[node] = None
             return
         group, entry = self._groups[reply.group], reply.entries[0]
         log = group.raft.log
         if entry.kind == EntryKind.HOLLOW:
             if entry.index > group.applied or self._intact_copy(group.id, entry.index):
-                repair.lacking[node] = None  # it is Raft that waits, and it needs the whole entry
+                repair.members_without_copy[node] = (
+                    None  # it is Raft that waits, and it needs the whole entry
+                )
                 return
-            repair.lacking.pop(node, None)
-            if hollow.as_of(entry) > group.applied:
+            repair.members_without_copy.pop(node, None)
+            if hollow.hollowed_at_index(entry) > group.applied:
                 return  # it may lack messages that are still live here
         if entry.index < log.first_index:
             is_committed = reply.is_applied  # the own log no longer knows the term of the entry
@@ -273,7 +275,7 @@ class EntryRepair:
             is_committed = log.term(entry.index) == entry.term
         if is_committed:
             self._store_copy(group, entry)
-            self._source = node
+            self._last_source_peer = node
             self.received.append((reply.group, reply.index))
 
     def _store_copy(self, group: Group, entry: Entry) -> None:

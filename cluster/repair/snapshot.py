@@ -20,7 +20,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore, ReadPending, RepairPending
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.token_bucket import UNLIMITED, TokenBucket
-from cluster.types import OWN_BYTES, Entry, SnapshotMeta
+from cluster.types import GUARANTEED_INFLIGHT_BYTES, Entry, SnapshotMeta
 
 BURST_MS = 2 * TICK_MS
 """Unused time counts towards the rate up to this much. It exceeds a tick, after which a transfer looks again."""
@@ -57,7 +57,7 @@ class SnapshotSender:
     sent_bytes: int = 0
     sent_index: int = 0  # all live entries up to here were sent
     finished: bool = False  # the last part was sent
-    lacks_entry: bool = False  # the next part waits for an entry that must come from another member first
+    awaits_repair: bool = False  # the next part waits for an entry that must come from another member first
     is_follow_up: bool = False  # the member stands where its last snapshot has left it
     unread: Iterator[tuple[bytes, bytes]] | None = (
         None  # the checkpoint must not change until this is None again
@@ -92,7 +92,7 @@ class SnapshotSender:
         while (
             self._parts is not None and not self.finished and self.sent - self.received < self._in_flight_max
         ):
-            self.lacks_entry = False
+            self.awaits_repair = False
             part = next(self._parts)
             if part is None:
                 break
@@ -101,7 +101,7 @@ class SnapshotSender:
             self.sent_bytes += (size_bytes := part_bytes(part))
             if part.rows or part.entries:
                 self.sent_index = self.meta.index if part.rows else part.entries[-1].index
-            self._in_flight_max = PARTS_IN_FLIGHT_MAX if size_bytes <= OWN_BYTES else 1
+            self._in_flight_max = PARTS_IN_FLIGHT_MAX if size_bytes <= GUARANTEED_INFLIGHT_BYTES else 1
             parts.append(part)
         return parts
 
@@ -117,16 +117,16 @@ class SnapshotSender:
                 size += len(entry.data)
                 del entry  # or a large one would stay until the next is read
             if size >= PART_BYTES_MAX or count % PART_INDEXES_MAX == 0:
-                yield self._part(number, tuple(entries), (), last=False)
+                yield self._build_part(number, tuple(entries), (), last=False)
                 number, size, entries = number + 1, 0, []
         rows: list[tuple[bytes, bytes]] = []
         for key, value in state:
             rows.append((key, value))
             size += len(key) + len(value)
             if size >= PART_BYTES_MAX:
-                yield self._part(number, tuple(entries), tuple(rows), last=False)
+                yield self._build_part(number, tuple(entries), tuple(rows), last=False)
                 number, size, entries, rows = number + 1, 0, [], []
-        yield self._part(number, tuple(entries), tuple(rows), last=True)
+        yield self._build_part(number, tuple(entries), tuple(rows), last=True)
 
     def _read(self, read: Callable[[int, int], Entry], index: int) -> Generator[None, None, Entry | None]:
         """Yields until the entry has come. Returns None if it has no live message."""
@@ -136,10 +136,10 @@ class SnapshotSender:
             except KeyError:
                 return None
             except RepairPending as pending:
-                self.lacks_entry = not isinstance(pending, ReadPending)
+                self.awaits_repair = not isinstance(pending, ReadPending)
             yield None
 
-    def _part(
+    def _build_part(
         self, number: int, entries: tuple[Entry, ...], rows: tuple[tuple[bytes, bytes], ...], *, last: bool
     ) -> SnapshotPart:
         return SnapshotPart(

@@ -17,7 +17,7 @@ from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.repair.snapshot import SnapshotReceiver, part_bytes, rate_limit
 from cluster.repair.snapshot_senders import STALLED_MS_MAX
-from cluster.replication.checkpoint import Loaded
+from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.envelope import (
     PeerProtocolError,
     SnapshotAccept,
@@ -37,7 +37,7 @@ KEEPALIVE_MS = STALLED_MS_MAX // 5
 
 
 @dataclass(slots=True)
-class _Answer:
+class _DeferredReply:
     """Args: turn: it leaves when this turn is durable; None: the open one."""
 
     receiver: SnapshotReceiver
@@ -46,9 +46,9 @@ class _Answer:
 
 
 @dataclass(slots=True)
-class _Load:
-    answer: _Answer
-    loaded: Loaded
+class _SnapshotLoad:
+    answer: _DeferredReply
+    loaded: StagedCheckpoint
     steps: Steps[None]
 
 
@@ -70,18 +70,18 @@ class SnapshotReceivers:
         self._groups = groups
         self._store = store
         self._clock = clock
-        self._limit = rate_limit(bytes_per_s_max)
+        self._rate_limit = rate_limit(bytes_per_s_max)
         self.received_bytes = 0  # of all snapshots, since this process began
         self._messenger = messenger
         self._write = write
         self._receivers: dict[int, SnapshotReceiver] = {}
         # By group: the index of the last snapshot that came whole.
         self._completed_indexes: dict[int, int] = {}
-        self._loads: dict[int, _Load] = {}  # by group; the first one is running
+        self._loads: dict[int, _SnapshotLoad] = {}  # by group; the first one is running
         # By group: the sender of a snapshot that has failed to load.
         self._malformed_senders: dict[int, int] = {}
-        self._unwritten: deque[_Answer] = deque()
-        self._throttled_answers: list[_Answer] = []
+        self._answers_awaiting_write: deque[_DeferredReply] = deque()
+        self._throttled_answers: list[_DeferredReply] = []
         self.is_busy = False  # answers may wait, and any turn may send one
         self._keepalive_at_ms = 0
         messenger.on(SnapshotOffer, self._receive_offer)
@@ -103,14 +103,14 @@ class SnapshotReceivers:
         if offer.term < group.raft.term or group.installing or offer.group in self._loads:
             return
         receiver = SnapshotReceiver(node, offer.term, offer.meta, offer.transfer)
-        receiver.start_after = self._stored_until(group, offer.meta.index)
+        receiver.start_after = self._resume_index(group, offer.meta.index)
         receiver.is_follow_up = self._completed_indexes.get(offer.group) == group.applied
         self._receivers[offer.group] = receiver
         # It waits behind earlier parts. Else each new transfer would add to what a stuck disk has not written.
-        self._unwritten.append(_Answer(receiver, receiver.accept(offer.group), 0))
+        self._answers_awaiting_write.append(_DeferredReply(receiver, receiver.accept(offer.group), 0))
         self.is_busy = True
 
-    def _stored_until(self, group: Group, index_max: int) -> int:
+    def _resume_index(self, group: Group, index_max: int) -> int:
         """Up to which index this node has the live entries, in rows that an install keeps.
 
         Every transfer stores its entries in ascending order, from what was applied then. So what an interrupted one has
@@ -135,15 +135,15 @@ class SnapshotReceivers:
             return
         self.received_bytes += (size_bytes := part_bytes(part))
         if not receiver.is_follow_up:
-            self._limit.take(size_bytes, self._clock.now_ms)
+            self._rate_limit.take(size_bytes, self._clock.now_ms)
         has_written = self._write_entries(group, receiver)
-        answer, self.is_busy = _Answer(receiver, reply, None if has_written else 0), True
+        answer, self.is_busy = _DeferredReply(receiver, reply, None if has_written else 0), True
         if not receiver.complete:
-            self._unwritten.append(answer)
+            self._answers_awaiting_write.append(answer)
             return
         del self._receivers[part.group]
-        loaded = Loaded(receiver.meta, group.machine.blank())
-        self._loads[part.group] = _Load(answer, loaded, loaded.read(receiver.rows))
+        loaded = StagedCheckpoint(receiver.meta, group.machine.blank())
+        self._loads[part.group] = _SnapshotLoad(answer, loaded, loaded.read(receiver.rows))
         self._load_more()
         self._report_malformed_snapshot(node, part.group)
 
@@ -156,7 +156,8 @@ class SnapshotReceivers:
         """Whether a snapshot brings more than this node can take, because its disk is full."""
         return (
             self._store.is_full
-            and sum(len(entry.data) for entry in receiver.entries) > catch_up_throttle.SNAPSHOT_BYTES_MAX
+            and sum(len(entry.data) for entry in receiver.entries)
+            > catch_up_throttle.FULL_DISK_SNAPSHOT_BYTES_MAX
         )
 
     def _write_entries(self, group: Group, receiver: SnapshotReceiver) -> bool:
@@ -190,36 +191,36 @@ class SnapshotReceivers:
             load.loaded.discard()
         else:
             self._completed_indexes[gid] = receiver.meta.index
-            self._unwritten.append(load.answer)
+            self._answers_awaiting_write.append(load.answer)
             message = InstallSnapshot(receiver.sender, group.node, receiver.term, receiver.meta)
             group.stage(message, receiver.rows, load.loaded)
         del self._loads[gid]
 
     def send(self, *, open_turn: int, durable_turn: int) -> None:
         """Go on loading, and send the answers that may leave. Call this in each turn while `is_busy`."""
-        for answer in (*self._unwritten, *[load.answer for load in self._loads.values()]):
+        for answer in (*self._answers_awaiting_write, *[load.answer for load in self._loads.values()]):
             if answer.turn is None:
                 answer.turn = open_turn
         if self._loads:
             self._load_more()
-        while self._unwritten and (self._unwritten[0].turn or 0) <= durable_turn:
-            self._throttled_answers.append(self._unwritten.popleft())
+        while self._answers_awaiting_write and (self._answers_awaiting_write[0].turn or 0) <= durable_turn:
+            self._throttled_answers.append(self._answers_awaiting_write.popleft())
         now_ms = self._clock.now_ms
-        is_exceeded = not self._limit.has_refilled(0, now_ms)
+        is_exceeded = not self._rate_limit.has_refilled(0, now_ms)
         answers, self._throttled_answers = self._throttled_answers, []
         for answer in answers:
-            if is_exceeded and self._can_wait(answer):
+            if is_exceeded and self._may_throttle(answer):
                 self._throttled_answers.append(answer)
             else:
                 self._messenger.send(answer.receiver.sender, answer.message)
-        self.is_busy = bool(self._unwritten or self._throttled_answers or self._loads)
+        self.is_busy = bool(self._answers_awaiting_write or self._throttled_answers or self._loads)
         if (self._throttled_answers or self._loads) and now_ms >= self._keepalive_at_ms:
             self._keepalive_at_ms = now_ms + KEEPALIVE_MS
             waiting = (*self._throttled_answers, *[load.answer for load in self._loads.values()])
             for gid, receiver in {answer.message.group: answer.receiver for answer in waiting}.items():
                 self._messenger.send(receiver.sender, receiver.accept(gid))
 
-    def _can_wait(self, answer: _Answer) -> bool:
+    def _may_throttle(self, answer: _DeferredReply) -> bool:
         """Only replies within a running transfer wait. So a small snapshot never waits for large ones."""
         is_running = self._receivers.get(answer.message.group) is answer.receiver
         return (

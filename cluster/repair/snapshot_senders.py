@@ -21,16 +21,16 @@ from cluster.types import Entry
 
 SENDERS_MAX = 2
 """Transfers from one node at the same time. Each reads from the disk that also serves clients."""
-SHORT_ENTRIES_MAX = 64
+SMALL_TRANSFER_ENTRIES_MAX = 64
 """Transfers of so few entries have as many slots again. Behind the copy of a backlog, they would wait for hours."""
 STALLED_MS_MAX = 10_000
 """A sender gives up a transfer that has not moved for this long."""
-POSTPONE_MS_MAX = 3_000
+NO_PROGRESS_GRACE_MS = 3_000
 """A pin without a transfer lasts for this long after the member has last asked for a snapshot or gained on the log."""
 SKIPPED_CHECKPOINTS_MAX = 32
 """How long a pinned log may grow: 256 MiB, or 640,000 entries."""
 
-Key = tuple[int, int]
+TransferKey = tuple[int, int]
 """(group, member)"""
 
 
@@ -57,12 +57,13 @@ class SnapshotSenders:
         self._clock = clock
         self.limit = rate_limit(bytes_per_s_max)
         self.sent_bytes = 0  # of all snapshots, since this process began
-        self._entry = entry
+        self._read_entry = entry
         self._messenger = messenger
-        self.transfers: dict[Key, SnapshotSender] = {}  # while there is one, any turn may have a further part
-        self._pins: dict[Key, _Pin] = {}
+        # While there is one, any turn may have a further part.
+        self.transfers: dict[TransferKey, SnapshotSender] = {}
+        self._pins: dict[TransferKey, _Pin] = {}
         # The index of the last snapshot that the member has taken whole.
-        self._completed_indexes: dict[Key, int] = {}
+        self._completed_indexes: dict[TransferKey, int] = {}
         self._transfer_count = 0
         messenger.on(SnapshotAccept, self._receive_accept)
         messenger.on(SnapshotPartReply, self._receive_reply)
@@ -72,8 +73,8 @@ class SnapshotSenders:
         key = (group.id, peer)
         if key in self.transfers:
             return
-        is_short = self._is_short(group, peer)
-        is_busy = self._busy_count(peer, is_short=is_short) >= SENDERS_MAX
+        is_short = self._is_small_transfer(group, peer)
+        is_busy = self._count_blocking_transfers(peer, is_short=is_short) >= SENDERS_MAX
         if is_busy or group.compactor.is_writing:
             if not is_busy:
                 # On a slow disk one checkpoint may follow the other, and then no slow member would ever get a state.
@@ -88,18 +89,18 @@ class SnapshotSenders:
         self._pin(key)
         self._messenger.send(peer, SnapshotOffer(group.id, term, meta, self._transfer_count))
 
-    def _is_short(self, group: Group, peer: int) -> bool:
+    def _is_small_transfer(self, group: Group, peer: int) -> bool:
         progress, machine = group.raft.progress.get(peer), group.machine
         if (
             progress is not None
-            and group.compactor.checkpoint.index - progress.match_index <= SHORT_ENTRIES_MAX
+            and group.compactor.checkpoint.index - progress.match_index <= SMALL_TRANSFER_ENTRIES_MAX
         ):
             return True
-        return not machine.is_counting and len(machine.live()) <= SHORT_ENTRIES_MAX
+        return not machine.is_counting and len(machine.live()) <= SMALL_TRANSFER_ENTRIES_MAX
 
-    def _busy_count(self, peer: int, *, is_short: bool) -> int:
+    def _count_blocking_transfers(self, peer: int, *, is_short: bool) -> int:
         """The transfers that hold up a new one to a peer. One to a stuck member holds up no other member."""
-        since_ms = self._clock.now_ms - POSTPONE_MS_MAX
+        since_ms = self._clock.now_ms - NO_PROGRESS_GRACE_MS
         alike = [each for each in self.transfers.values() if each.is_short == is_short]
         return sum([each.peer == peer or each.moved_at_ms >= since_ms for each in alike])
 
@@ -125,7 +126,7 @@ class SnapshotSenders:
                 if not sender.is_follow_up:
                     self.limit.take(size_bytes, now_ms)
                 self._messenger.send(sender.peer, part)
-            if sender.lacks_entry:
+            if sender.awaits_repair:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
 
     def _receive_accept(self, node: int, accept: SnapshotAccept) -> None:
@@ -139,7 +140,7 @@ class SnapshotSenders:
     def _live_entry(self, gid: int, index: int) -> Entry:
         if index not in self._groups[gid].machine.live():
             raise KeyError(index)
-        return self._entry(gid, index)
+        return self._read_entry(gid, index)
 
     def _receive_reply(self, node: int, reply: SnapshotPartReply) -> None:
         key = (reply.group, node)
@@ -155,7 +156,7 @@ class SnapshotSenders:
             self._completed_indexes[key] = sender.meta.index
             self._end_transfer(key, ok=True)
 
-    def _end_transfer(self, key: Key, *, ok: bool) -> None:
+    def _end_transfer(self, key: TransferKey, *, ok: bool) -> None:
         self.transfers.pop(key).close()
         if ok and key in self._pins:
             self._pin(key)
@@ -190,7 +191,7 @@ class SnapshotSenders:
             if not self._keeps_pin(key, is_low_on_disk=is_low_on_disk):
                 self._unpin(key)
 
-    def _keeps_pin(self, key: Key, *, is_low_on_disk: bool) -> bool:
+    def _keeps_pin(self, key: TransferKey, *, is_low_on_disk: bool) -> bool:
         group, sender = self._groups[key[0]], self.transfers.get(key)
         if sender is not None and not sender.has_begun:
             return True  # it has yet to read the rows of the checkpoint that it offered
@@ -198,14 +199,18 @@ class SnapshotSenders:
             return False
         pin, raft, peer = self._pins[key], group.raft, key[1]
         progress = raft.progress.get(peer)
-        if progress is not None and progress.match_index > pin.match_index and not raft.keeps_up(peer):
+        if (
+            progress is not None
+            and progress.match_index > pin.match_index
+            and not raft.is_peer_caught_up(peer)
+        ):
             pin.moved_at_ms, pin.match_index = self._clock.now_ms, progress.match_index
-        return sender is not None or self._clock.now_ms - pin.moved_at_ms <= POSTPONE_MS_MAX
+        return sender is not None or self._clock.now_ms - pin.moved_at_ms <= NO_PROGRESS_GRACE_MS
 
-    def _pin(self, key: Key) -> None:
+    def _pin(self, key: TransferKey) -> None:
         self._pins[key] = _Pin(self._clock.now_ms)
         self._groups[key[0]].compactor.pin_checkpoint(key)
 
-    def _unpin(self, key: Key) -> None:
+    def _unpin(self, key: TransferKey) -> None:
         self._pins.pop(key, None)
         self._groups[key[0]].compactor.unpin_checkpoint(key)

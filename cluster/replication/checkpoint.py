@@ -14,8 +14,8 @@ from cluster.replication.version import FIRST
 from cluster.types import SnapshotMeta
 
 INCARNATIONS_ROW = b"i"
-ORIGIN_ROWS = b"o"
-MACHINE_ROWS = b"m"
+ORIGIN_ROW_PREFIX = b"o"
+MACHINE_ROW_PREFIX = b"m"
 ROSTER_ROW = b"r"
 ROLLING_HASH_ROW = b"t"
 
@@ -33,23 +33,23 @@ class GroupState:
 
 def changed_rows(state: GroupState) -> list[Row]:
     """The rows that changed since the last call."""
-    rows: list[Row] = [(ORIGIN_ROWS + k, v) for k, v in state.origins.changed_rows()]
+    rows: list[Row] = [(ORIGIN_ROW_PREFIX + k, v) for k, v in state.origins.changed_rows()]
     if (roster := state.register.changed_row()) is not None:
         rows.append((ROSTER_ROW, roster))
     if (incarnations := state.incarnations.changed_row()) is not None:
         rows.append((INCARNATIONS_ROW, incarnations))
     rows.append((ROLLING_HASH_ROW, state.rolling_hash.row()))
-    rows += [(MACHINE_ROWS + k, v) for k, v in state.machine.checkpoint(full=False)]
+    rows += [(MACHINE_ROW_PREFIX + k, v) for k, v in state.machine.checkpoint(full=False)]
     return rows
 
 
-def early_rows(state: GroupState) -> list[Row]:
+def take_some_changed_rows(state: GroupState) -> list[Row]:
     """Some of `changed_rows`, while they are many."""
-    return [(MACHINE_ROWS + k, v) for k, v in state.machine.take_early_rows()]
+    return [(MACHINE_ROW_PREFIX + k, v) for k, v in state.machine.take_early_rows()]
 
 
 @dataclass(slots=True)
-class Loaded:
+class StagedCheckpoint:
     """A checkpoint that is loaded in steps, beside the state that it will replace. `machine` begins blank."""
 
     meta: SnapshotMeta
@@ -59,10 +59,10 @@ class Loaded:
     def read(self, rows: Iterable[tuple[bytes, bytes]]) -> Steps[None]:
         """Malformed rows may raise anything."""
         self.machine.version = max(self.meta.machine_version, FIRST)
-        machine_rows = _of_machine(rows, self._non_machine_rows)
+        machine_rows = _split_off_machine_rows(rows, self._non_machine_rows)
         yield from self.machine.restore_in_steps(machine_rows)
         deque(machine_rows, maxlen=0)
-        _restore_others(self._non_machine_rows, self.meta.index, GroupState(self.machine))
+        _restore_non_machine(self._non_machine_rows, self.meta.index, GroupState(self.machine))
 
     def discard(self) -> None:
         """Free a state that replaces none. A machine may have cycles, which no collection would find."""
@@ -70,33 +70,33 @@ class Loaded:
 
     def replace(self, state: GroupState) -> None:
         state.machine.adopt(self.machine)
-        _restore_others(self._non_machine_rows, self.meta.index, state)
+        _restore_non_machine(self._non_machine_rows, self.meta.index, state)
 
 
 def restore(rows: Iterable[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
     """Load a checkpoint at once, and in place."""
     others: list[tuple[bytes, bytes]] = []
-    machine_rows = _of_machine(rows, others)
+    machine_rows = _split_off_machine_rows(rows, others)
     state.machine.restore(machine_rows)
     deque(machine_rows, maxlen=0)  # a machine need not read all
-    _restore_others(others, applied, state)
+    _restore_non_machine(others, applied, state)
 
 
-def _of_machine(
+def _split_off_machine_rows(
     rows: Iterable[tuple[bytes, bytes]], others: list[tuple[bytes, bytes]]
 ) -> Iterator[tuple[bytes, bytes]]:
     """The rows of the machine are not kept here, so each is freed once the machine has decoded it."""
-    cut = len(MACHINE_ROWS)
+    cut = len(MACHINE_ROW_PREFIX)
     for key, value in rows:
-        if key.startswith(MACHINE_ROWS):
+        if key.startswith(MACHINE_ROW_PREFIX):
             yield key[cut:], value
         else:
             others.append((key, value))
 
 
-def _restore_others(others: list[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
-    cut = len(ORIGIN_ROWS)
-    state.origins.restore([(k[cut:], v) for k, v in others if k.startswith(ORIGIN_ROWS)])
+def _restore_non_machine(others: list[tuple[bytes, bytes]], applied: int, state: GroupState) -> None:
+    cut = len(ORIGIN_ROW_PREFIX)
+    state.origins.restore([(k[cut:], v) for k, v in others if k.startswith(ORIGIN_ROW_PREFIX)])
     state.register.restore([v for k, v in others if k == ROSTER_ROW])
     state.rolling_hash.restore([v for k, v in others if k == ROLLING_HASH_ROW], applied)
     state.incarnations.restore([v for k, v in others if k == INCARNATIONS_ROW])

@@ -15,13 +15,13 @@ import xxhash
 from cluster.replication.state_machine import StateMachine
 from cluster.types import Entry
 
-_IDENTITY_BYTES = 32
+_HASHED_PREFIX_BYTES = 32
 """The first bytes of an entry's data tell it from all others: a batch begins with its node, epoch and number."""
-SIZE_MAX = 10_000
+PART_ENTITIES_MAX = 10_000
 """How many entities a part can have. Members compute the checksums of a part in one turn."""
-_REQUEST = struct.Struct(">QQ?")
-_ROLLING_HASH = struct.Struct(">Q")
-_ENTITY = struct.Struct(">QI")
+_REQUEST_LAYOUT = struct.Struct(">QQ?")
+_ROLLING_HASH_LAYOUT = struct.Struct(">Q")
+_ENTITY_LAYOUT = struct.Struct(">QI")
 
 
 class ChecksumRequest(NamedTuple):
@@ -38,15 +38,15 @@ class ChecksumRequest(NamedTuple):
     restarts_hash: bool
 
     def encode(self) -> bytes:
-        return _REQUEST.pack(*self)
+        return _REQUEST_LAYOUT.pack(*self)
 
     @classmethod
     def decode(cls, data: bytes) -> "ChecksumRequest":
-        return cls(*_REQUEST.unpack(data))
+        return cls(*_REQUEST_LAYOUT.unpack(data))
 
 
 def is_checksum_request(data: bytes) -> bool:
-    return len(data) == _REQUEST.size and ChecksumRequest.decode(data).size <= SIZE_MAX
+    return len(data) == _REQUEST_LAYOUT.size and ChecksumRequest.decode(data).size <= PART_ENTITIES_MAX
 
 
 class ChecksumReport(NamedTuple):
@@ -68,10 +68,10 @@ class ChecksumReport(NamedTuple):
 
     @property
     def is_valid(self) -> bool:
-        return len(self.state) % _ENTITY.size == 0
+        return len(self.state) % _ENTITY_LAYOUT.size == 0
 
     def entities(self) -> set[tuple[int, int]]:
-        return set(_ENTITY.iter_unpack(self.state))
+        return set(_ENTITY_LAYOUT.iter_unpack(self.state))
 
 
 class Divergence(NamedTuple):
@@ -109,14 +109,14 @@ class RollingHash:
         if self.value:
             _, term, _, ts, data = entry
             seed = self.value + ts + (term << 42)  # xxhash takes the lower 64 bits of it
-            self.value = xxhash.xxh3_64_intdigest(data[:_IDENTITY_BYTES], seed) or 1
+            self.value = xxhash.xxh3_64_intdigest(data[:_HASHED_PREFIX_BYTES], seed) or 1
 
     def row(self) -> bytes:
-        return _ROLLING_HASH.pack(self.value)
+        return _ROLLING_HASH_LAYOUT.pack(self.value)
 
     def restore(self, rows: list[bytes], applied: int) -> None:
         """Take the value that was saved at `applied`. Without a row, it is known only if nothing was applied yet."""
-        self.value = _ROLLING_HASH.unpack(rows[0])[0] if rows else int(not applied)
+        self.value = _ROLLING_HASH_LAYOUT.unpack(rows[0])[0] if rows else int(not applied)
 
 
 def compute_report(
@@ -127,7 +127,7 @@ def compute_report(
     if request.restarts_hash:
         rolling_hash.value = 1
     checksums, following = machine.checksums(request.start, request.size)
-    state = b"".join([_ENTITY.pack(*entity) for entity in checksums.items()])
+    state = b"".join([_ENTITY_LAYOUT.pack(*entity) for entity in checksums.items()])
     return ChecksumReport(
         group, entry.index, request.start, request.size, following, rolling_hash.value, state
     )

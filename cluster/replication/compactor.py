@@ -15,7 +15,7 @@ from cluster.interfaces import GroupWrite, LogStore
 from cluster.raft.core import Raft
 from cluster.raft.progress import REPLICATE
 from cluster.replication import checkpoint
-from cluster.replication.checkpoint import GroupState, Loaded
+from cluster.replication.checkpoint import GroupState, StagedCheckpoint
 from cluster.replication.cut_changes import CutChanges
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps, TurnBudget
@@ -29,12 +29,12 @@ CHECKPOINT_ENTRIES = 20_000
 CHECKPOINT_TICKS = 5 * 60_000 // TICK_MS
 """The same for a quiet log. Else a new replica would replay hours of entries, of all groups at once, and keep the
 memory of that peak."""
-AWAITED_TICKS_MAX = 10_000 // TICK_MS
-"""See `awaits_member`."""
+FOLLOWER_WAIT_TICKS_MAX = 10_000 // TICK_MS
+"""See `awaits_lagging_follower`."""
 QUIET_ENTRIES_MIN = 100
 QUIET_BYTES_MIN = 1024 * 1024
 """A log below both is not compacted for its age, so an idle group writes nothing."""
-IDLE_BYTES = 256 * 1024
+IDLE_CHECKPOINT_BYTES_MIN = 256 * 1024
 """An idle group gets a checkpoint only if this much was applied since the last one: less is replayed in no time."""
 TRIMS_MAX = 512
 """Rows that one group trims in one turn, which keeps the turn short."""
@@ -73,35 +73,42 @@ class Compactor:
         self._state = state
         self._machine = machine = state.machine
         self._store = store
-        self._touch = touch
-        self.checkpoint = self._compactable = SnapshotMeta(0, 0, 0, raft.configuration, machine.version)
+        self._request_turn = touch
+        self.checkpoint = self._next_compaction_point = SnapshotMeta(
+            0, 0, 0, raft.configuration, machine.version
+        )
         self.applied_bytes = self._checkpoint_at_bytes = self._compacted_at_bytes = 0
-        self._first_at_bytes = 0  # `applied_bytes` at the beginning of the log
+        self._log_start_at_bytes = 0  # `applied_bytes` at the beginning of the log
         self._budget = budget
-        self.is_gathering = self.is_saving = self.is_writing = False
+        self.is_gathering_rows = self.is_saving = self.is_writing = False
         self.checkpoint_pins: set[object] = set()
         self.cut_changes = CutChanges()
-        self._is_requested = self._is_checkpoint_requested = self._is_idle = False
+        self._is_compaction_requested = self._is_checkpoint_requested = self._is_idle = False
         self._compacted_at_tick = raft.clock.ticks
         self._applied_at_idle_check = 0  # at the last `check_idle`
-        self._trims: list[int] = []
+        self._indexes_to_trim: list[int] = []
         self._is_sweeping = False
-        self._unswept: Iterator[int] | None = None  # None: the sweep has not begun
-        self._swept: list[int] = []  # dead now, but maybe live in the newest checkpoint
+        self._sweep_iterator: Iterator[int] | None = None  # None: the sweep has not begun
+        self._swept_dead_indexes: list[int] = []  # dead now, but maybe live in the newest checkpoint
         # Changed rows that the state has handed over already.
         self._gathered_rows: dict[bytes, bytes | None] = {}
         # Each backup reads entries up to an index, so their trims wait in `_pinned_trims`.
         self._pinned_indexes: dict[object, int] = {}
         self._pinned_trims = array("Q")
 
-    def restore(self, meta: SnapshotMeta, loaded: Loaded | None) -> None:
+    def restore(self, meta: SnapshotMeta, loaded: StagedCheckpoint | None) -> None:
         """Load the state from the checkpoint in the store, unless that is `loaded`, and begin a sweep."""
         if loaded is not None and loaded.meta == meta:
             loaded.replace(self._state)
         else:
             checkpoint.restore(self._store.rows(self._group), meta.index, self._state)
-        self.checkpoint = self._compactable = meta
-        self._trims, self._swept, self._unswept, self._is_sweeping = [], [], None, True
+        self.checkpoint = self._next_compaction_point = meta
+        self._indexes_to_trim, self._swept_dead_indexes, self._sweep_iterator, self._is_sweeping = (
+            [],
+            [],
+            None,
+            True,
+        )
         if self._machine.is_counting:
             self._machine.count_more()
         self._sweep(meta.index)
@@ -109,28 +116,28 @@ class Compactor:
         self._machine.take_dead()
         self.cut_changes.clear()
         self._checkpoint_at_bytes = self._compacted_at_bytes = self.applied_bytes
-        self._is_requested = False
+        self._is_compaction_requested = False
 
     def detach(self) -> None:
         """The replica is deleted. A cycle with its group would keep the whole state in memory."""
-        self._touch = lambda: None
+        self._request_turn = lambda: None
 
     def request(self) -> None:
         """Checkpoint and compact in the next turn. After two requests, the log has none of the applied entries."""
-        self._is_requested = True
-        self._touch()
+        self._is_compaction_requested = True
+        self._request_turn()
 
-    def awaits_member(self) -> bool:
+    def awaits_lagging_follower(self) -> bool:
         """Whether a compaction would take what a member is about to get. A snapshot would close its clients."""
-        lead, index = self._raft.leadership, self._compactable.index
-        if lead is None or self._raft.clock.ticks - self._compacted_at_tick >= AWAITED_TICKS_MAX:
+        lead, index = self._raft.leadership, self._next_compaction_point.index
+        if lead is None or self._raft.clock.ticks - self._compacted_at_tick >= FOLLOWER_WAIT_TICKS_MAX:
             return False
         return any(each.flow is REPLICATE and each.match_index < index for each in lead.peers)
 
     def request_checkpoint(self) -> None:
         """Checkpoint in the next turn, without compacting."""
         self._is_checkpoint_requested = True
-        self._touch()
+        self._request_turn()
 
     def may_hollow(self, as_of: int) -> bool:
         """Whether messages that were dead at this index may leave the disk: no restart, snapshot or backup has them."""
@@ -153,23 +160,23 @@ class Compactor:
         is_due = self._machine.is_save_due  # taking the rows clears it
         self._gathered_rows.update(self._take_changed_rows())
         self._is_checkpoint_requested |= is_due or len(self._gathered_rows) >= GATHERED_ROWS_MAX
-        self._touch()
+        self._request_turn()
 
-    def gather_ahead(self, *, is_mid_apply: bool) -> None:
-        """Make the next `gather` short. It `is_gathering` while that takes further turns."""
-        if is_mid_apply or not self._take_early_rows():
-            self.is_gathering = True
-            self._touch()
+    def gather_rows_ahead(self, *, is_mid_apply: bool) -> None:
+        """Make the next `gather` short. It `is_gathering_rows` while that takes further turns."""
+        if is_mid_apply or not self._gather_within_budget():
+            self.is_gathering_rows = True
+            self._request_turn()
 
-    def _take_early_rows(self) -> bool:
+    def _gather_within_budget(self) -> bool:
         """Returns whether the rest is short. If not, the next turn must go on."""
-        if not self._budget.may_save(self._group):
+        if not self._budget.may_checkpoint(self._group):
             return False
-        self.is_saving = not self._budget.save(self._group, self._early_steps())
+        self.is_saving = not self._budget.save(self._group, self._gather_in_steps())
         return not self.is_saving
 
-    def _early_steps(self) -> Steps[None]:
-        while rows := checkpoint.early_rows(self._state):
+    def _gather_in_steps(self) -> Steps[None]:
+        while rows := checkpoint.take_some_changed_rows(self._state):
             if self.cut_changes:
                 self.cut_changes.note_rows(rows)
             self._gathered_rows.update(rows)
@@ -190,112 +197,114 @@ class Compactor:
 
     def unpin_checkpoint(self, reader: object) -> None:
         self.checkpoint_pins.discard(reader)
-        self._touch()
+        self._request_turn()
 
     def unpin_entries(self, reader: object) -> None:
         self._pinned_indexes.pop(reader, None)
-        self._touch()
+        self._request_turn()
 
     def check_idle(self, applied: int) -> None:
         """A group that has applied nothing since the last call gets a checkpoint, so a restart replays nothing."""
         # A node that restarts without a majority knows only what it has stored as committed, and checks logins by that.
-        bytes_min = 1 if self._group == METADATA_GROUP else IDLE_BYTES
+        bytes_min = 1 if self._group == METADATA_GROUP else IDLE_CHECKPOINT_BYTES_MIN
         self._is_idle = (
             applied == self._applied_at_idle_check
             and self.applied_bytes - self._checkpoint_at_bytes >= bytes_min
         )
         if self._is_idle:
-            self._touch()
+            self._request_turn()
         self._applied_at_idle_check = applied
         if self.cut_changes:
             self.cut_changes.age()
 
-    def check_age(self, applied: int) -> None:
+    def compact_if_old(self, applied: int) -> None:
         """A log that grows slowly is compacted by time."""
         is_old = self._raft.clock.ticks - self._compacted_at_tick >= CHECKPOINT_TICKS
-        is_large = self.applied_bytes - self._first_at_bytes >= QUIET_BYTES_MIN
+        is_large = self.applied_bytes - self._log_start_at_bytes >= QUIET_BYTES_MIN
         if is_old and (is_large or applied - self._first_index() >= QUIET_ENTRIES_MIN):
             self.request()
 
     def step(self, applied: int, term: int, ts: int, output: GroupOutput) -> None:
         """Add what is due to the write of this turn. Args: applied, term, ts: of the last applied entry."""
         if self._machine.is_counting:
-            self._count_more()
-        if self.is_gathering:
-            if not self._take_early_rows():
+            self._count_live_entries()
+        if self.is_gathering_rows:
+            if not self._gather_within_budget():
                 output.goes_on = True
                 return
-            self.is_gathering = False
+            self.is_gathering_rows = False
         if self.checkpoint_pins or self.is_writing:
             self.is_saving = False
             return
-        if self._is_sweeping and not self._trims:
+        if self._is_sweeping and not self._indexes_to_trim:
             self._sweep(applied)
         if (
-            self._is_requested
+            self._is_compaction_requested
             or self.applied_bytes - self._compacted_at_bytes >= CHECKPOINT_BYTES
-            or applied - self._compactable.index >= CHECKPOINT_ENTRIES
+            or applied - self._next_compaction_point.index >= CHECKPOINT_ENTRIES
         ):
-            if self._prepare(output):
+            if self._prepare_checkpoint(output):
                 self._compact(self._write_checkpoint(applied, term, ts, output))
         elif (
-            self._is_idle or self._is_checkpoint_requested or (self._machine.is_save_due and not self._trims)
+            self._is_idle
+            or self._is_checkpoint_requested
+            or (self._machine.is_save_due and not self._indexes_to_trim)
         ):
-            if self._prepare(output):
+            if self._prepare_checkpoint(output):
                 self._write_checkpoint(applied, term, ts, output)
                 self._find_trims(self._first_index() - 1)
-        elif self._trims or (self._pinned_trims and not self._pinned_indexes):
+        elif self._indexes_to_trim or (self._pinned_trims and not self._pinned_indexes):
             self._trim(output)
 
-    def _prepare(self, output: GroupOutput) -> bool:
+    def _prepare_checkpoint(self, output: GroupOutput) -> bool:
         """Whether the rest of a checkpoint fits into this turn. If not, the next turn goes on."""
-        if self._take_early_rows():
+        if self._gather_within_budget():
             return True
         self._is_checkpoint_requested = output.goes_on = True
         return False
 
     def on_persisted(self) -> None:
         self.is_writing = False
-        self._touch()
+        self._request_turn()
 
     def _first_index(self) -> int:
         return self._store.view(self._group).first_index()
 
-    def _count_more(self) -> None:
-        if self._budget.try_count():
+    def _count_live_entries(self) -> None:
+        if self._budget.try_live_count_step():
             self._machine.count_more()
         if self._machine.is_counting:
-            self._touch()
+            self._request_turn()
 
     def _sweep(self, applied: int) -> None:
         """Look for more rows whose trims were lost with a process, or with the state that a snapshot has replaced."""
-        if self._unswept is None:
+        if self._sweep_iterator is None:
             if self._machine.is_counting:
                 return
-            self._unswept = self._store.stored_below(self._group, self._first_index() - 1)
-        stored, live = list(islice(self._unswept, SWEPT_ROWS_MAX)), self._machine.live()
-        dead = self._trims if applied == self.checkpoint.index else self._swept
+            self._sweep_iterator = self._store.stored_below(self._group, self._first_index() - 1)
+        stored, live = list(islice(self._sweep_iterator, SWEPT_ROWS_MAX)), self._machine.live()
+        dead = self._indexes_to_trim if applied == self.checkpoint.index else self._swept_dead_indexes
         dead += [index for index in stored if index not in live]
         self._is_sweeping = len(stored) == SWEPT_ROWS_MAX
         if self._is_sweeping:
-            self._touch()
-        if len(self._swept) >= (CHECKPOINT_ENTRIES if self._is_sweeping else 1):
+            self._request_turn()
+        if len(self._swept_dead_indexes) >= (CHECKPOINT_ENTRIES if self._is_sweeping else 1):
             self.request_checkpoint()
 
     def _trim(self, output: GroupOutput) -> None:
-        if not self._trims:  # a few at a time: a backup may have pinned millions
-            self._trims = sorted(set(self._pinned_trims[-TRIMS_MAX:]))
+        if not self._indexes_to_trim:  # a few at a time: a backup may have pinned millions
+            self._indexes_to_trim = sorted(set(self._pinned_trims[-TRIMS_MAX:]))
             del self._pinned_trims[-TRIMS_MAX:]
-        pinned = bisect_right(self._trims, max(self._pinned_indexes.values(), default=0))
-        self._pinned_trims.extend(self._trims[:pinned])
-        if trims := self._trims[pinned : pinned + TRIMS_MAX]:
-            output.open_write(self._group).trims = trims
-        del self._trims[: pinned + TRIMS_MAX]
-        if self._trims or self._pinned_trims or self._is_sweeping or self._machine.is_save_due:
-            self._touch()
+        pinned = bisect_right(self._indexes_to_trim, max(self._pinned_indexes.values(), default=0))
+        self._pinned_trims.extend(self._indexes_to_trim[:pinned])
+        if trims := self._indexes_to_trim[pinned : pinned + TRIMS_MAX]:
+            output.ensure_write(self._group).trims = trims
+        del self._indexes_to_trim[: pinned + TRIMS_MAX]
+        if self._indexes_to_trim or self._pinned_trims or self._is_sweeping or self._machine.is_save_due:
+            self._request_turn()
 
     def _write_checkpoint(self, applied: int, term: int, ts: int, output: GroupOutput) -> GroupWrite:
-        write = output.open_write(self._group)
+        write = output.ensure_write(self._group)
         write.checkpoint = self.checkpoint = SnapshotMeta(
             applied, term, ts, self._raft.configuration, self._machine.version
         )
@@ -310,11 +319,11 @@ class Compactor:
 
     def _compact(self, write: GroupWrite) -> None:
         """Let the log begin after the checkpoint before this one. Checkpoints of an idle group do not count."""
-        previous, self._compactable = self._compactable, self.checkpoint
+        previous, self._next_compaction_point = self._next_compaction_point, self.checkpoint
         if previous.index >= self._first_index():
             write.compact_to, write.compact_term = previous.index, previous.term
-        self._first_at_bytes = self._compacted_at_bytes
-        self._compacted_at_bytes, self._is_requested = self.applied_bytes, False
+        self._log_start_at_bytes = self._compacted_at_bytes
+        self._compacted_at_bytes, self._is_compaction_requested = self.applied_bytes, False
         self._compacted_at_tick = self._raft.clock.ticks
         self._find_trims(previous.index)
 
@@ -330,4 +339,7 @@ class Compactor:
         if self.cut_changes:
             self.cut_changes.note_entries(dead=died)
         dead.update(index for index in died if index <= compact_to)
-        self._trims, self._swept = sorted(dead.union(self._trims, self._swept)), []
+        self._indexes_to_trim, self._swept_dead_indexes = (
+            sorted(dead.union(self._indexes_to_trim, self._swept_dead_indexes)),
+            [],
+        )

@@ -16,7 +16,7 @@ CHANGED_BYTES_MAX = 16 << 20
 """A cut id is forgotten when its changes take so much memory."""
 ROW_COST_BYTES = 150
 """Charged for each row, beside its size."""
-AGE_MAX = 1_800
+AGE_IDLE_CHECKS_MAX = 1_800
 """A cut id is forgotten after so many checks whether the group is idle, which take a quarter of an hour or more."""
 
 
@@ -73,7 +73,7 @@ class CutChanges(dict[int, Changes]):
     def age(self) -> None:
         for changes in self.values():
             changes.age += 1
-        self._forget([cut_id for cut_id, changes in self.items() if changes.age > AGE_MAX])
+        self._forget([cut_id for cut_id, changes in self.items() if changes.age > AGE_IDLE_CHECKS_MAX])
 
     def _forget_large(self) -> None:
         self._forget([cut_id for cut_id, changes in self.items() if changes.size_bytes > CHANGED_BYTES_MAX])

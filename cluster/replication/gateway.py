@@ -19,12 +19,12 @@ from cluster.replication.envelope import (
     RelayRequest,
     RelayStatus,
 )
-from cluster.replication.latencies import AnswerTimes
+from cluster.replication.latencies import CommandStopwatch
 from cluster.replication.origin import REQUEST_AGAIN_MS, CommandPipeline
 from cluster.replication.turn import GroupOutput
 from cluster.types import Configuration
 
-ROLLBACK_MS = 10_000
+ASSUME_ROLLBACK_AFTER_MS = 10_000
 """If only statuses of an older log come for so long, they are not of a deposed leader: the voters have older stores."""
 
 Unpack = Callable[[int, bytes, int, int], list[Any]]
@@ -57,20 +57,20 @@ class Gateway:
         self.cursor = cursor
         self.configuration = configuration
         self.leader = self.term = self.applied = self.version = self.revision = self.last_ts = 0
-        self.answers = AnswerTimes(pipeline)
+        self.answers = CommandStopwatch(pipeline)
         self.barriers: list[tuple[int, int]] = []  # request id, and the commands that must be applied first
-        self._touched = touched
+        self._gateways_with_work = touched
         self._heard_ms = 0
         self._stale_status_span_ms = (0, 0)  # when the first and the last of a row of older statuses came
-        self._last_request = (0, 0)  # cursor and time of the last request
+        self._last_relay_request = (0, 0)  # cursor and time of the last request
         self._cursor_when_behind = -1  # the cursor when the last status showed frames that had not arrived
 
     def touch(self) -> None:
-        self._touched[self.id] = self
+        self._gateways_with_work[self.id] = self
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         self.pipeline.submit(parts, is_deferred=is_deferred)
-        if self.pipeline.can_form:
+        if self.pipeline.can_form_batch:
             self.touch()
 
     def barrier(self, request_id: int) -> None:
@@ -81,7 +81,7 @@ class Gateway:
     def tick(self, now_ms: int, silent_ms_max: int) -> None:
         if now_ms - self._heard_ms > silent_ms_max:
             self.leader = 0
-        if self.pipeline.has_gathered:
+        if self.pipeline.has_unbatched:
             self.pipeline.tick()
             self.touch()
 
@@ -97,7 +97,9 @@ class Gateway:
     def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
         pipeline = self.pipeline
         pipeline.resent_at_ms = now_ms
-        output.batches += [(pipeline.leader, Batch(self.id, batch.data)) for batch in pipeline.from_seq(seq)]
+        output.batches += [
+            (pipeline.leader, Batch(self.id, batch.data)) for batch in pipeline.batches_from(seq)
+        ]
 
     def receive_expect(self, leader: int, expect: Expect, now_ms: int, output: GroupOutput) -> None:
         if expect.term >= self.term and (seq := self.pipeline.take_expect(leader, expect, now_ms)):
@@ -124,10 +126,10 @@ class Gateway:
     def _is_rolled_back(self, now_ms: int) -> bool:
         first_ms, last_ms = self._stale_status_span_ms
         self._stale_status_span_ms = (
-            first_ms if last_ms and now_ms - last_ms < ROLLBACK_MS // 2 else now_ms,
+            first_ms if last_ms and now_ms - last_ms < ASSUME_ROLLBACK_AFTER_MS // 2 else now_ms,
             now_ms,
         )
-        return now_ms - self._stale_status_span_ms[0] >= ROLLBACK_MS
+        return now_ms - self._stale_status_span_ms[0] >= ASSUME_ROLLBACK_AFTER_MS
 
     def forget(self, now_ms: int, output: GroupOutput) -> None:
         """The shard may have taken back entries, and terms, that this gateway has seen."""
@@ -142,7 +144,10 @@ class Gateway:
         if frame.is_over and frame.after >= self.cursor:
             self.reset(now_ms, output)
         elif frame.is_over or frame.after > self.cursor:
-            if self._last_request[0] != self.cursor or now_ms - self._last_request[1] >= REQUEST_AGAIN_MS:
+            if (
+                self._last_relay_request[0] != self.cursor
+                or now_ms - self._last_relay_request[1] >= REQUEST_AGAIN_MS
+            ):
                 self._request(now_ms, output)
         elif frame.upto > self.cursor:
             if frame.seq >= pipeline.next_seq:
@@ -154,7 +159,7 @@ class Gateway:
             self.answers.observe(now_ms)
             while self.barriers and self.barriers[0][1] <= pipeline.applied:
                 output.passed.append(self.barriers.pop(0)[0])
-            if pipeline.can_form:
+            if pipeline.can_form_batch:
                 self.touch()
 
     def reset(self, now_ms: int, output: GroupOutput) -> None:
@@ -168,5 +173,5 @@ class Gateway:
 
     def _request(self, now_ms: int, output: GroupOutput) -> None:
         if self.leader:
-            self._last_request, self._cursor_when_behind = (self.cursor, now_ms), -1
+            self._last_relay_request, self._cursor_when_behind = (self.cursor, now_ms), -1
             output.requests.append((self.leader, RelayRequest(self.id, self.pipeline.epoch, self.cursor)))

@@ -23,32 +23,38 @@ from cluster.raft.core import Raft
 from cluster.raft.ready import Ready, Role
 from cluster.raft.rpc import HeartbeatReply, InstallSnapshot, RaftMessage
 from cluster.replication import rollback, roster_register, version
-from cluster.replication.checkpoint import GroupState, Loaded
+from cluster.replication.checkpoint import GroupState, StagedCheckpoint
 from cluster.replication.checksums import compute_report
 from cluster.replication.compactor import Compactor
 from cluster.replication.envelope import Batch, Expect
 from cluster.replication.gateway import Gateway
 from cluster.replication.intake import Intake
-from cluster.replication.latencies import AnswerTimes, Latencies
-from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT, RESTORED_EPOCH, UNKNOWN, CommandPipeline
+from cluster.replication.latencies import CommandStopwatch, Latencies
+from cluster.replication.origin import (
+    BATCH_HEADER,
+    ORIGIN_GONE_LAYOUT,
+    RESTORED_EPOCH,
+    UNKNOWN_POSITION,
+    CommandPipeline,
+)
 from cluster.replication.outbox import RelayBuffer, RelayBuffers
 from cluster.replication.read_barriers import Barrier, ReadBarriers
-from cluster.replication.state_machine import Meta, RelayedEffects, StateMachine
+from cluster.replication.state_machine import ApplyContext, RelayedEffects, StateMachine
 from cluster.replication.steps import STEP_EFFECTS_MAX, Steps, TurnBudget, finish
 from cluster.replication.take_over import MUTE, SERVING, TRANSITIONS, due_event
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Roster
-from cluster.types import BATCH, METADATA_GROUP, OWN_BYTES, Configuration, Entry, EntryKind
+from cluster.types import BATCH, GUARANTEED_INFLIGHT_BYTES, METADATA_GROUP, Configuration, Entry, EntryKind
 
-IDLE_TICKS = 500 // TICK_MS
+IDLE_CHECK_TICKS = 500 // TICK_MS
 """Ticks between two checks whether a group is idle."""
 LAZY_APPLY_BYTES_MAX = 32 << 10
 """A lazy follower gathers committed entries until its next tick, or until they have so many bytes (ADR 17)."""
 
 _FOLLOWER: Final = Role.FOLLOWER
 _MEMBERSHIP: Final = EntryKind.MEMBERSHIP
-_kind: Final = attrgetter("kind")
-_new: Final = tuple.__new__  # makes a named tuple without a call
+_kind_of: Final = attrgetter("kind")
+_new_tuple: Final = tuple.__new__  # makes a named tuple without a call
 
 
 class Group:
@@ -62,14 +68,15 @@ class Group:
         *,
         gateway: Gateway | None,
         newest: int,
-        outbox_ticks: int,
+        outbox_retention_ticks: int,
         budget: TurnBudget,
-        loaded: Loaded | None = None,
+        loaded: StagedCheckpoint | None = None,
     ) -> None:
         """Restore the machine from the checkpoint in the store. Raises UnsupportedVersion (version.py).
 
         `raft` starts at the checkpoint. `touched` is the host's set of groups that have work in the next turn.
-        With a `gateway`, the replica begins as mute. Effects for gateways are kept for `outbox_ticks` with a leader.
+        With a `gateway`, the replica begins as mute. Effects for gateways are kept for `outbox_retention_ticks` with a
+        leader.
         """
         self.id = pipeline.group
         self.node = pipeline.node
@@ -82,32 +89,34 @@ class Group:
         self.intake = Intake(raft)
         self.throttle = CatchUpThrottle(raft)
         self.applied = self.begun = self.applied_term = self.last_ts = 0
-        self._touched = touched
+        self._groups_with_work = touched
         self.compactor = Compactor(raft, state, store, touch=self.touch, budget=budget)
         self._barriers = ReadBarriers(raft, pipeline)
         self._store = store
-        self._newest = newest
+        self._newest_version = newest
         self.staged: list[tuple[bytes, bytes]] = []  # rows of a snapshot that has arrived completely
         self.loaded = loaded  # the state that they describe
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
         self.latencies = Latencies(raft, pipeline)
         self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
-        machine.relayed = self.outboxes = RelayBuffers(outbox_ticks // IDLE_TICKS)
-        self.is_relayed = False  # the shard has reached `version.RELEASE_0_4`
-        self.has_new_status = False  # the relay has to tell the gateways, and clears this
-        self._status_index = 0  # once this is applied, the relay sends another status
+        machine.relayed = self.outboxes = RelayBuffers(outbox_retention_ticks // IDLE_CHECK_TICKS)
+        self.supports_gateways = False  # the shard has reached `version.RELEASE_0_4`
+        self.is_relay_status_due = False  # the relay has to tell the gateways, and clears this
+        self._status_due_index = 0  # once this is applied, the relay sends another status
         # The first batch that is formed during the life of this replica.
-        self._first_batch = (pipeline.epoch, pipeline.next_seq)
-        self._proposed_roster = (0, 0)  # term and index of the last ROSTER entry that this node has proposed
+        self._first_own_batch_id = (pipeline.epoch, pipeline.next_seq)
+        # Term and index of the last ROSTER entry that this node has proposed.
+        self._roster_proposal_position = (0, 0)
         self._unapplied: deque[Entry] = deque()  # committed entries that a later turn applies
         self.budget = budget
         self._paused: Steps[None] | None = None  # the rest of the entry `begun`
         self._relayed_effects: list[tuple[int, RelayBuffer, list[Any]]] = []  # its effects for other nodes
         self.served_turn = 0  # the last one in which it had a share of the budget
-        self._apply_at = 0  # the tick from which they are due
+        self._apply_due_tick = 0  # the tick from which they are due
         self.is_quiescent = False  # it gets no ticks (cluster/multiraft/quiescence.py)
-        self.check_idle_at = raft.ticks + 1 + self.id % IDLE_TICKS  # so that few checkpoints share a turn
+        # So that few checkpoints share a turn.
+        self.check_idle_at = raft.ticks + 1 + self.id % IDLE_CHECK_TICKS
         self._turn = 0  # the last one in which this group took part
         self._load()
 
@@ -148,12 +157,12 @@ class Group:
         return self.register.revision
 
     @property
-    def answers(self) -> AnswerTimes:
+    def answers(self) -> CommandStopwatch:
         return self.latencies.answers
 
     def _load(self) -> None:
         meta = self._store.view(self.id).snapshot_meta()
-        self.machine.version = version.effective_version(self.id, meta.machine_version, self._newest)
+        self.machine.version = version.effective_version(self.id, meta.machine_version, self._newest_version)
         self.compactor.restore(meta, self.loaded)
         self.loaded = None
         self.applied, self.applied_term, self.last_ts = meta.index, meta.term, meta.ts
@@ -162,21 +171,23 @@ class Group:
         self._update_outboxes()
 
     def _update_outboxes(self) -> None:
-        self.is_relayed = self.has_new_status = (
+        self.supports_gateways = self.is_relay_status_due = (
             self.id != METADATA_GROUP and self.version >= version.RELEASE_0_4
         )
-        self.outboxes.keep_for(
+        self.outboxes.set_origins(
             [node for node, _ in self.origins.alive() if self._relays_to(node)], self.begun
         )
 
     def _relays_to(self, node: int) -> bool:
-        return self.is_relayed and node != self.node and not membership.is_voter(self.configuration, node)
+        return (
+            self.supports_gateways and node != self.node and not membership.is_voter(self.configuration, node)
+        )
 
     # -- inputs ----------------------------------------------------------------------------------------
 
     def touch(self) -> None:
         """Take part in the next turn, because there may be something to do."""
-        self._touched[self.id] = self
+        self._groups_with_work[self.id] = self
         if self.is_quiescent:
             self.wake()
 
@@ -192,14 +203,14 @@ class Group:
         pipeline, intake = self.pipeline, self.intake
         if (
             pipeline.pending
-            or pipeline.has_gathered
+            or pipeline.has_unbatched
             or self._barriers.waiting
             or intake.queued
             or intake.refused
             or intake.deferred
         ):
             return False
-        if self.state is not SERVING or self.installing or self.id in self._touched:
+        if self.state is not SERVING or self.installing or self.id in self._groups_with_work:
             return False
         return quiescence.is_settled(self.raft)
 
@@ -209,7 +220,7 @@ class Group:
         Nobody waits for a deferred command. It goes with the next one that somebody waits for, or after a tick.
         """
         self.pipeline.submit(parts, is_deferred=is_deferred)
-        if self.pipeline.can_form:
+        if self.pipeline.can_form_batch:
             self.touch()
         else:
             self.raft.has_next_batch = self.pipeline.is_awaited
@@ -228,16 +239,16 @@ class Group:
         self.touch()
         return barrier
 
-    def awaits(self, barrier: Barrier) -> bool:
+    def is_barrier_waiting(self, barrier: Barrier) -> bool:
         return barrier in self._barriers.waiting
 
     def cancel(self, barrier: Barrier) -> None:
-        if self.awaits(barrier):
+        if self.is_barrier_waiting(barrier):
             self._barriers.waiting.remove(barrier)
 
     def receive_batch(self, node: int, batch: Batch, output: GroupOutput) -> None:
         """Give a batch of another node's pipeline to the intake."""
-        sender, epoch, seq = HEADER.unpack_from(batch.data)
+        sender, epoch, seq = BATCH_HEADER.unpack_from(batch.data)
         if sender != node or not self.leads:
             return
         if batch.is_background:
@@ -255,7 +266,7 @@ class Group:
     def resend(self, seq: int, now_ms: int, output: GroupOutput) -> None:
         """Send the pipeline's batches from seq on again, to the leader that requested the pipeline last."""
         self.pipeline.resent_at_ms = now_ms
-        for batch in self.pipeline.from_seq(seq):
+        for batch in self.pipeline.batches_from(seq):
             self._send_batch(batch.seq, batch.data, output)
         self.touch()
 
@@ -267,12 +278,12 @@ class Group:
         elif self.leads:
             self.intake.take(self.node, self.pipeline.epoch, seq, data, output)
 
-    def propose_gone(self, node: int, epoch: int) -> bool:
+    def propose_origin_gone(self, node: int, epoch: int) -> bool:
         """As the leader, propose that the process behind a pipeline has ended. False: propose it again later."""
         self.touch()
         if self.intake.deferred:
             # Its last acks still count. If others lack a batch, they resend it once it is overdue.
-            self.intake.take_deferred(GroupOutput())
+            self.intake.propose_deferred(GroupOutput())
         return self.raft.propose(EntryKind.ORIGIN_GONE, [ORIGIN_GONE_LAYOUT.pack(node, epoch)]) is not None
 
     def propose_version(self, number: int) -> bool:
@@ -285,7 +296,7 @@ class Group:
         if self._is_roster_settled and self.machine.version >= version.RELEASE_0_4:
             index = self.raft.propose(EntryKind.ROSTER, [roster_register.encode(self.id, roster)])
             if index is not None:
-                self._proposed_roster = (self.raft.term, index)
+                self._roster_proposal_position = (self.raft.term, index)
                 self.touch()
 
     def follows(self, roster: Roster) -> bool:
@@ -294,7 +305,7 @@ class Group:
 
     @property
     def _is_roster_settled(self) -> bool:
-        return self.leads and self._proposed_roster <= (self.raft.term, self.applied)
+        return self.leads and self._roster_proposal_position <= (self.raft.term, self.applied)
 
     # An idle group has only heartbeats and answers to them. `step` and `tick` return these at once, because a share of
     # a turn costs several times as much.
@@ -309,7 +320,7 @@ class Group:
         else:
             raft.step(message)
             messages = raft.take_messages() if raft.messages else []
-        if self.id not in self._touched and raft.has_ready():
+        if self.id not in self._groups_with_work and raft.has_ready():
             self.touch()
         return messages
 
@@ -319,21 +330,21 @@ class Group:
         raft.tick()
         messages = raft.take_messages() if raft.messages else []
         pipeline, intake = self.pipeline, self.intake
-        if has_gathered := pipeline.has_gathered and self.state is SERVING:
+        if has_gathered := pipeline.has_unbatched and self.state is SERVING:
             pipeline.tick()
         is_waiting = (
             self.state is MUTE or self._barriers.waiting or intake.queued or intake.refused or intake.deferred
         )
-        if is_waiting or self._unapplied or (has_gathered and pipeline.can_form) or raft.has_ready():
+        if is_waiting or self._unapplied or (has_gathered and pipeline.can_form_batch) or raft.has_ready():
             self.touch()
         return messages
 
     def check_idle(self) -> None:
         """Call this from the tick `check_idle_at` on, also for a quiescent group."""
-        self.check_idle_at = self.raft.clock.ticks + IDLE_TICKS
+        self.check_idle_at = self.raft.clock.ticks + IDLE_CHECK_TICKS
         self.raft.time.now()
         self.compactor.check_idle(self.applied)
-        self.compactor.check_age(self.applied)
+        self.compactor.compact_if_old(self.applied)
         if self.outboxes and self.raft.leader:
             self.outboxes.age(self.applied)
 
@@ -345,20 +356,20 @@ class Group:
         raft, pipeline, intake, barriers = self.raft, self.pipeline, self.intake, self._barriers
         if self._paused or (self._unapplied and self._is_apply_due()):
             self._apply(output)
-        if intake.deferred and intake.deferred_at < raft.ticks:
-            intake.take_deferred(output)
+        if intake.deferred and intake.deferred_at_tick < raft.ticks:
+            intake.propose_deferred(output)
         if self.state is MUTE:
-            self._take_over_if_due(None, output)
-        elif pipeline.has_gathered or pipeline.leader != raft.leader:
-            self._send_gathered(turn, output)
+            self._replace_gateway_if_due(None, output)
+        elif pipeline.has_unbatched or pipeline.leader != raft.leader:
+            self._send_new_batches(turn, output)
         if barriers.waiting:
             barriers.request_index(now_ms)
         if raft.has_ready():
             self._handle_ready(raft.ready(), output)
             if self.state is MUTE:  # by the next turn, a busy gateway is ahead again
-                self._take_over_if_due(None, output)
+                self._replace_gateway_if_due(None, output)
         if pipeline.expected[1] < self.applied_term:
-            self._assume_expect(now_ms, output)
+            self._resend_to_new_leader(now_ms, output)
         if barriers.waiting:
             output.passed += barriers.take_passed(self.applied)
         if intake.queued or intake.refused:
@@ -376,7 +387,7 @@ class Group:
         if raft.has_ready():
             self.touch()
 
-    def _send_gathered(self, turn: int, output: GroupOutput) -> None:
+    def _send_new_batches(self, turn: int, output: GroupOutput) -> None:
         pipeline = self.pipeline
         if pipeline.leader != self.raft.leader:
             # A leader's Expect may overtake its first Raft message, and no second one follows.
@@ -386,23 +397,23 @@ class Group:
             if pipeline.leader:
                 self._send_batch(batch.seq, batch.data, output, is_background=batch.is_background)
 
-    def _assume_expect(self, now_ms: int, output: GroupOutput) -> None:
+    def _resend_to_new_leader(self, now_ms: int, output: GroupOutput) -> None:
         """A leader that has committed an entry of its term sends an Expect. Do not wait for it: it may be lost."""
         raft = self.raft
         if self.state is SERVING and raft.leader not in (0, self.node) and self.applied_term == raft.term:
             self.pipeline.assume_expect(raft.leader, raft.term)
             self.resend(1, now_ms, output)
 
-    def _take_over_if_due(self, following: Entry | None, output: GroupOutput) -> None:
+    def _replace_gateway_if_due(self, following: Entry | None, output: GroupOutput) -> None:
         """As a mute replica, take the pipeline from the gateway. `following` is applied next."""
         gateway = self.gateway
         assert gateway is not None
         event = due_event(gateway, self.applied, self.origins, following)
         if event is None or self.begun > self.applied:
             return
-        self.state, self.gateway, output.has_taken_over = TRANSITIONS[self.state][event], None, True
+        self.state, self.gateway, output.has_replaced_gateway = TRANSITIONS[self.state][event], None, True
         if event == "lose_relay":
-            self._reset(output)
+            self._restart_epoch(output)
             return
         if gateway.leader:
             self.pipeline.expected = (gateway.leader, gateway.term, 0, 0)
@@ -437,16 +448,16 @@ class Group:
 
     def _take_committed(self, ready: Ready, output: GroupOutput) -> None:
         if not (self._unapplied or self._paused):
-            self._apply_at = self.raft.ticks + 1
+            self._apply_due_tick = self.raft.ticks + 1
         self._unapplied += ready.committed
         if self.raft.is_leader:
             self._apply(output)
         elif not self._is_apply_due() and all(map(self._is_batch_of_peer, ready.committed)):
             return
-        elif ready.entries and self._can_wait(ready.committed):
+        elif ready.entries and self._can_defer_apply(ready.committed):
             # The leader waits for these entries to be durable. What is to be applied is less urgent, and waits for the
             # next turn.
-            self._apply_at, output.goes_on = 0, True
+            self._apply_due_tick, output.goes_on = 0, True
         else:
             self._apply(output)
 
@@ -455,9 +466,9 @@ class Group:
         raft = self.raft
         return bool(
             raft.role is not _FOLLOWER
-            or raft.ticks >= self._apply_at
+            or raft.ticks >= self._apply_due_tick
             or raft.applying_bytes >= LAZY_APPLY_BYTES_MAX
-            or raft.is_applying_full
+            or raft.is_apply_window_full
             or raft.log.pending_snapshot
             or self._barriers.waiting
             or self.state is MUTE
@@ -465,17 +476,17 @@ class Group:
         )
 
     def _is_batch_of_peer(self, entry: Entry) -> bool:
-        return entry.kind == BATCH and HEADER.unpack_from(entry.data)[0] != self.node
+        return entry.kind == BATCH and BATCH_HEADER.unpack_from(entry.data)[0] != self.node
 
-    def _can_wait(self, committed: list[Entry]) -> bool:
+    def _can_defer_apply(self, committed: list[Entry]) -> bool:
         """Whether the next turn may apply these entries. A membership change should be in force soon.
 
         A mute replica must not wait either, or it might never draw level with its gateway. Nor must a large entry: it
         would stay in memory while all other groups read theirs.
         """
-        if self.state is MUTE or self.raft.applying_bytes > OWN_BYTES:
+        if self.state is MUTE or self.raft.applying_bytes > GUARANTEED_INFLIGHT_BYTES:
             return False
-        return _MEMBERSHIP not in map(_kind, committed)
+        return _MEMBERSHIP not in map(_kind_of, committed)
 
     def _apply(self, output: GroupOutput) -> None:
         """Apply as much as the group's share of the budget allows."""
@@ -493,9 +504,9 @@ class Group:
         del self.output
         if self._paused or self._unapplied:
             budget.waiting.add(self.id)
-            self._apply_at, output.goes_on = 0, True
-        if 0 < self._status_index <= self.applied:
-            self._status_index, self.has_new_status = 0, self.is_relayed
+            self._apply_due_tick, output.goes_on = 0, True
+        if 0 < self._status_due_index <= self.applied:
+            self._status_due_index, self.is_relay_status_due = 0, self.supports_gateways
         if self.last_ts > self.raft.time.last_ts:
             self.raft.time.last_ts = self.last_ts
         self.raft.on_applied(self.applied)
@@ -506,7 +517,7 @@ class Group:
             entry = self._unapplied.popleft()
             assert entry.index == self.applied + 1
             if self.state is MUTE:
-                self._take_over_if_due(entry, self.output)
+                self._replace_gateway_if_due(entry, self.output)
             if entry.term != self.applied_term:
                 self._begin_incarnation(entry)
             self.begun = entry.index
@@ -517,9 +528,9 @@ class Group:
             if entry.kind == BATCH:
                 yield from self._apply_batch(entry)
             elif entry.kind == EntryKind.ORIGIN_GONE:
-                yield from self._apply_gone(entry)
+                yield from self._apply_origin_gone(entry)
             else:
-                self._apply_short(entry, self.output)
+                self._apply_control_entry(entry, self.output)
             self.applied, self.applied_term = entry.index, entry.term
             if self._relayed_effects:
                 self._fill_outboxes()
@@ -529,17 +540,17 @@ class Group:
                 return
             yield
 
-    def _apply_short(self, entry: Entry, output: GroupOutput) -> None:
+    def _apply_control_entry(self, entry: Entry, output: GroupOutput) -> None:
         if entry.kind == EntryKind.MEMBERSHIP:
             self._apply_membership(entry, output)
         elif entry.kind == EntryKind.ROSTER:
             self.register.apply(entry.data)
-            self.has_new_status = self.is_relayed
+            self.is_relay_status_due = self.supports_gateways
         elif entry.kind == EntryKind.COMPARE:
             output.checksums.append(compute_report(self.id, entry, self.rolling_hash, self.machine))
         elif entry.kind == EntryKind.VERSION:
             self.machine.version = version.effective_version(
-                self.id, version.decode(entry.data), self._newest
+                self.id, version.decode(entry.data), self._newest_version
             )
             self._begin_incarnation(entry)
             self._update_outboxes()
@@ -549,22 +560,22 @@ class Group:
             self.incarnations.begin(entry)
 
     def _apply_batch(self, entry: Entry) -> Steps[None]:
-        node, epoch, seq = HEADER.unpack_from(entry.data)
+        node, epoch, seq = BATCH_HEADER.unpack_from(entry.data)
         if not self.origins.accepts(node, epoch, seq):
             return
-        meta = _new(Meta, (entry.index, self.last_ts, node, self.incarnations.present))
-        current_epoch, expected = self.origins.by_node.get(node, UNKNOWN)
+        meta = _new_tuple(ApplyContext, (entry.index, self.last_ts, node, self.incarnations.present))
+        current_epoch, expected = self.origins.by_node.get(node, UNKNOWN_POSITION)
         if current_epoch != epoch:
             self._begin_incarnation(entry)
             meta = meta._replace(incarnation=self.incarnations.present)
-            if node == rollback.ORIGIN and epoch & rollback.HAS_LOST:
+            if node == rollback.ORIGIN and epoch & rollback.DATA_LOSS_FLAG:
                 self.machine.rolled_back(self.last_ts)
             if expected:
                 yield from self._end_sessions(meta)
             if self._relays_to(node):
                 self.outboxes[node] = RelayBuffer(floor=0)
             self.origins.advance(node, epoch, 0)
-        effects = yield from self.machine.apply_in_steps(meta, entry.data, HEADER.size)
+        effects = yield from self.machine.apply_in_steps(meta, entry.data, BATCH_HEADER.size)
         if len(effects) > STEP_EFFECTS_MAX:
             effects = yield from self.budget.publish_in_steps(effects, self.publish_effects)
         self.origins.advance(node, epoch, seq)
@@ -572,17 +583,17 @@ class Group:
             self.outboxes.fresh[node] = None
         elif node == self.node and epoch == self.pipeline.epoch and self.state is SERVING:
             self.pipeline.accept_applied(seq)
-            if self.raft.recovering and (epoch, seq) >= self._first_batch:
+            if self.raft.recovering and (epoch, seq) >= self._first_own_batch_id:
                 recovering.finish(self.raft)
-            has_gathered = self.pipeline.has_gathered
+            has_gathered = self.pipeline.has_unbatched
             if has_gathered and self.pipeline.linger(self._turn):
                 self.output.goes_on = True
-            elif (has_gathered and self.pipeline.can_form) or self._barriers.waiting:
+            elif (has_gathered and self.pipeline.can_form_batch) or self._barriers.waiting:
                 self.touch()
         if effects:
             self.publish_effects(effects)
 
-    def _end_sessions(self, meta: Meta) -> Steps[None]:
+    def _end_sessions(self, meta: ApplyContext) -> Steps[None]:
         effects = yield from self.machine.origin_gone_in_steps(meta)
         self.publish_effects((yield from self.budget.publish_in_steps(effects, self.publish_effects)))
 
@@ -592,10 +603,12 @@ class Group:
         self._update_outboxes()
         if self.leads:
             # A removed member gets no more entries. Its gateway takes over at a status that covers all that it has.
-            self._status_index = self.raft.last_index
-            output.expects += [(node, self.intake.expect_of(node)) for node in after if node not in before]
+            self._status_due_index = self.raft.last_index
+            output.expects += [
+                (node, self.intake.next_batch_request(node)) for node in after if node not in before
+            ]
 
-    def _apply_gone(self, entry: Entry) -> Steps[None]:
+    def _apply_origin_gone(self, entry: Entry) -> Steps[None]:
         node, epoch = ORIGIN_GONE_LAYOUT.unpack(entry.data)
         if not self.origins.end(node, epoch):
             return
@@ -604,22 +617,25 @@ class Group:
         self.intake.refused.pop(node, None)
         if self.outboxes.pop(node, None) is not None:
             self.outboxes.fresh[node] = None
-        meta = Meta(entry.index, self.last_ts, node, self.incarnations.present)
+        meta = ApplyContext(entry.index, self.last_ts, node, self.incarnations.present)
         if node != self.node:
             yield from self._end_sessions(meta)
             return
         if epoch == self.pipeline.epoch and self.state is SERVING:
-            self._reset(self.output)
-        self._keep_relayed((yield from self.machine.origin_gone_in_steps(meta)))
+            self._restart_epoch(self.output)
+        self._set_aside_relayed_effects((yield from self.machine.origin_gone_in_steps(meta)))
 
     def publish_effects(self, effects: list[Any]) -> None:
         """Keep effects from this epoch's first batch on. Earlier ones are of a replay, and their sessions are gone."""
         if self.outboxes:
-            self._keep_relayed(effects)
-        if self.state is SERVING and self.origins.by_node.get(self.node, UNKNOWN)[0] == self.pipeline.epoch:
+            self._set_aside_relayed_effects(effects)
+        if (
+            self.state is SERVING
+            and self.origins.by_node.get(self.node, UNKNOWN_POSITION)[0] == self.pipeline.epoch
+        ):
             self.output.effects += effects
 
-    def _keep_relayed(self, effects: list[Any]) -> None:
+    def _set_aside_relayed_effects(self, effects: list[Any]) -> None:
         """Take out the effects for other nodes. They go into their outboxes when the entry ends."""
         if effects and type(effects[-1]) is RelayedEffects:
             for node, relayed in effects.pop().by_origin.items():
@@ -631,7 +647,7 @@ class Group:
             self.outboxes.fresh[node] = None
         self._relayed_effects.clear()
 
-    def _reset(self, output: GroupOutput) -> None:
+    def _restart_epoch(self, output: GroupOutput) -> None:
         self.pipeline.restart()
         self.submit(())  # an empty batch begins the new epoch without waiting for a client
         self._barriers.waiting.clear()
@@ -639,26 +655,30 @@ class Group:
         output.reset = True
 
     def _begin_leading(self, output: GroupOutput) -> None:
-        self.has_new_status = self.is_relayed
+        self.is_relay_status_due = self.supports_gateways
         self.intake.begin(self.origins)
         for node, epoch in sorted(self.origins.alive(), key=lambda each: each[0] != rollback.ORIGIN):
             if epoch == RESTORED_EPOCH:  # before any batch, so unacked messages return ahead of all consumers
-                if node == rollback.ORIGIN and self.version < self._newest:
-                    self.propose_version(self._newest)  # an old one ignores it, and a founder has no peers
-                self.propose_gone(node, epoch)
+                if node == rollback.ORIGIN and self.version < self._newest_version:
+                    self.propose_version(
+                        self._newest_version
+                    )  # an old one ignores it, and a founder has no peers
+                self.propose_origin_gone(node, epoch)
         for node in membership.members(self.raft.configuration):
-            output.expects.append((node, self.intake.expect_of(node)))
+            output.expects.append((node, self.intake.next_batch_request(node)))
             self.raft.peer_waits(node, self.applied)  # it may have given batches to an earlier leader
 
     def compact_soon(self) -> None:
         """Take one of the two steps towards a log without applied entries, because a disk is nearly full."""
         if self.applied >= self.raft.log.first_index:
-            if self.compactor.awaits_member():
+            if self.compactor.awaits_lagging_follower():
                 self.compactor.request_checkpoint()
             else:
                 self.compactor.request()
 
-    def stage(self, message: InstallSnapshot, rows: list[tuple[bytes, bytes]], loaded: Loaded) -> None:
+    def stage(
+        self, message: InstallSnapshot, rows: list[tuple[bytes, bytes]], loaded: StagedCheckpoint
+    ) -> None:
         """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows."""
         self.raft.step(message)
         if self.raft.log.pending_snapshot is message.meta:
@@ -674,7 +694,7 @@ class Group:
         self._load()
         self.raft.on_applied(self.applied)
         if self.state is SERVING:
-            self._reset(output)
+            self._restart_epoch(output)
         self.touch()
 
 

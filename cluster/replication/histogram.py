@@ -26,5 +26,5 @@ class Histogram:
         self.total += other.total
 
 
-LATENCIES_MS = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000)
+LATENCY_BUCKETS_MS = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10_000)
 """Bounds for how long something takes, in milliseconds."""

@@ -16,6 +16,6 @@ HEAD: Final = struct.Struct(">3sQ")
 """The magic bytes, and the index as of which the entry is complete."""
 
 
-def as_of(entry: Entry) -> int:
+def hollowed_at_index(entry: Entry) -> int:
     """The first log index whose state finds all its messages in this copy of an entry. 0: the copy is whole."""
     return int(HEAD.unpack_from(entry.data)[1]) if entry.kind == EntryKind.HOLLOW else 0

@@ -13,7 +13,7 @@ from operator import itemgetter
 
 import xxhash
 
-from cluster.replication.origin import HEADER
+from cluster.replication.origin import BATCH_HEADER
 from cluster.types import Entry
 
 Incarnation = tuple[int, int]
@@ -21,7 +21,7 @@ Incarnation = tuple[int, int]
 
 INCARNATIONS_MAX = 256
 """Older ones are forgotten."""
-_INCARNATION = struct.Struct(">QQ")
+_INCARNATION_LAYOUT = struct.Struct(">QQ")
 
 
 def incarnation_at(incarnations: Sequence[Sequence[int]], position: int) -> int:
@@ -31,11 +31,11 @@ def incarnation_at(incarnations: Sequence[Sequence[int]], position: int) -> int:
 
 
 def pack(incarnations: Sequence[Incarnation]) -> bytes:
-    return b"".join(starmap(_INCARNATION.pack, incarnations))
+    return b"".join(starmap(_INCARNATION_LAYOUT.pack, incarnations))
 
 
 def unpack(packed: bytes) -> tuple[Incarnation, ...]:
-    return tuple(_INCARNATION.iter_unpack(packed))
+    return tuple(_INCARNATION_LAYOUT.iter_unpack(packed))
 
 
 class Incarnations:
@@ -49,7 +49,7 @@ class Incarnations:
     def begin(self, entry: Entry) -> None:
         """The time of the entry tells it from a lost one at its place. In a batch, so does the random boot epoch."""
         seed = self.present + entry.ts + (entry.term << 42)
-        self.present: int = xxhash.xxh3_64_intdigest(entry.data[: HEADER.size], seed) >> 16 or 1
+        self.present: int = xxhash.xxh3_64_intdigest(entry.data[: BATCH_HEADER.size], seed) >> 16 or 1
         self.known: tuple[Incarnation, ...] = (
             *self.known[1 - INCARNATIONS_MAX :],
             (entry.index, self.present),

@@ -14,7 +14,7 @@ from collections import Counter, deque
 
 from cluster.raft.core import Raft
 from cluster.replication.envelope import Expect
-from cluster.replication.origin import EPOCH_SHIFT, REQUEST_AGAIN_MS, UNKNOWN, Origins
+from cluster.replication.origin import EPOCH_SHIFT, REQUEST_AGAIN_MS, UNKNOWN_POSITION, Origins
 from cluster.replication.turn import GroupOutput
 from cluster.types import BATCH
 
@@ -28,14 +28,14 @@ _Batch = tuple[int, int, int, bytes]
 class Intake:
     """Attributes:
     term: the last one in which this node has led the group, and has applied an entry of its own.
-    deferred_at: the tick in which the first of the `deferred` came.
+    deferred_at_tick: the tick in which the first of the `deferred` came.
     frozen: None while there is no freeze.
     queued: node and data of the batches that are accepted, and not proposed yet.
     refused: the nodes of which a batch was dropped.
     """
 
     def __init__(self, raft: Raft) -> None:
-        self.term = self.deferred_at = self._requested_ms = 0
+        self.term = self.deferred_at_tick = self._resend_requested_ms = 0
         self.deferred: list[_Batch] = []
         self.frozen: list[_Batch] | None = None
         self.queued: deque[tuple[int, bytes]] = deque()
@@ -46,7 +46,7 @@ class Intake:
         self._next_batch_by_node: dict[int, tuple[int, int]] = {}
 
     @property
-    def _is_open(self) -> bool:
+    def _is_leading(self) -> bool:
         return self._raft.is_leader and self.term == self._raft.term
 
     def begin(self, origins: Origins) -> None:
@@ -56,15 +56,15 @@ class Intake:
 
     def get(self, node: int) -> tuple[int, int]:
         """(epoch, seq) of the batch that the leader wants next from a node."""
-        return self._next_batch_by_node.get(node, UNKNOWN)
+        return self._next_batch_by_node.get(node, UNKNOWN_POSITION)
 
-    def expect_of(self, node: int) -> Expect:
+    def next_batch_request(self, node: int) -> Expect:
         return Expect(self._raft.options.group, self._raft.term, *self.get(node))
 
     def take(self, node: int, epoch: int, seq: int, data: bytes, output: GroupOutput) -> None:
         """As the leader, propose a batch if it is the next one. If one is missing, tell its node which."""
         if self.deferred:
-            self.take_deferred(output)
+            self.propose_deferred(output)
         if self.frozen is not None:
             self.frozen.append((node, epoch, seq, data))
         elif self.accepts(node, epoch, seq):
@@ -76,7 +76,7 @@ class Intake:
             current_epoch, expected = self.get(node)
             is_outranked = epoch >> EPOCH_SHIFT < current_epoch >> EPOCH_SHIFT  # see `Turn.later_boot`
             if epoch > current_epoch or seq > expected or is_outranked:
-                output.expects.append((node, self.expect_of(node)))
+                output.expects.append((node, self.next_batch_request(node)))
 
     def _propose(self, node: int, data: bytes) -> bool:
         index = self._raft.propose(BATCH, [data])
@@ -94,7 +94,7 @@ class Intake:
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch may go into the log now. If so, the next one is expected from here on."""
-        current_epoch, expected = self._next_batch_by_node.get(node, UNKNOWN)
+        current_epoch, expected = self._next_batch_by_node.get(node, UNKNOWN_POSITION)
         if not (seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1):
             return False
         self._next_batch_by_node[node] = (epoch, seq + 1)
@@ -105,12 +105,12 @@ class Intake:
 
     def defer(self, node: int, epoch: int, seq: int, data: bytes) -> None:
         if not self.deferred:
-            self.deferred_at = self._raft.ticks
+            self.deferred_at_tick = self._raft.ticks
         self.deferred.append((node, epoch, seq, data))
 
-    def take_deferred(self, output: GroupOutput) -> None:
+    def propose_deferred(self, output: GroupOutput) -> None:
         batches, self.deferred = self.deferred, []
-        if self._is_open:
+        if self._is_leading:
             for batch in batches:
                 self.take(*batch, output)
 
@@ -121,7 +121,7 @@ class Intake:
     def thaw(self, output: GroupOutput) -> bool:
         """Returns whether it has taken batches."""
         batches, self.frozen = self.frozen, None
-        if not (batches and self._is_open):
+        if not (batches and self._is_leading):
             return False
         for batch in batches:
             self.take(*batch, output)
@@ -129,17 +129,17 @@ class Intake:
 
     def drain(self, now_ms: int, output: GroupOutput) -> None:
         """Propose the queued batches that fit now. Request refused ones, so that they need not become overdue first."""
-        if not self._is_open:
+        if not self._is_leading:
             self._drop_backlog()
             return
         while self.queued and self.frozen is None and self._propose(*self.queued[0]):
             node, data = self.queued.popleft()
             self._queued_bytes[node] -= len(data)
-        if now_ms - self._requested_ms >= REQUEST_AGAIN_MS:
+        if now_ms - self._resend_requested_ms >= REQUEST_AGAIN_MS:
             nodes = [node for node in self.refused if not self._queued_bytes[node]]
             if nodes:
-                self._requested_ms = now_ms
-                output.expects.extend((node, self.expect_of(node)) for node in nodes)
+                self._resend_requested_ms = now_ms
+                output.expects.extend((node, self.next_batch_request(node)) for node in nodes)
 
     def _drop_backlog(self) -> None:
         self.queued.clear()

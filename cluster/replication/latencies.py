@@ -4,7 +4,7 @@ These are samples: while one wait lasts, no other one is measured. So a turn cos
 """
 
 from cluster.raft.core import Raft
-from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
 from cluster.replication.origin import CommandPipeline
 
 
@@ -15,7 +15,7 @@ class Stopwatch:
 
     def __init__(self) -> None:
         self.until = self.last_ms = self._since_ms = 0
-        self.histogram = Histogram(LATENCIES_MS)
+        self.histogram = Histogram(LATENCY_BUCKETS_MS)
 
     def begin(self, until: int, now_ms: int) -> None:
         self.until, self._since_ms = until, now_ms
@@ -26,7 +26,7 @@ class Stopwatch:
         self.histogram.add(self.last_ms)
 
 
-class AnswerTimes(Stopwatch):
+class CommandStopwatch(Stopwatch):
     """From a command of this node until this node knows that the group has carried it out."""
 
     __slots__ = ("_epoch", "_pipeline")
@@ -60,7 +60,7 @@ class Latencies:
     def __init__(self, raft: Raft, pipeline: CommandPipeline) -> None:
         self._raft = raft
         self._pipeline = pipeline
-        self.answers = AnswerTimes(pipeline)
+        self.answers = CommandStopwatch(pipeline)
         self.commits = Stopwatch()
         self.is_measuring = False
 

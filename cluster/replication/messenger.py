@@ -31,7 +31,7 @@ class Messenger:
     """
 
     def __init__(self, envelope: Callable[[int], Envelope], peers: Collection[int]) -> None:
-        self._envelope = envelope
+        self._envelope_to = envelope
         self.peers = peers
         self._handlers: dict[type, Callable[[int, Any], None]] = {}
         self.waiting: dict[int, dict[tuple[type, int], PeerMessage]] = {}
@@ -45,7 +45,7 @@ class Messenger:
         """It leaves with the open turn, unless its type is `PIGGYBACKED`."""
         kind = message.__class__
         if kind not in PIGGYBACKED:
-            self._envelope(node).peer_messages.append(message)
+            self._envelope_to(node).peer_messages.append(message)
             return
         waiting, key = self.waiting.setdefault(node, {}), (kind, getattr(message, "group", 0))
         waiting[key] = PIGGYBACKED[kind](waiting[key], message) if key in waiting else message
@@ -54,7 +54,7 @@ class Messenger:
         """Send what waits for these peers. What waits for a removed member goes nowhere."""
         for node in (*self.waiting,):
             if node in nodes or node not in self.peers:
-                self._envelope(node).peer_messages += self.waiting.pop(node).values()
+                self._envelope_to(node).peer_messages += self.waiting.pop(node).values()
 
     def receive(self, node: int, message: PeerMessage) -> None:
         self._handlers[message.__class__](node, message)

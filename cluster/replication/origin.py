@@ -25,13 +25,13 @@ from itertools import accumulate, pairwise
 from typing import Protocol
 
 from cluster.replication.envelope import Expect
-from cluster.types import OWN_BYTES
+from cluster.types import GUARANTEED_INFLIGHT_BYTES
 
-HEADER = struct.Struct(">HQQ")
+BATCH_HEADER = struct.Struct(">HQQ")
 """The head of a batch: node, epoch, seq."""
 ORIGIN_GONE_LAYOUT = struct.Struct(">HQ")
 """The data of an ORIGIN_GONE entry: node, epoch."""
-_ROW = struct.Struct(">QQ")
+_ROW_LAYOUT = struct.Struct(">QQ")
 
 BATCH_BYTES_MAX = 256 * 1024
 """A batch closes before it exceeds this. A whole row is read for any of its messages, so rows must stay small.
@@ -40,7 +40,7 @@ HELD_TICKS_MAX = 4
 """A held command leaves after so many ticks, even if nobody hurries it."""
 TURNS_IN_FLIGHT_MAX = 3
 """Turns with batches that are not applied yet. More turns at once would only make batches smaller."""
-BATCH_BESIDE_BYTES_MIN = 16 * 1024
+PIPELINED_BATCH_BYTES_MIN = 16 * 1024
 """While batches are in flight, new commands wait for their end, unless there are this many bytes of them. A round of
 consensus costs as much for one message as for a hundred, and two small rounds at once slow each other down."""
 UNAPPLIED_BYTES_MAX = 8 * 1024 * 1024
@@ -49,7 +49,7 @@ COST_IN_FLIGHT_MAX = 4_096
 """Of the formed batches of one pipeline, in the unit of `CommandCosts`."""
 COSTLY_IN_FLIGHT_MIN = 4
 """So many costly commands may be in flight whatever they cost: equal ones are much cheaper together."""
-OVERTAKEN_MAX = 1_024
+OVERTAKE_SCAN_MAX = 1_024
 """So many of the waiting commands are searched for those that may go ahead."""
 RESEND_DELAY_STEP_BYTES = 4 * 1024 * 1024
 REQUEST_AGAIN_MS = 100
@@ -62,11 +62,11 @@ BOOT_MAX = (1 << 63 - EPOCH_SHIFT) - 1
 """The highest boot epoch. No node starts so often, but a damaged node may claim it."""
 ENDED_EPOCH_SEQ = 0
 """The next seq of an epoch that has ended. No batch has this number, so none is accepted."""
-UNKNOWN = (0, ENDED_EPOCH_SEQ)
+UNKNOWN_POSITION = (0, ENDED_EPOCH_SEQ)
 """The epoch and the next seq of a node that never sent a batch."""
 RESTORED_EPOCH = 0
 """In a restored group, the epoch of the origins of the cluster that was backed up. Every real epoch is higher."""
-RESTORED_ROW = _ROW.pack(RESTORED_EPOCH, 1)
+RESTORED_ROW = _ROW_LAYOUT.pack(RESTORED_EPOCH, 1)
 
 
 class CommandCosts(Protocol):
@@ -106,17 +106,18 @@ class CommandPipeline:
     # The leader that requested the pipeline with an Expect; 0: none yet, so keep all batches here.
     leader: int = 0
     resent_at_ms: int = 0
-    checked_seq: int = 0  # seq of the oldest batch when the host last checked for overdue ones
+    oldest_seq_at_check: int = 0  # seq of the oldest batch when the host last checked for overdue ones
     # Leader, term, epoch and seq of the last Expect acted upon.
     expected: tuple[int, int, int, int] = (0, 0, 0, 0)
     pending: deque[PendingBatch] = field(default_factory=deque)
     unapplied_bytes: int = 0  # of `pending`
-    has_gathered: bool = False  # there are commands for the next `form`
+    has_unbatched: bool = False  # there are commands for the next `form`
     is_awaited: bool = False  # somebody waits for them
-    # Whether a batch may go beyond `OWN_BYTES`; if not, its group is touched later.
+    # Whether a batch may go beyond `GUARANTEED_INFLIGHT_BYTES`; if not, its group is touched later.
     admits: Callable[[], bool] = lambda: True
     costs: CommandCosts | None = None
-    _costly: deque[tuple[int, int]] = field(default_factory=deque)  # (commands before it, cost) until applied
+    # (commands before it, cost) until applied.
+    _costly_commands: deque[tuple[int, int]] = field(default_factory=deque)
     _parts: list[bytes] = field(default_factory=list)
     _ends: list[tuple[int, int]] = field(default_factory=list)  # (parts, bytes) after each gathered command
     _bytes: int = 0
@@ -132,7 +133,7 @@ class CommandPipeline:
         return bool(self._turns_in_flight) or self.is_awaited
 
     @property
-    def may_be_deferred(self) -> bool:
+    def is_last_batch_background(self) -> bool:
         """Whether the leader may be deferring the last batch."""
         return bool(self.pending) and self.pending[-1].is_background
 
@@ -142,15 +143,15 @@ class CommandPipeline:
         return 1 + self.unapplied_bytes // RESEND_DELAY_STEP_BYTES
 
     @property
-    def can_form(self) -> bool:
+    def can_form_batch(self) -> bool:
         if not self._turns_in_flight:
             return self.is_awaited or self._is_due
-        is_worth_it = self.is_awaited and self._bytes >= BATCH_BESIDE_BYTES_MIN
+        is_worth_it = self.is_awaited and self._bytes >= PIPELINED_BATCH_BYTES_MIN
         return is_worth_it and self._turns_in_flight < TURNS_IN_FLIGHT_MAX
 
     def hold_last(self) -> None:
         """Let the last command, which is deferred, wait for `hurry` beyond the next tick."""
-        self._held_command_count += self.has_gathered
+        self._held_command_count += self.has_unbatched
 
     def tick(self) -> None:
         """Call this while commands are gathered. They leave now, unless all of them are held."""
@@ -160,7 +161,7 @@ class CommandPipeline:
 
     def hurry(self) -> None:
         """Take deferred commands in the next `form`, too: they have waited long enough, or somebody needs them now."""
-        self.is_awaited = self.has_gathered
+        self.is_awaited = self.has_unbatched
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:
         """Gather one command for a later `form`. A deferred one waits for another command's batch, or for `hurry`."""
@@ -173,10 +174,10 @@ class CommandPipeline:
         self._bytes += size
         costs = self.costs
         if costs and size >= costs.part_bytes_min <= len(parts[0]) and (cost := costs.cost(parts)):
-            self._costly.append((self.submitted, cost))
+            self._costly_commands.append((self.submitted, cost))
         self._ends.append((len(self._parts), self._bytes))
         self.submitted += 1
-        self.has_gathered = True
+        self.has_unbatched = True
 
     def submit_background(self, parts: tuple[bytes, ...]) -> None:
         """Gather a command for the next `form`. Unless somebody waits for another one, they make a background batch."""
@@ -189,26 +190,29 @@ class CommandPipeline:
         Clients that wait for each answer can then join it. Otherwise they would form two cohorts that take turns, and
         each message would bear twice its share of a round.
         """
-        if self.can_form and self._bytes < BATCH_BESIDE_BYTES_MIN:
+        if self.can_form_batch and self._bytes < PIPELINED_BATCH_BYTES_MIN:
             self._linger_turn = turn
         return self._linger_turn == turn
 
     def form(self, turn: int) -> list[PendingBatch]:
         """Make numbered batches of the gathered commands, unless enough is in flight already."""
-        if not self.can_form or turn == self._linger_turn:
+        if not self.can_form_batch or turn == self._linger_turn:
             return []
         formed: list[PendingBatch] = []
         start = start_bytes = done = 0
         first_command = self.submitted - len(self._ends)
-        count = self._admit_costly() if self._costly else len(self._ends)
+        count = self._admit_costly() if self._costly_commands else len(self._ends)
         while done < count and self.unapplied_bytes < UNAPPLIED_BYTES_MAX:
             last = done
             while last + 1 < count and self._ends[last + 1][1] - start_bytes <= BATCH_BYTES_MAX:
                 last += 1
             end, end_bytes = self._ends[last]
-            if self.unapplied_bytes + HEADER.size + end_bytes - start_bytes > OWN_BYTES and not self.admits():
+            if (
+                self.unapplied_bytes + BATCH_HEADER.size + end_bytes - start_bytes > GUARANTEED_INFLIGHT_BYTES
+                and not self.admits()
+            ):
                 break
-            head = HEADER.pack(self.node, self.epoch, self.next_seq)
+            head = BATCH_HEADER.pack(self.node, self.epoch, self.next_seq)
             data = b"".join([head, *self._parts[start:end]])
             batch = PendingBatch(self.next_seq, turn, first_command + last + 1, data, not self.is_awaited)
             formed.append(batch)
@@ -221,7 +225,7 @@ class CommandPipeline:
         self._held_command_count = self._held_ticks = 0
         if first_command + done == self.submitted:
             self._parts, self._ends, self._bytes = [], [], 0
-            self.has_gathered = self.is_awaited = self._is_due = False
+            self.has_unbatched = self.is_awaited = self._is_due = False
         elif done:
             self._parts = self._parts[start:]
             self._ends = [(parts - start, size - start_bytes) for parts, size in self._ends[done:]]
@@ -231,7 +235,7 @@ class CommandPipeline:
     def _admit_costly(self) -> int:
         """How many of the gathered commands may leave now."""
         total = 0
-        for number, (before, cost) in enumerate(self._costly):
+        for number, (before, cost) in enumerate(self._costly_commands):
             total += cost
             if total > COST_IN_FLIGHT_MAX and number >= COSTLY_IN_FLIGHT_MIN:
                 if count := before - (self.submitted - len(self._ends)):
@@ -246,7 +250,7 @@ class CommandPipeline:
         """
         assert self.costs is not None
         start, start_bytes = self._ends[count - 2] if count > 1 else (0, 0)
-        span = slice(count - 1, count + OVERTAKEN_MAX)
+        span = slice(count - 1, count + OVERTAKE_SCAN_MAX)
         ends = [start, *[end for end, _ in self._ends[span]]]
         last, *held = [self._parts[first:end] for first, end in pairwise(ends)]
         room_bytes = BATCH_BYTES_MAX - sum(map(len, last))
@@ -272,8 +276,8 @@ class CommandPipeline:
             self.applied = batch.upto
             if not batch.is_background and (not self.pending or self.pending[0].turn != batch.turn):
                 self._turns_in_flight -= 1
-        while self._costly and self._costly[0][0] < self.applied:
-            self._costly.popleft()
+        while self._costly_commands and self._costly_commands[0][0] < self.applied:
+            self._costly_commands.popleft()
 
     def take_expect(self, leader: int, expect: Expect, now_ms: int) -> int:
         """A leader is ready for this pipeline. Returns the seq from which to send it again; 0: that was just done."""
@@ -288,7 +292,7 @@ class CommandPipeline:
         """Send to this leader from now on. It may not be ready yet, so its Expect must not count as a repetition."""
         self.leader, self.expected = leader, (leader, term, -1, 0)
 
-    def from_seq(self, seq: int) -> list[PendingBatch]:
+    def batches_from(self, seq: int) -> list[PendingBatch]:
         """The formed batches from seq on, in order. A new leader needs them."""
         return [batch for batch in self.pending if batch.seq >= seq]
 
@@ -299,10 +303,10 @@ class CommandPipeline:
         self.submitted = self.applied = 0
         self._bytes = self.unapplied_bytes = 0
         self.pending.clear()
-        self._costly.clear()
+        self._costly_commands.clear()
         self._turns_in_flight = 0
         self._parts, self._ends, self._held_command_count = [], [], 0
-        self.has_gathered = self.is_awaited = self._is_due = False
+        self.has_unbatched = self.is_awaited = self._is_due = False
 
 
 class Origins:
@@ -316,11 +320,11 @@ class Origins:
 
     def get(self, node: int) -> tuple[int, int]:
         """(epoch, next seq) of a node."""
-        return self.by_node.get(node, UNKNOWN)
+        return self.by_node.get(node, UNKNOWN_POSITION)
 
     def accepts(self, node: int, epoch: int, seq: int) -> bool:
         """Whether this batch is the next one of its node. Does not change anything."""
-        current_epoch, expected = self.by_node.get(node, UNKNOWN)
+        current_epoch, expected = self.by_node.get(node, UNKNOWN_POSITION)
         return seq == expected if epoch == current_epoch else epoch > current_epoch and seq == 1
 
     def advance(self, node: int, epoch: int, seq: int) -> None:
@@ -349,16 +353,16 @@ class Origins:
     def changed_rows(self) -> list[tuple[bytes, bytes | None]]:
         nodes = sorted(self._dirty)
         self._dirty.clear()
-        return [(node.to_bytes(2, "big"), _ROW.pack(*self.by_node[node])) for node in nodes]
+        return [(node.to_bytes(2, "big"), _ROW_LAYOUT.pack(*self.by_node[node])) for node in nodes]
 
     def restore(self, rows: list[tuple[bytes, bytes]]) -> None:
         self.by_node = {}
         for key, value in rows:
-            epoch, seq = _ROW.unpack(value)
+            epoch, seq = _ROW_LAYOUT.unpack(value)
             self.by_node[int.from_bytes(key, "big")] = (epoch, seq)
         self._dirty.clear()
 
 
 def restored_row(value: bytes) -> bytes | None:
     """What a row of `Origins` becomes in a restored group. None: its epoch has ended, and the row goes."""
-    return None if _ROW.unpack(value)[1] == ENDED_EPOCH_SEQ else RESTORED_ROW
+    return None if _ROW_LAYOUT.unpack(value)[1] == ENDED_EPOCH_SEQ else RESTORED_ROW

@@ -12,7 +12,7 @@ from typing import Any
 ENTRIES_MAX = 50_000
 """Entries with effects that one outbox keeps, however young they are."""
 
-Item = tuple[int, list[Any]]
+EntryEffects = tuple[int, list[Any]]
 """The index of an entry, and its effects for one origin."""
 
 
@@ -21,14 +21,14 @@ class RelayBuffer:
     """Invariant: `items` has all effects of the origin's present epoch from entries above `floor`."""
 
     floor: int
-    items: deque[Item] = field(default_factory=deque)
+    items: deque[EntryEffects] = field(default_factory=deque)
 
     def add(self, index: int, effects: list[Any]) -> None:
         self.items.append((index, effects))
         if len(self.items) > ENTRIES_MAX:
             self.floor = self.items.popleft()[0]
 
-    def after(self, index: int) -> list[Item]:
+    def after(self, index: int) -> list[EntryEffects]:
         found = []
         for item in reversed(self.items):
             if item[0] <= index:
@@ -52,7 +52,7 @@ class RelayBuffers(dict[int, RelayBuffer]):
         self.fresh: dict[int, None] = {}
         self._applied_by_age: deque[int] = deque(maxlen=ages_kept + 1)
 
-    def keep_for(self, origins: list[int], applied: int) -> None:
+    def set_origins(self, origins: list[int], applied: int) -> None:
         """From the next entry on, have outboxes for just these origins."""
         for origin in [origin for origin in self if origin not in origins]:
             del self[origin]

@@ -35,11 +35,11 @@ class ReadBarriers:
         self._next_token = 1
 
     def add(self, request_id: int, applied: int) -> None:
-        if self._pipeline.may_be_deferred:
+        if self._pipeline.is_last_batch_background:
             self._pipeline.submit(())  # the next batch releases it
         # Gathered commands become an entry behind all that is committed now. Once that entry is applied, so is the
         # rest, and no ReadIndex is needed.
-        index = applied if self._pipeline.has_gathered else 0
+        index = applied if self._pipeline.has_unbatched else 0
         self.waiting.append(Barrier(request_id, self._pipeline.submitted, index))
         self._pipeline.hurry()
 

@@ -12,17 +12,17 @@ from cluster.raft.membership import is_voter
 from cluster.replication.envelope import RelayFrame, RelayRequest, RelayStatus
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
-from cluster.replication.outbox import Item
+from cluster.replication.outbox import EntryEffects
 from cluster.types import Entry, SnapshotMeta
 
 ReadEntry = Callable[[int, int], Entry]
 """A live entry, by group and index: see `GroupDirectory.entry_nowait`."""
 
 
-class RelayInterface(Protocol):
+class EffectCodec(Protocol):
     """To the cluster, effects are opaque. The owner of the state machines converts them."""
 
-    def pack(self, group: int, items: list[Item], read: ReadEntry | None) -> bytes:
+    def pack(self, group: int, items: list[EntryEffects], read: ReadEntry | None) -> bytes:
         """Encode effects for a gateway. With `read`, add what they refer to in the log, as far as that is cheap."""
 
     def unpack(self, group: int, payload: bytes, after: int, now_ms: int) -> list[Any]:
@@ -45,13 +45,13 @@ class Relay:
         groups: Mapping[int, Group],
         peers: Iterable[int],
         messenger: Messenger,
-        frames: RelayInterface,
+        frames: EffectCodec,
         read: ReadEntry,
     ) -> None:
         self._groups = groups
         self._peers = peers
         self._messenger = messenger
-        self._frames = frames
+        self._frame_codec = frames
         self._read = read
         self._subscriptions: dict[int, tuple[int, dict[int, _Subscription]]] = {}  # group -> term, by node
         messenger.on(RelayRequest, self._receive_request)
@@ -70,8 +70,8 @@ class Relay:
             if node in subscribers:
                 self._send_frame(group, node, subscribers[node], with_data=True)
         fresh.clear()
-        if group.has_new_status:
-            group.has_new_status = False
+        if group.is_relay_status_due:
+            group.is_relay_status_due = False
             for node in self._peers:
                 self._send_status(group, node)
 
@@ -79,7 +79,12 @@ class Relay:
         """Send a peer the status of each group that this node relays. Call this with each health report."""
         for group in self._groups.values():
             raft = group.raft
-            if raft.is_leader and node not in raft.configuration.voters and group.is_relayed and group.leads:
+            if (
+                raft.is_leader
+                and node not in raft.configuration.voters
+                and group.supports_gateways
+                and group.leads
+            ):
                 self._send_status(group, node)
 
     def drop_peer(self, node: int) -> None:
@@ -89,7 +94,7 @@ class Relay:
 
     def _receive_request(self, node: int, request: RelayRequest) -> None:
         group = self._groups.get(request.group)
-        if group is None or not (group.is_relayed and group.leads):
+        if group is None or not (group.supports_gateways and group.leads):
             return
         subscribers = self.subscribers(group)
         if not request.epoch:
@@ -121,7 +126,7 @@ class Relay:
         if epoch == subscription.epoch and outbox is not None and outbox.floor <= after:
             seq = next_seq - 1
             if items := outbox.after(after):
-                payload = self._frames.pack(group.id, items, self._read if with_data else None)
+                payload = self._frame_codec.pack(group.id, items, self._read if with_data else None)
         elif epoch >= subscription.epoch:
             is_over = True
             del self.subscribers(group)[node]

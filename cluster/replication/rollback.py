@@ -13,5 +13,5 @@ from cluster.roster import NODE_ID_MAX
 
 ORIGIN: Final = NODE_ID_MAX
 """Stands for a restore or a recovery as an origin."""
-HAS_LOST: Final = 1
+DATA_LOSS_FLAG: Final = 1
 """In the epoch of a recovery: committed entries may be lost."""

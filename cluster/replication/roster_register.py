@@ -11,26 +11,26 @@ from collections.abc import Callable
 from cluster.roster import REVISION_MAX, Roster
 from cluster.types import METADATA_GROUP
 
-_REVISION = struct.Struct(">Q")
+_REVISION_LAYOUT = struct.Struct(">Q")
 
 
 def encode(group: int, roster: Roster) -> bytes:
     """The data of a ROSTER entry."""
-    return _REVISION.pack(roster.revision) + (roster.encode() if group == METADATA_GROUP else b"")
+    return _REVISION_LAYOUT.pack(roster.revision) + (roster.encode() if group == METADATA_GROUP else b"")
 
 
 def decode(data: bytes) -> Roster:
     """The roster in an entry of the metadata."""
-    return Roster.decode(data[_REVISION.size :])
+    return Roster.decode(data[_REVISION_LAYOUT.size :])
 
 
 def is_valid(group: int, data: bytes) -> bool:
-    if len(data) < _REVISION.size:
+    if len(data) < _REVISION_LAYOUT.size:
         return False
     if group != METADATA_GROUP:
-        return len(data) == _REVISION.size and _REVISION.unpack(data)[0] <= REVISION_MAX
+        return len(data) == _REVISION_LAYOUT.size and _REVISION_LAYOUT.unpack(data)[0] <= REVISION_MAX
     try:
-        return bool(decode(data).revision == _REVISION.unpack_from(data)[0])
+        return bool(decode(data).revision == _REVISION_LAYOUT.unpack_from(data)[0])
     except ValueError:
         return False
 
@@ -49,7 +49,7 @@ class RosterRegister:
         self.restore([])
 
     def apply(self, data: bytes) -> None:
-        if _REVISION.unpack_from(data)[0] > self.revision:
+        if _REVISION_LAYOUT.unpack_from(data)[0] > self.revision:
             self.restore([data])
             self._is_dirty = True
             if self.roster is not None:
@@ -62,6 +62,6 @@ class RosterRegister:
 
     def restore(self, rows: list[bytes]) -> None:
         self._data, self._is_dirty = rows[0] if rows else b"", False
-        self.revision: int = _REVISION.unpack_from(self._data)[0] if rows else 0
-        body = self._data[_REVISION.size :]
+        self.revision: int = _REVISION_LAYOUT.unpack_from(self._data)[0] if rows else 0
+        body = self._data[_REVISION_LAYOUT.size :]
         self.roster = Roster.decode(body) if body else None

@@ -13,11 +13,11 @@ from typing import Any, NamedTuple, Protocol
 
 from cluster.replication.steps import Steps
 
-SITE_ROW = b"~"
+CLUSTER_LOCAL_ROW = b"~"
 """The key of a machine's row that describes only this cluster. A restore or a promotion leaves it out."""
 
 
-class Meta(NamedTuple):
+class ApplyContext(NamedTuple):
     """The place of a batch in the log. `apply` takes ids and time from here and from nowhere else.
 
     Args:
@@ -86,17 +86,17 @@ class StateMachine(Protocol):
     def understands(self, data: bytes, offset: int) -> bool:
         """Whether `apply` knows all commands in `data[offset:]`. This is asked before they get into a log."""
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         """Run the commands in `data[offset:]`. Returns the effects that concern this node."""
 
-    def origin_gone(self, meta: Meta) -> list[Any]:
+    def origin_gone(self, meta: ApplyContext) -> list[Any]:
         """The process that was `meta.origin` has ended, with all its sessions."""
 
-    def apply_in_steps(self, meta: Meta, data: bytes, offset: int) -> Steps[list[Any]]:
+    def apply_in_steps(self, meta: ApplyContext, data: bytes, offset: int) -> Steps[list[Any]]:
         yield from ()
         return self.apply(meta, data, offset)
 
-    def origin_gone_in_steps(self, meta: Meta) -> Steps[list[Any]]:
+    def origin_gone_in_steps(self, meta: ApplyContext) -> Steps[list[Any]]:
         yield from ()
         return self.origin_gone(meta)
 

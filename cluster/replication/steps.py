@@ -13,14 +13,14 @@ Steps = Generator[None, None, T]
 
 TURN_NS = 10_000_000
 """The budget of a turn. The last step may exceed it."""
-SHARES_MAX = 8
+BUDGET_SHARES_MAX = 8
 """So many groups share the budget at most. Smaller shares would not be worth the cost of a turn."""
 EFFECT_NS = 20_000
 """Charged for each effect, because the sessions carry it out in the same turn."""
 STEP_EFFECTS_MAX = 64
-SAVE_NS = TURN_NS // 2
+CHECKPOINT_BUDGET_NS = TURN_NS // 2
 """The budget of a turn for checkpoints. It comes on top, so that no backlog of entries can starve them."""
-COUNTS_MAX = 8
+LIVE_COUNT_STEPS_MAX = 8
 """So many groups may call `count_more` in a turn. After a start, all want to."""
 
 
@@ -47,10 +47,10 @@ class TurnBudget:
         self.left_ns = self.share_ns = TURN_NS
         self.is_behind = False
         self.waiting: set[int] = set()
-        self._save_left_ns = SAVE_NS
-        self._counts_left = COUNTS_MAX
-        self._saver: int | None = None  # the group whose checkpoint has paused in the last turn
-        self._next_saver: int | None = None
+        self._checkpoint_left_ns = CHECKPOINT_BUDGET_NS
+        self._live_count_steps_left = LIVE_COUNT_STEPS_MAX
+        self._checkpointing_group: int | None = None  # the group whose checkpoint has paused in the last turn
+        self._next_checkpointing_group: int | None = None
         self._clock_ns = clock_ns
         self._until_ns = 0
 
@@ -66,21 +66,21 @@ class TurnBudget:
         self.left_ns -= allowed_ns + clock_ns() - self._until_ns
         return has_ended
 
-    def may_save(self, group: int) -> bool:
+    def may_checkpoint(self, group: int) -> bool:
         """A group applies nothing while its checkpoint pauses. So only one group at a time makes a long one."""
-        return self._save_left_ns > 0 and self._saver in (None, group)
+        return self._checkpoint_left_ns > 0 and self._checkpointing_group in (None, group)
 
     def save(self, group: int, steps: Steps[None]) -> bool:
         """Like `run`, for a checkpoint."""
         left_ns = self.left_ns
-        has_ended = self.run(group, steps, self._save_left_ns)
-        self._save_left_ns -= left_ns - self.left_ns
-        self.left_ns, self._next_saver = left_ns, None if has_ended else group
+        has_ended = self.run(group, steps, self._checkpoint_left_ns)
+        self._checkpoint_left_ns -= left_ns - self.left_ns
+        self.left_ns, self._next_checkpointing_group = left_ns, None if has_ended else group
         return has_ended
 
-    def try_count(self) -> bool:
-        self._counts_left -= 1
-        return self._counts_left >= 0
+    def try_live_count_step(self) -> bool:
+        self._live_count_steps_left -= 1
+        return self._live_count_steps_left >= 0
 
     def publish_in_steps(self, effects: list[T], publish: Callable[[list[T]], None]) -> Steps[list[T]]:
         """Within `run`: publish many effects a few at a time. Returns the last few, which go with the entry's end."""
@@ -95,9 +95,13 @@ class TurnBudget:
     def renew(self) -> None:
         """The next turn begins."""
         self.left_ns = self.share_ns = TURN_NS
-        self._save_left_ns, self._saver, self._next_saver = SAVE_NS, self._next_saver, None
-        self._counts_left = COUNTS_MAX
+        self._checkpoint_left_ns, self._checkpointing_group, self._next_checkpointing_group = (
+            CHECKPOINT_BUDGET_NS,
+            self._next_checkpointing_group,
+            None,
+        )
+        self._live_count_steps_left = LIVE_COUNT_STEPS_MAX
         self.is_behind = bool(self.waiting)
         if self.waiting:
-            self.share_ns //= min(len(self.waiting), SHARES_MAX)
+            self.share_ns //= min(len(self.waiting), BUDGET_SHARES_MAX)
             self.waiting.clear()

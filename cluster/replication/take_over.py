@@ -8,11 +8,11 @@ from enum import Enum, auto
 from typing import Final, Literal
 
 from cluster.replication.gateway import Gateway
-from cluster.replication.origin import HEADER, Origins
+from cluster.replication.origin import BATCH_HEADER, Origins
 from cluster.types import Entry, EntryKind
 
 
-class State(Enum):
+class ReplicaState(Enum):
     """The state of a `Group`. It has a gateway exactly while it is MUTE."""
 
     MUTE = auto()  # it applies entries, but the gateway sends the commands and gets the effects
@@ -22,8 +22,8 @@ class State(Enum):
 
 Event = Literal["draw_level", "begin_epoch", "lose_relay", "delete"]
 
-MUTE, SERVING, DELETED = State
-TRANSITIONS: Final[dict[State, dict[Event, State]]] = {
+MUTE, SERVING, DELETED = ReplicaState
+TRANSITIONS: Final[dict[ReplicaState, dict[Event, ReplicaState]]] = {
     MUTE: {
         "draw_level": SERVING,  # it has applied exactly up to the gateway's cursor
         "begin_epoch": SERVING,  # it applies the pipeline's first batch next, so there were no effects yet
@@ -48,4 +48,4 @@ def due_event(gateway: Gateway, applied: int, origins: Origins, following: Entry
         return None if gateway.leader else "lose_relay"
     if following is None or following.kind != EntryKind.BATCH:
         return None
-    return "begin_epoch" if HEADER.unpack_from(following.data)[:2] == (node, epoch) else None
+    return "begin_epoch" if BATCH_HEADER.unpack_from(following.data)[:2] == (node, epoch) else None

@@ -11,11 +11,11 @@ from typing import Any
 
 from cluster.cluster_time import LogTime
 from cluster.replication.envelope import Batch, Expect
-from cluster.replication.origin import BATCH_BYTES_MAX, HEADER, CommandPipeline, Origins, PendingBatch
-from cluster.replication.state_machine import Meta, RemoteReply, StateMachine
-from cluster.replication.steps import SAVE_NS, STEP_EFFECTS_MAX, Steps, TurnBudget
+from cluster.replication.origin import BATCH_BYTES_MAX, BATCH_HEADER, CommandPipeline, Origins, PendingBatch
+from cluster.replication.state_machine import ApplyContext, RemoteReply, StateMachine
+from cluster.replication.steps import CHECKPOINT_BUDGET_NS, STEP_EFFECTS_MAX, Steps, TurnBudget
 from cluster.timeouts import RESEND_MS
-from cluster.types import Entry, EntryKind, owner_of, transient_group_of
+from cluster.types import Entry, EntryKind, transient_group_of, transient_owner_of
 
 TURN_BYTES_MAX = 8 * 1024 * 1024
 """Commands of this node that one turn carries out, in bytes. The last batch may exceed it."""
@@ -23,7 +23,7 @@ DIRTY_ENTRIES_MAX = 4_096
 """Nobody saves this group. After this many entries, the machine's notes for a checkpoint are thrown away."""
 
 _BATCH = EntryKind.BATCH  # enum attribute access is slow
-_new = tuple.__new__  # makes a named tuple in a third of the time
+_new_tuple = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class TransientGroup:
@@ -56,7 +56,7 @@ class TransientGroup:
         self.dirty = False
         self.entries: dict[int, Entry] = {}
         self._origins = Origins()
-        self._index = self._cleaned_index = 0
+        self._index = self._rows_discarded_index = 0
         self.fresh: list[int] = []  # entries that were applied in this turn
         # Origins to which this node must report how far their pipelines are applied, each with the peer to send it to.
         self._replies_due: dict[int, int] = {}
@@ -69,10 +69,10 @@ class TransientGroup:
         self.received: deque[tuple[int, Batch]] = deque()
         self.is_mid_apply = False
         self._budget = budget
-        self._is_cleaning = False  # nothing is applied meanwhile, as in a checkpoint
+        self._is_discarding_rows = False  # nothing is applied meanwhile, as in a checkpoint
         self._paused_apply: Steps[None] | None = None
         self._effects: list[Any] = []  # of this turn
-        self._is_own_due = False  # a batch of this node has waited for one of another, and goes next
+        self._is_own_batch_next = False  # a batch of this node has waited for one of another, and goes next
 
     @property
     def pipeline(self) -> "TransientGroup":
@@ -88,14 +88,14 @@ class TransientGroup:
         for part in parts:
             size += len(part)
         if self._bytes + size > BATCH_BYTES_MAX:
-            self._close()
+            self._close_batch()
         self._parts += parts
         self._bytes += size
         self.submitted += 1
         if not is_deferred:
             self.dirty = True
 
-    def _close(self) -> None:
+    def _close_batch(self) -> None:
         if self._parts:
             self._batches.append((self.submitted, b"".join(self._parts)))
             self._parts, self._bytes = [], 0
@@ -118,27 +118,31 @@ class TransientGroup:
 
     def collect(self, ts: int) -> tuple[list[Any], list[tuple[int, Expect]]]:
         """This turn's effects, and the replies for other nodes."""
-        self._close()
+        self._close_batch()
         budget = self._budget
-        if self._is_cleaning:
-            self._clean()
-        if (self._batches or self.received) and not self._is_cleaning and self.id not in budget.waiting:
+        if self._is_discarding_rows:
+            self._discard_changed_rows()
+        if (
+            (self._batches or self.received)
+            and not self._is_discarding_rows
+            and self.id not in budget.waiting
+        ):
             # It comes last in a turn, so it gets its share even if nothing is left.
             steps = self._paused_apply or self._apply_batches(ts)
             budget.run(self.id, steps, budget.share_ns)
             self._paused_apply = steps if self.is_mid_apply else None
         effects, self._effects = self._effects, []
         # Go on in the next turn with what was too much for this one: nothing from outside would start it.
-        self.dirty = bool(self._batches or self.received) or self._is_cleaning
+        self.dirty = bool(self._batches or self.received) or self._is_discarding_rows
         if self.dirty:
             budget.waiting.add(self.id)
         if not self._replies_due:
             return effects, []
-        expects = [(sender, self._expect(node, sender)) for node, sender in self._replies_due.items()]
+        expects = [(sender, self._build_expect(node, sender)) for node, sender in self._replies_due.items()]
         self._replies_due.clear()
         return effects, expects
 
-    def _expect(self, node: int, sender: int) -> Expect:
+    def _build_expect(self, node: int, sender: int) -> Expect:
         replies = tuple(self._replies.get(node, ()))
         return Expect(self.id, 0, *self._origins.get(node), replies, 0 if sender == node else node)
 
@@ -147,10 +151,10 @@ class TransientGroup:
         size = 0
         while True:
             self.is_mid_apply = True
-            if self.received and not self._is_own_due:
+            if self.received and not self._is_own_batch_next:
                 yield from self._apply_received(*self.received[0], ts)
                 self.received.popleft()
-                self._is_own_due = bool(self._batches)
+                self._is_own_batch_next = bool(self._batches)
             else:
                 upto, data = self._batches[0]
                 size += len(data)
@@ -159,16 +163,16 @@ class TransientGroup:
                     effects = yield from self._budget.publish_in_steps(effects, self._publish)
                 self._effects += effects
                 self._batches.popleft()
-                self.applied, self._is_own_due = upto, False
+                self.applied, self._is_own_batch_next = upto, False
             self.is_mid_apply = False
             if self._paused_apply or size >= TURN_BYTES_MAX or not (self._batches or self.received):
                 return
             yield
 
     def _apply_received(self, sender: int, batch: Batch, ts: int) -> Steps[None]:
-        node, epoch, seq = HEADER.unpack_from(batch.data)
+        node, epoch, seq = BATCH_HEADER.unpack_from(batch.data)
         if self._origins.accepts(node, epoch, seq):
-            effects = yield from self._apply(node, batch.data, HEADER.size, ts)
+            effects = yield from self._apply(node, batch.data, BATCH_HEADER.size, ts)
             local = [effect for effect in effects if type(effect) is not RemoteReply]
             self._publish((yield from self._budget.publish_in_steps(local, self._publish)))
             self._origins.advance(node, epoch, seq)
@@ -187,11 +191,11 @@ class TransientGroup:
     def _apply(self, node: int, data: bytes, offset: int, ts: int) -> Steps[list[Any]]:
         self._index += 1
         # Keep the data even if no message outlives the batch: its effects may still deliver what is gone at its end.
-        self.entries[self._index] = _new(Entry, (self._index, 0, _BATCH, ts, data))
+        self.entries[self._index] = _new_tuple(Entry, (self._index, 0, _BATCH, ts, data))
         self.fresh.append(self._index)
-        return self.machine.apply_in_steps(Meta(self._index, ts, node), data, offset)
+        return self.machine.apply_in_steps(ApplyContext(self._index, ts, node), data, offset)
 
-    def evict_dead(self) -> None:
+    def evict_dead_entries(self) -> None:
         """Drop the data of entries that nobody needs. Called when the effects of a turn have been carried out."""
         if self.is_mid_apply:
             return
@@ -202,16 +206,16 @@ class TransientGroup:
             if index not in live:
                 self.entries.pop(index, None)
         self.fresh.clear()
-        if self._index - self._cleaned_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
-            self._clean()
+        if self._index - self._rows_discarded_index >= DIRTY_ENTRIES_MAX or self.machine.is_save_due:
+            self._discard_changed_rows()
 
-    def _clean(self) -> None:
+    def _discard_changed_rows(self) -> None:
         steps = (None for _ in iter(self.machine.take_early_rows, []))
-        self._is_cleaning = not self._budget.run(self.id, steps, SAVE_NS)
-        if self._is_cleaning:
+        self._is_discarding_rows = not self._budget.run(self.id, steps, CHECKPOINT_BUDGET_NS)
+        if self._is_discarding_rows:
             self.dirty = True
         else:
-            self._cleaned_index = self._index
+            self._rows_discarded_index = self._index
             self.machine.checkpoint(full=False)
 
 
@@ -219,7 +223,7 @@ class TransientProxy:
     """This node's pipeline into the transient group of another node.
 
     Attributes:
-        via: the peer that gets the batches: the owner, or a relay; 0: there is no way now.
+        next_hop: the peer that gets the batches: the owner, or a relay; 0: there is no way now.
         progress_ms: when the owner last reported a batch as done, or when a batch came while none was pending.
     """
 
@@ -228,31 +232,31 @@ class TransientProxy:
     def __init__(self, pipeline: CommandPipeline, dirty: "dict[int, TransientProxy]") -> None:
         """Args: dirty: of the host; the proxies that have something to do in the next turn."""
         self.id = pipeline.group
-        self.owner = owner_of(pipeline.group)
+        self.owner = transient_owner_of(pipeline.group)
         self.pipeline = pipeline
-        self._dirty = dirty
-        self.via = 0
+        self._dirty_proxies = dirty
+        self.next_hop = 0
         self.progress_ms = 0
-        self._boot = 0  # of the owner's process for which the pipeline is
+        self._owner_boot = 0  # of the owner's process for which the pipeline is
 
     @property
     def leader(self) -> int:
-        return self.via
+        return self.next_hop
 
     def touch(self) -> None:
-        self._dirty[self.id] = self
+        self._dirty_proxies[self.id] = self
 
     def follow(self, boot: int) -> bool:
         """Note that the owner has, or had, this process. Returns whether commands for an earlier one were dropped."""
-        is_over = 0 < self._boot < boot and self.pipeline.submitted > 0
-        self._boot = max(self._boot, boot)
+        is_over = 0 < self._owner_boot < boot and self.pipeline.submitted > 0
+        self._owner_boot = max(self._owner_boot, boot)
         if is_over:
             self.pipeline.restart()
         return is_over
 
     def submit(self, parts: tuple[bytes, ...], *, is_deferred: bool = False) -> None:  # noqa: ARG002 - never deferred
         self.pipeline.submit(parts)
-        self._dirty[self.id] = self
+        self._dirty_proxies[self.id] = self
 
     def collect(self, turn: int, now_ms: int) -> list[Batch]:
         if not self.pipeline.pending:
@@ -269,7 +273,7 @@ class TransientProxy:
 
     def _batches(self, batches: Iterable[PendingBatch]) -> list[Batch]:
         pending = self.pipeline.pending
-        return [Batch(self.id, batch.data, pending[0].seq) for batch in batches] if self.via else []
+        return [Batch(self.id, batch.data, pending[0].seq) for batch in batches] if self.next_hop else []
 
     def overdue(self, now_ms: int) -> bool:
         """Whether the owner has been silent about sent batches for too long."""
@@ -287,5 +291,5 @@ class TransientProxy:
         first = pipeline.pending[0].seq
         pipeline.accept_applied(expect.seq - 1)
         self.progress_ms = now_ms
-        self._dirty[self.id] = self
+        self._dirty_proxies[self.id] = self
         return [RemoteReply(data) for seq, data in expect.replies if seq >= first]

@@ -36,10 +36,11 @@ class GroupOutput:
     checksums: list[ChecksumReport] = field(default_factory=list)
     requests: list[tuple[int, RelayRequest]] = field(default_factory=list)  # of a gateway, by leader
     reset: bool = False
-    has_taken_over: bool = False  # the replica serves this node's sessions from now on, in place of a gateway
+    # The replica serves this node's sessions from now on, in place of a gateway.
+    has_replaced_gateway: bool = False
     goes_on: bool = False  # the group has more to do, once all this is carried out
 
-    def open_write(self, group: int) -> GroupWrite:
+    def ensure_write(self, group: int) -> GroupWrite:
         if self.write is None:
             self.write = GroupWrite(group)
         return self.write
@@ -55,7 +56,7 @@ class Turn:
         envelopes: to send now, at most one a peer.
         effects: (group, its effects in order), for the sessions of this node.
         passed: request ids of barriers that this replica has reached.
-        resets: groups in which this node's epoch has ended. Sessions with state there have lost it.
+        reset_groups: groups in which this node's epoch has ended. Sessions with state there have lost it.
         lost: transient groups of other nodes whose queues have ended. Commands for them are not answered.
         unreachable: transient groups of other nodes that may still have their queues. Commands for them were given up.
         has_lease_update: the metadata lease has become valid, or more changes of the metadata are settled.
@@ -76,7 +77,7 @@ class Turn:
     envelopes: dict[int, Envelope] = field(default_factory=dict)
     effects: list[tuple[int, list[Any]]] = field(default_factory=list)
     passed: list[int] = field(default_factory=list)
-    resets: list[int] = field(default_factory=list)
+    reset_groups: list[int] = field(default_factory=list)
     lost: list[int] = field(default_factory=list)
     unreachable: list[int] = field(default_factory=list)
     expired_sessions: list[tuple[int, int, str]] = field(default_factory=list)

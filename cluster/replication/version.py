@@ -23,7 +23,7 @@ UNRELEASED = dict.fromkeys(range(3, 13), 13) | dict.fromkeys(range(14, RELEASE_0
 """The versions that only development builds wrote, each with the one that has replaced it. No log of a release has
 them, because a leader goes at once to the newest version that all programs know."""
 
-_VERSION = struct.Struct(">I")
+_VERSION_LAYOUT = struct.Struct(">I")
 
 
 class UnsupportedVersion(Exception):
@@ -41,19 +41,19 @@ class NewerVersion(UnsupportedVersion):
 
 
 def encode(version: int) -> bytes:
-    return _VERSION.pack(version)
+    return _VERSION_LAYOUT.pack(version)
 
 
 def decode(data: bytes) -> int:
     """Read what `encode` made. 0: the data are no version."""
-    return int(_VERSION.unpack(data)[0]) if len(data) == _VERSION.size else 0
+    return int(_VERSION_LAYOUT.unpack(data)[0]) if len(data) == _VERSION_LAYOUT.size else 0
 
 
 def effective_version(group: int, number: int, newest: int) -> int:
     """The version that a machine follows once its log or checkpoint says `number`. Raises UnsupportedVersion."""
     if number > newest:
         raise NewerVersion(group, number, newest)
-    if is_dropped(number, newest):
+    if is_retired_dev_version(number, newest):
         raise UnsupportedVersion(
             f"the data of this node are of an unreleased Warren (group {group} is at version {number}, which no "
             f"release supports): run that build again, or start with an empty data directory; the data stay as they are"
@@ -61,7 +61,7 @@ def effective_version(group: int, number: int, newest: int) -> int:
     return max(number, FIRST)
 
 
-def is_dropped(number: int, newest: int) -> bool:
+def is_retired_dev_version(number: int, newest: int) -> bool:
     """Whether a program that knows versions up to `newest` lacks the behaviour of this older one."""
     return number in UNRELEASED and newest >= UNRELEASED[number]
 

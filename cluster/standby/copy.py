@@ -10,7 +10,7 @@ from cluster.replication.state_machine import Row
 from cluster.types import Entry
 
 
-class Instant(NamedTuple):
+class RecoveryPoint(NamedTuple):
     """Which cut of which cluster a copy is. The fields are those of `Header`.
 
     All that the primary had confirmed before `time_ms`, by its own clock, is in the cut.
@@ -38,11 +38,11 @@ class Instant(NamedTuple):
     def parse(cls, text: str) -> Self:
         lineage, cluster_name, time_ms, groups, ancestors = json.loads(text)
         positions = [Position(*each) for each in groups]
-        positions = [each._replace(incarnations=_pairs(each.incarnations)) for each in positions]
-        return cls(lineage, cluster_name, time_ms, tuple(positions), _pairs(ancestors))
+        positions = [each._replace(incarnations=_to_tuple_pairs(each.incarnations)) for each in positions]
+        return cls(lineage, cluster_name, time_ms, tuple(positions), _to_tuple_pairs(ancestors))
 
 
-def _pairs(lists: Iterable[Sequence[Any]]) -> tuple[tuple[Any, Any], ...]:
+def _to_tuple_pairs(lists: Iterable[Sequence[Any]]) -> tuple[tuple[Any, Any], ...]:
     return tuple([(first, second) for first, second in lists])
 
 
@@ -58,7 +58,7 @@ class Copy(Protocol):
     """
 
     @property
-    def instant(self) -> Instant | None:
+    def instant(self) -> RecoveryPoint | None:
         """None until the first commit."""
 
     @property
@@ -92,7 +92,7 @@ class Copy(Protocol):
     def stage_hollow(self, group: int, entries: Sequence[Entry]) -> None:
         """Keep hollow copies of entries for `delete_dead`."""
 
-    def commit(self, instant: Instant, replaced: Collection[int]) -> None:
+    def commit(self, instant: RecoveryPoint, replaced: Collection[int]) -> None:
         """Switch all groups to the instant, atomically and durably. The `replaced` ones keep only their staged rows."""
 
     def delete_dead(self) -> None:

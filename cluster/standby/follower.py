@@ -11,30 +11,30 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.backoff import Backoff
-from cluster.backup.rounds import BaseCut, PartialCopy, Received, RoundRequest
+from cluster.backup.rounds import BaseCut, PartialCopy, ReceivedUpTo, RoundRequest
 from cluster.backup.stream import (
     AnyRecord,
     BackupFailed,
     ChangedRows,
-    Continued,
-    Cost,
-    Dead,
+    DeadSpans,
     End,
     Entries,
     GroupStart,
     Header,
-    Hollowed,
+    HollowEntries,
     Lost,
+    RoundWorkTime,
+    StreamResumed,
     take_records,
 )
-from cluster.standby.copy import Copy, Instant, cluster_of
+from cluster.standby.copy import Copy, RecoveryPoint, cluster_of
 from cluster.types import METADATA_GROUP
 
 INTERVAL_MS = 2_000
-IDLE_FACTOR_MAX = 3
+IDLE_INTERVALS_MAX = 3
 """While no log moves, the pause grows to so many intervals. Each round keeps the primary from resting for a while."""
-PAUSE_PER_FREEZE = 100
-PAUSE_PER_WORK = 20
+PAUSE_TO_FREEZE_RATIO = 100
+PAUSE_TO_WORK_RATIO = 20
 """So freezes take 1 % of the primary's time, and the work of the node that serves the rounds 5 %, up to the bound."""
 PAUSE_MS_MAX = 10_000
 """A fresh copy is worth more than those shares. A longer interval is kept."""
@@ -58,7 +58,7 @@ class RoundProgress(NamedTuple):
 class Outcome(NamedTuple):
     """Of a round that is applied. `lost`: group and index of the live entries that no node of the primary has."""
 
-    instant: Instant
+    instant: RecoveryPoint
     is_full: bool
     has_metadata_changed: bool
     size_bytes: int
@@ -108,23 +108,23 @@ class Follower:
 
     def __init__(self, copy: Copy, newest: int, interval_ms: int = INTERVAL_MS) -> None:
         self._copy = copy
-        self._newest = newest
+        self._newest_version = newest
         self._interval_ms = interval_ms
         # Not stored, and known only after the deletions: a round without cut ids names all dead entries again.
         self._cut_ids: dict[int, int] = {}
         self._round: _RunningRound | None = None
         self._interrupted_round: _InterruptedRound | None = None
-        self._is_intact = True  # nothing has failed but perhaps the connection
+        self._is_round_resumable = True  # nothing has failed but perhaps the connection
         self._attempts = 0
         self._unread = bytearray()
-        self._size_bytes = self._idle_rounds = self.pause_ms = 0
+        self._received_bytes = self._idle_rounds = self.pause_ms = 0
         self.has_advanced = self.is_damaged = False
-        self._retry = Backoff(RETRY_MS, PAUSE_MS_MAX)
+        self._retry_backoff = Backoff(RETRY_MS, PAUSE_MS_MAX)
 
     @property
     def progress(self) -> RoundProgress | None:
         if self._round is not None:
-            running, size_bytes = self._round, self._size_bytes
+            running, size_bytes = self._round, self._received_bytes
         elif self._interrupted_round is not None:
             running, size_bytes, _ = self._interrupted_round
         else:
@@ -140,7 +140,7 @@ class Follower:
     def begin(self) -> RoundRequest:
         if self._round is not None:  # it may have gone on since its last break
             self._interrupted_round = None
-        self._round, self._unread, self._size_bytes, self.pause_ms = None, bytearray(), 0, 0
+        self._round, self._unread, self._received_bytes, self.pause_ms = None, bytearray(), 0, 0
         self.has_advanced, self._attempts = False, self._attempts + 1
         request = RoundRequest(partial=self._copy.partial, attempt=self._attempts)
         if (broken := self._interrupted_round) is not None:
@@ -153,43 +153,45 @@ class Follower:
 
     def feed(self, data: bytes) -> Outcome | None:
         """Take the next bytes of the answer. Raises BackupFailed, Refused, and what the copy raises."""
-        self._size_bytes += len(data)
+        self._received_bytes += len(data)
         self._unread += data
-        self._is_intact = False
+        self._is_round_resumable = False
         for record in take_records(self._unread):
             if self._round is None:
-                self._round = self._continue() if isinstance(record, Continued) else self._open(record)
+                self._round = (
+                    self._resume_round() if isinstance(record, StreamResumed) else self._open(record)
+                )
             elif isinstance(record, End):
                 return self._finish(self._round)
             else:
                 self._apply_record(self._round, record)
-        self._is_intact = True
+        self._is_round_resumable = True
         return None
 
     def fail(self) -> list[tuple[int, int]]:
         """The answer has ended without an outcome. Returns its `Outcome.lost`. Raises what the copy raises."""
-        self.pause_ms = max(self.pause_ms, self._retry.grow())
+        self.pause_ms = max(self.pause_ms, self._retry_backoff.grow())
         running, unread, self._round, self._unread = self._round, self._unread, None, bytearray()
         if running is None:
             return []
         continued, self._interrupted_round = self._interrupted_round, None
         self._copy.save_entries()
-        if self._is_intact:
-            self._interrupted_round = _InterruptedRound(running, self._size_bytes, unread)
+        if self._is_round_resumable:
+            self._interrupted_round = _InterruptedRound(running, self._received_bytes, unread)
         if continued is not None:
-            self.has_advanced = self._is_intact and self._size_bytes > continued.offset
+            self.has_advanced = self._is_round_resumable and self._received_bytes > continued.offset
         elif (saved := self._copy.partial) is not None:
             self.has_advanced = 0 < running.kept.entries < saved.entries
         if self.has_advanced:
-            self._retry.reset()
+            self._retry_backoff.reset()
             self.pause_ms = RETRY_MS
         lost, running.lost = running.lost, []
         return lost
 
-    def _continue(self) -> _RunningRound:
+    def _resume_round(self) -> _RunningRound:
         if (broken := self._interrupted_round) is None:
             raise _malformed_error("it continues no other")
-        self._size_bytes = broken.offset + len(self._unread)
+        self._received_bytes = broken.offset + len(self._unread)
         self._unread[:0] = broken.unread
         broken.unread.clear()
         return broken.round
@@ -199,7 +201,7 @@ class Follower:
         if not isinstance(header, Header) or not header.groups:
             raise _malformed_error("it has no header")
         instant = self._copy.instant
-        if refusal := _refusal(header, instant, self._newest):
+        if refusal := _refusal(header, instant, self._newest_version):
             self.pause_ms = REFUSED_PAUSE_MS
             raise Refused(refusal)
         base = [0] * len(header.groups)
@@ -213,7 +215,7 @@ class Follower:
 
     def _apply_record(self, running: _RunningRound, record: AnyRecord) -> None:
         match record:
-            case Cost(work_ms):
+            case RoundWorkTime(work_ms):
                 running.work_ms = work_ms
             case GroupStart(group, cut_id, is_whole) if group < len(running.base) and (
                 is_whole or running.base[group]
@@ -222,19 +224,19 @@ class Follower:
                 running.replaced += [group] * is_whole
             case ChangedRows(group, rows) if group in running.cut_ids:
                 self._copy.stage_rows(group, rows)
-            case Dead(group, spans) if group in running.cut_ids and all(
+            case DeadSpans(group, spans) if group in running.cut_ids and all(
                 last <= running.base[group] for _, last in spans
             ):
                 self._copy.stage_dead(group, spans)
-            case Dead(group, spans) if group in running.cut_ids and all(
+            case DeadSpans(group, spans) if group in running.cut_ids and all(
                 running.base[group] < first <= last <= running.kept.groups[group].index
                 for first, last in spans
             ):
                 self._copy.drop_entries(group, spans)
-            case Hollowed(group, entries) if group in running.cut_ids:
+            case HollowEntries(group, entries) if group in running.cut_ids:
                 self._copy.stage_hollow(group, entries)
             case Entries(group, entries) if group in running.cut_ids and entries:
-                _count(running, group, [entry.index for entry in entries])
+                _check_and_count_entries(running, group, [entry.index for entry in entries])
                 self._copy.put_entries(group, entries)
             case Lost(group, index) if group in running.cut_ids:
                 running.entries += 1
@@ -246,7 +248,7 @@ class Follower:
         header = running.header
         if len(running.cut_ids) < len(header.groups) or running.entries != running.entries_total:
             raise _malformed_error("it is incomplete")
-        instant, is_full = Instant.of(header), not header.is_incremental
+        instant, is_full = RecoveryPoint.of(header), not header.is_incremental
         self._cut_ids = {}
         self._copy.commit(instant, running.replaced)
         self.is_damaged &= not is_full
@@ -254,7 +256,7 @@ class Follower:
         self._cut_ids, self._round, self._interrupted_round = running.cut_ids, None, None
         self._plan_pause(running)
         has_changed = is_full or running.base[METADATA_GROUP] != header.groups[METADATA_GROUP].index
-        size_bytes = running.kept.size_bytes + self._size_bytes
+        size_bytes = running.kept.size_bytes + self._received_bytes
         return Outcome(instant, is_full, has_changed, size_bytes, tuple(running.lost))
 
     def _plan_pause(self, running: _RunningRound) -> None:
@@ -263,15 +265,15 @@ class Follower:
         is_idle = running.base == [cut.index for cut in header.groups]
         self._idle_rounds = self._idle_rounds + 1 if is_idle else 0
         wanted_ms = max(
-            self._interval_ms * min(self._idle_rounds, IDLE_FACTOR_MAX),
-            PAUSE_PER_FREEZE * header.pause_ms,
-            PAUSE_PER_WORK * running.work_ms * header.is_incremental,
+            self._interval_ms * min(self._idle_rounds, IDLE_INTERVALS_MAX),
+            PAUSE_TO_FREEZE_RATIO * header.pause_ms,
+            PAUSE_TO_WORK_RATIO * running.work_ms * header.is_incremental,
         )
         self.pause_ms = max(self._interval_ms, min(wanted_ms, PAUSE_MS_MAX))
-        self._retry.reset()
+        self._retry_backoff.reset()
 
 
-def _refusal(header: Header, instant: Instant | None, newest: int) -> str:
+def _refusal(header: Header, instant: RecoveryPoint | None, newest: int) -> str:
     """Even a cluster that was restored from this one is not followed: the copy may be newer than that backup."""
     if (needed := max(cut.version for cut in header.groups)) > newest:
         return (
@@ -296,11 +298,13 @@ def _reusable_copy(header: Header, base: list[int], held: PartialCopy | None) ->
     if not indexes.items() <= {(gid, received.index) for gid, received in enumerate(kept.groups)}:
         raise _malformed_error("it builds on entries that the standby lacks")
     cuts = enumerate(header.groups)
-    groups = [Received(max(base[gid], indexes.get(gid, 0)), cut.index, cut.incarnation) for gid, cut in cuts]
+    groups = [
+        ReceivedUpTo(max(base[gid], indexes.get(gid, 0)), cut.index, cut.incarnation) for gid, cut in cuts
+    ]
     return kept._replace(groups=tuple(groups))
 
 
-def _count(running: _RunningRound, group: int, indexes: list[int]) -> None:
+def _check_and_count_entries(running: _RunningRound, group: int, indexes: list[int]) -> None:
     for index in indexes:
         if not running.newest[group] < index <= running.header.groups[group].index:
             raise _malformed_error(f"entry {index} of group {group} is out of order")

@@ -35,8 +35,8 @@ CHALLENGE_BYTES = 32
 CHALLENGES_MAX = 1024
 """Challenges that nobody has used yet. Above this the oldest is dropped: a peer uses its own within milliseconds."""
 
-_CLAIM = struct.Struct(f">IIB{CHALLENGE_BYTES}s")
-_ANSWER = struct.Struct(">I")
+_CLAIM_LAYOUT = struct.Struct(f">IIB{CHALLENGE_BYTES}s")
+_ANSWER_LAYOUT = struct.Struct(">I")
 _CALLER_LABEL, _CALLEE_LABEL = b"warren 1: caller", b"warren 1: called"
 """The side that makes a proof. All parts of a proof have fixed lengths, so that two different proofs never cover the
 same bytes."""
@@ -51,10 +51,10 @@ class Claim(NamedTuple):
     nonce: bytes
 
     def encode(self) -> bytes:
-        return _CLAIM.pack(*self)
+        return _CLAIM_LAYOUT.pack(*self)
 
 
-class Admission(NamedTuple):
+class AuthenticatedCaller(NamedTuple):
     """An authenticated caller, and the answer that authenticates this node to it."""
 
     claim: Claim
@@ -72,11 +72,11 @@ def prove_call(secret: bytes, challenge: bytes, claim: bytes) -> bytes:
 
 def verify_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes, proof: bytes) -> int | None:
     """The id of the callee. None: it does not know the secret."""
-    if len(answer) != _ANSWER.size or not hmac.compare_digest(
+    if len(answer) != _ANSWER_LAYOUT.size or not hmac.compare_digest(
         _prove_answer(secret, challenge, claim, answer), proof
     ):
         return None
-    return int(_ANSWER.unpack(answer)[0])
+    return int(_ANSWER_LAYOUT.unpack(answer)[0])
 
 
 def _prove_answer(secret: bytes, challenge: bytes, claim: bytes, answer: bytes) -> bytes:
@@ -105,17 +105,19 @@ class PeerAuthenticator:
     def is_unanswered(self, connection: str, challenge: bytes) -> bool:
         return self._challenges.get(connection) == challenge
 
-    def admit(self, connection: str, claim: bytes, proof: bytes) -> Admission | None:
+    def admit(self, connection: str, claim: bytes, proof: bytes) -> AuthenticatedCaller | None:
         """Verify a caller's proof. None: the caller does not know the secret."""
         challenge = self._challenges.pop(connection, None)
-        if challenge is None or len(claim) != _CLAIM.size:
+        if challenge is None or len(claim) != _CLAIM_LAYOUT.size:
             return None
         proved = [
             each for each in self._secrets if hmac.compare_digest(prove_call(each, challenge, claim), proof)
         ]
         if not proved:
             return None
-        answer = _ANSWER.pack(self._node)
-        return Admission(
-            Claim._make(_CLAIM.unpack(claim)), answer, _prove_answer(proved[0], challenge, claim, answer)
+        answer = _ANSWER_LAYOUT.pack(self._node)
+        return AuthenticatedCaller(
+            Claim._make(_CLAIM_LAYOUT.unpack(claim)),
+            answer,
+            _prove_answer(proved[0], challenge, claim, answer),
         )

@@ -12,15 +12,15 @@ from cluster.replication.envelope import Envelope
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import Call
-from cluster.transport.pieces import WHOLE_BYTES_MAX, to_frames
+from cluster.transport.pieces import UNSPLIT_BYTES_MAX, to_frames
 from cluster.transport.polled import PolledCall
 from cluster.transport.send_queue import PIGGYBACK_BYTES_MAX, SendQueue, answer_bytes
 from cluster.wire import peer_pb2 as pb
 
-SMALL_BYTES_MAX = 64 << 10
+UNCONGESTED_BYTES_MAX = 64 << 10
 CONGESTED_S = 1.0
-"""After more than `SMALL_BYTES_MAX` came at once, or had to wait, the socket may hold a backlog for this long."""
-BACKLOG_S = 10.0
+"""After more than `UNCONGESTED_BYTES_MAX` came at once, or had to wait, the socket may hold a backlog for this long."""
+PIECES_DRAIN_S = 10.0
 """The receiver may take so long for the pieces that gRPC has buffered: it reads them slowly, and waits for its disk."""
 
 
@@ -29,39 +29,44 @@ class BulkLane:
 
     def __init__(self, call: Call, *, takes_pieces: bool) -> None:
         self.queue = SendQueue()
-        self._whole_bytes_max = WHOLE_BYTES_MAX if takes_pieces else sys.maxsize
-        self._frames: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
-        self._answer_bytes = 0  # of that envelope
+        self._unsplit_bytes_max = UNSPLIT_BYTES_MAX if takes_pieces else sys.maxsize
+        self._remaining_pieces: Iterator[bytes] | None = None  # the rest of an envelope that goes in pieces
+        self._fetch_reply_bytes = 0  # of that envelope
         self._call = call if isinstance(call, PolledCall) else _TaskWriter(call)
         self._congested_until_s = self._backlog_until_s = 0.0
         self._error: Exception | None = None
         if isinstance(call, PolledCall):
             call.on_end = self._fail
 
-    def write_whole(self, envelope: Envelope, size: int) -> bool:
+    def try_write_unsplit(self, envelope: Envelope, size: int) -> bool:
         """Write an envelope with its control messages, unless they might be held up here. `size`: see `bulk_bytes`."""
-        if self.queue.bytes or self._frames or self._error is not None or size > PIGGYBACK_BYTES_MAX:
+        if (
+            self.queue.bytes
+            or self._remaining_pieces
+            or self._error is not None
+            or size > PIGGYBACK_BYTES_MAX
+        ):
             return False
         now_s = time.monotonic()
         if now_s < self._backlog_until_s or (not size and now_s < self._congested_until_s):
             return False
         if self._call.is_writing and not self._call.is_writable():
             return False
-        if size > SMALL_BYTES_MAX:
+        if size > UNCONGESTED_BYTES_MAX:
             self._congested_until_s = now_s + CONGESTED_S
         self._write(envelope, size)
         return True
 
     def answer_bytes(self) -> int:
         """Of the answers to fetches that gRPC has not taken yet."""
-        return self.queue.answer_bytes() + (self._answer_bytes if self._frames else 0)
+        return self.queue.answer_bytes() + (self._fetch_reply_bytes if self._remaining_pieces else 0)
 
     def put(self, envelope: Envelope, size: int) -> bool:
         """False: the queue is full, and the envelope is dropped."""
         queue = self.queue
-        if queue.bytes + size > SMALL_BYTES_MAX:
+        if queue.bytes + size > UNCONGESTED_BYTES_MAX:
             self._congested_until_s = time.monotonic() + CONGESTED_S
-        is_writable = self._error is None and self._frames is None and self._call.is_writable()
+        is_writable = self._error is None and self._remaining_pieces is None and self._call.is_writable()
         if is_writable and not queue.bytes:
             self._write(envelope, size)
             return True
@@ -77,8 +82,8 @@ class BulkLane:
             await self._call.writable()
             if self._error is not None:
                 raise self._error
-            if self._frames is not None:
-                await self._write_pieces(self._frames)
+            if self._remaining_pieces is not None:
+                await self._write_pieces(self._remaining_pieces)
             elif self.queue.bytes:
                 self._write_next()
             else:
@@ -88,7 +93,7 @@ class BulkLane:
         for frame in frames:
             await self._call.writable()
             self._call.begin_write(frame)
-        self._frames, self._backlog_until_s = None, time.monotonic() + BACKLOG_S
+        self._remaining_pieces, self._backlog_until_s = None, time.monotonic() + PIECES_DRAIN_S
 
     def _write_next(self) -> None:
         before = self.queue.bytes
@@ -96,8 +101,8 @@ class BulkLane:
         self._write(envelope, before - self.queue.bytes)
 
     def _write(self, envelope: Envelope, size: int) -> None:
-        if size > self._whole_bytes_max:
-            self._frames, self._answer_bytes = to_frames(envelope), answer_bytes(envelope)
+        if size > self._unsplit_bytes_max:
+            self._remaining_pieces, self._fetch_reply_bytes = to_frames(envelope), answer_bytes(envelope)
             self.queue.filled.set()
             return
         try:

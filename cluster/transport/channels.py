@@ -14,13 +14,13 @@ from cluster.transport.hello import (
     CHANNEL_OPTIONS,
     CONTROL,
     CONTROL_OPTIONS,
-    PeerIdentity,
+    LocalIdentity,
     TransportError,
 )
 from cluster.transport.polled import PolledChannel
 from cluster.wire import peer_pb2 as pb
 
-_FAILURE = re.compile(r"(?:OPENSSL_internal:|UNAUTHENTICATED: |(?=Peer name ))(.+?)(?:: OK)?$")
+_TLS_ERROR_PATTERN = re.compile(r"(?:OPENSSL_internal:|UNAUTHENTICATED: |(?=Peer name ))(.+?)(?:: OK)?$")
 """Finds the TLS error in the details of a failed call."""
 
 
@@ -30,7 +30,7 @@ def target_of(host: str, port: int) -> str:
 
 
 def open_channel(
-    identity: PeerIdentity, address: str, port: int, lane: pb.Lane, *, name: str
+    identity: LocalIdentity, address: str, port: int, lane: pb.Lane, *, name: str
 ) -> grpc.aio.Channel:
     """A connection to a peer at an IP address. It opens at the first call. Its certificate must have `name`."""
     target = target_of(address, port)
@@ -41,10 +41,10 @@ def open_channel(
 
 
 def open_bulk_channel(
-    identity: PeerIdentity, address: str, port: int, *, name: str
+    identity: LocalIdentity, address: str, port: int, *, name: str
 ) -> grpc.aio.Channel | PolledChannel:
     """As `open_channel`, for the bulk lane."""
-    if not polled.IS_USED:
+    if not polled.IS_GRPCIO_SUPPORTED:
         return open_channel(identity, address, port, BULK, name=name)
     target = target_of(address, port)
     credentials, options = _channel_settings(identity, address, BULK, name)
@@ -54,7 +54,7 @@ def open_bulk_channel(
 
 
 def _channel_settings(
-    identity: PeerIdentity, address: str, lane: pb.Lane, name: str
+    identity: LocalIdentity, address: str, lane: pb.Lane, name: str
 ) -> tuple[grpc.ChannelCredentials | None, list[tuple[str, int | str]]]:
     options: list[tuple[str, int | str]] = [*(CONTROL_OPTIONS if lane == CONTROL else CHANNEL_OPTIONS)]
     if identity.certificate is None:
@@ -65,7 +65,7 @@ def _channel_settings(
     return grpc.ssl_channel_credentials(ca, key, certificate), options
 
 
-def open_port(identity: PeerIdentity, server: grpc.aio.Server, host: str, port: int) -> int:
+def open_port(identity: LocalIdentity, server: grpc.aio.Server, host: str, port: int) -> int:
     """Have a server listen. Returns its port. Raises TransportError."""
     target = target_of(host, port)
     try:
@@ -84,7 +84,7 @@ def open_port(identity: PeerIdentity, server: grpc.aio.Server, host: str, port: 
 
 def tls_failure(details: str) -> str:
     """Why a call failed, as the predicate of a sentence about the peer; "" if TLS is not the cause."""
-    match = _FAILURE.search(details)
+    match = _TLS_ERROR_PATTERN.search(details)
     if match is None:
         return ""
     if "WRONG_VERSION_NUMBER" in match[1]:

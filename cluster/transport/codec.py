@@ -50,7 +50,7 @@ from cluster.replication.envelope import (
 )
 from cluster.transport.frames import join, split
 from cluster.transport.legacy import notes
-from cluster.transport.shapes import Field, Kind, Shape, Shapes
+from cluster.transport.shapes import Field, Kind, Shape, ShapeBuilder
 from cluster.types import Configuration, Entry, SnapshotMeta
 from cluster.wire import peer_pb2 as pb
 
@@ -174,7 +174,7 @@ def _health(bits: int) -> Health:
 
 # -- peer messages: a field has the same name in the class and in peer.proto; `payload` is in the frame's data ------
 
-_NAMES: dict[type, str] = {
+_PROTO_FIELD_BY_TYPE: dict[type, str] = {
     SnapshotOffer: "offer",
     SnapshotAccept: "accept",
     SnapshotPart: "part",
@@ -206,15 +206,15 @@ _NAMES: dict[type, str] = {
 }
 _ROW_WIDTHS = {"spans": 4, "flows": 4, "shards": 3, "counts": 2}
 """The fields that are rows of numbers."""
-_TYPES: dict[str, Any] = {name: kind for kind, name in _NAMES.items()}
+_TYPE_BY_PROTO_FIELD: dict[str, Any] = {name: kind for kind, name in _PROTO_FIELD_BY_TYPE.items()}
 
 
 def _write_peer_message(out: pb.PeerMessage, message: PeerMessage, data: list[bytes]) -> None:
-    if message.__class__ in notes.NUMBERS:
+    if message.__class__ in notes.ENCODERS:
         out.relay_note.group, note = notes.encode(message)
         data.append(note)
         return
-    proto = getattr(out, _NAMES[message.__class__])
+    proto = getattr(out, _PROTO_FIELD_BY_TYPE[message.__class__])
     proto.SetInParent()  # all of its values may be 0
     value: Any
     for name, value in zip(message._fields, message, strict=True):
@@ -244,7 +244,7 @@ def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> Peer
     if content == "relay_note":
         return notes.decode(m.group, next_payload())
     values: list[Any] = []
-    for name in _TYPES[content]._fields:
+    for name in _TYPE_BY_PROTO_FIELD[content]._fields:
         value = next_payload() if name == "payload" else getattr(m, name)
         if isinstance(value, int | bytes | str):
             values.append(value)
@@ -260,7 +260,7 @@ def _read_peer_message(proto: pb.PeerMessage, next_payload: NextPayload) -> Peer
             values.append(tuple([tuple(row.values) for row in value]))
         else:
             values.append(tuple([(row.key, row.value) for row in value] if name == "rows" else value))
-    message: PeerMessage = _TYPES[content]._make(values)
+    message: PeerMessage = _TYPE_BY_PROTO_FIELD[content]._make(values)
     return message
 
 
@@ -408,7 +408,7 @@ _READERS: dict[str, Callable[[Any, int, int, int], rpc.RaftMessage]] = {
 
 def compiled_codec() -> "Codec":
     inner = {"entries": Entry, "meta": SnapshotMeta, "configuration": Configuration}
-    shapes = Shapes({**inner, "replies": tuple, "shortages": tuple}, {"health": _health})
+    shapes = ShapeBuilder({**inner, "replies": tuple, "shortages": tuple}, {"health": _health})
     rpcs, others, own = (each.DESCRIPTOR.fields_by_name for each in (pb.Rpc, pb.PeerMessage, pb.Envelope))
     note = Field("group", pb.RelayNote.GROUP_FIELD_NUMBER, Kind.UINT32), Field("payload", 0, Kind.PAYLOAD)
     lists = {"batches": Batch, "expects": Expect, "reports": HealthReport, "beats": Beat}
@@ -420,9 +420,9 @@ def compiled_codec() -> "Codec":
         ],
         peer_messages=[
             Shape(kind, others["relay_note"].number, note, notes.encode, notes.decode)
-            if kind in notes.NUMBERS
+            if kind in notes.ENCODERS
             else shapes.of(kind, others[name])
-            for kind, name in _NAMES.items()
+            for kind, name in _PROTO_FIELD_BY_TYPE.items()
         ],
         lists=[shapes.of(kind, own[name]) for name, kind in lists.items()],
         serialize=serialize,

@@ -29,7 +29,7 @@ from cluster.transport.resolver import Resolver
 
 _logger = logging.getLogger(__name__)
 
-HEAD_START_MS = 250
+FALLBACK_DELAY_MS = 250
 """The fallbacks are tried after this time, or as soon as the addresses of the name have failed."""
 
 CONNECTION_ERRORS = (grpc.aio.AioRpcError, asyncio.InvalidStateError, TimeoutError, ConnectionError)
@@ -47,11 +47,11 @@ class _Attempt:
     """One call of `Dialer.dial`.
 
     Args:
-        fallback_s, end_s: when the fallbacks are probed at the latest, and when it is given up; times of the loop.
+        fallback_due_s, end_s: when the fallbacks are probed at the latest, and when it is given up; times of the loop.
         failures: open addresses at which the peer did not answer; with an error if somebody else did.
     """
 
-    fallback_s: float
+    fallback_due_s: float
     end_s: float
     probes: dict[str, asyncio.Task[ProbeResult]] = field(default_factory=dict)
     failures: dict[str, NotThePeerError | None] = field(default_factory=dict)
@@ -76,11 +76,11 @@ class Dialer:
         self.host, self.port = host, port
         self._node = node
         self._on_refused = on_refused
-        self._progress = asyncio.Event()  # a look-up or a probe has ended, or there is more to probe
+        self._probe_event = asyncio.Event()  # a look-up or a probe has ended, or there is more to probe
         self._resolver = Resolver(host, self._on_resolved)
         self._last_good_address = ""  # where the peer answered last
         self._caller_address = ""  # from where it has called this node
-        self._hint = ""  # from where it has called another node
+        self._hinted_address = ""  # from where it has called another node
         self._wrong_addresses: set[str] = set()  # those of the three above at which somebody else answers
         self._attempt: _Attempt | None = None
         self._logged_error = ""
@@ -94,16 +94,16 @@ class Dialer:
             self._attempt.failures.clear()
             self._resolver.refresh()
 
-    def called_from(self, address: str) -> bool:
+    def note_caller_address(self, address: str) -> bool:
         """The peer has called this node from an IP address. Returns whether the address is new."""
         is_new, self._caller_address = address != self._caller_address, address
         # It may have been fixed since.
         self._wrong_addresses = set() if is_new else self._wrong_addresses - {address}
         return is_new
 
-    def seen_at(self, address: str) -> bool:
+    def note_address_hint(self, address: str) -> bool:
         """The peer has called another node from an IP address. Returns whether the address is new."""
-        is_new, self._hint = address != self._hint, address
+        is_new, self._hinted_address = address != self._hinted_address, address
         if is_new:
             self._wrong_addresses.clear()
         return is_new
@@ -115,9 +115,9 @@ class Dialer:
                 each for each in attempt.probes if attempt.probe_result(each) is not ProbeResult.OPEN
             ]:
                 attempt.probes.pop(address).cancel()
-            self._progress.set()
+            self._probe_event.set()
 
-    async def probe_reached(self) -> ProbeResult:
+    async def probe_last_address(self) -> ProbeResult:
         """Probe the address at which the peer answered last. If that refuses, the process that answered has ended."""
         return await probe_port(self._last_good_address, self.port)
 
@@ -135,10 +135,10 @@ class Dialer:
         loop = asyncio.get_running_loop()
         self._resolver.refresh()
         attempt = self._attempt = _Attempt(
-            loop.time() + HEAD_START_MS / 1000, loop.time() + timeout_ms / 1000
+            loop.time() + FALLBACK_DELAY_MS / 1000, loop.time() + timeout_ms / 1000
         )
         try:
-            while address := await self._next_open(attempt):
+            while address := await self._next_open_address(attempt):
                 began_s = loop.time()
                 try:
                     result = await connect(address)
@@ -155,30 +155,30 @@ class Dialer:
                     return result
                 # Otherwise one silent address would use up the time of all others.
                 attempt.end_s += loop.time() - began_s
-            raise self._give_up(attempt)
+            raise self._attempt_error(attempt)
         finally:
             self._attempt = None
             for task in attempt.probes.values():
                 task.cancel()
             attempt.failures.clear()  # the traceback of an error refers to this frame
 
-    async def _next_open(self, attempt: _Attempt) -> str:
+    async def _next_open_address(self, attempt: _Attempt) -> str:
         """Probe each address as it becomes known, until one is open that has not failed. "": there is none."""
         loop = asyncio.get_running_loop()
         while True:
-            self._progress.clear()
-            if address := self._first_open(attempt, self._resolver.addresses):
+            self._probe_event.clear()
+            if address := self._first_open_address(attempt, self._resolver.addresses):
                 return address
-            has_head_start = loop.time() < attempt.fallback_s and self._is_waiting(attempt)
-            if not has_head_start and (address := self._first_open(attempt, self._fallbacks())):
+            has_head_start = loop.time() < attempt.fallback_due_s and self._is_waiting(attempt)
+            if not has_head_start and (address := self._first_open_address(attempt, self._fallbacks())):
                 return address
             if loop.time() >= attempt.end_s or not self._is_waiting(attempt):
                 return ""
             with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(attempt.fallback_s if has_head_start else attempt.end_s):
-                    await self._progress.wait()
+                async with asyncio.timeout_at(attempt.fallback_due_s if has_head_start else attempt.end_s):
+                    await self._probe_event.wait()
 
-    def _first_open(self, attempt: _Attempt, addresses: list[str]) -> str:
+    def _first_open_address(self, attempt: _Attempt, addresses: list[str]) -> str:
         for address in addresses:
             if address not in attempt.probes:
                 probe = attempt.probes[address] = asyncio.create_task(probe_port(address, self.port))
@@ -189,7 +189,7 @@ class Dialer:
     def _is_waiting(self, attempt: _Attempt) -> bool:
         return self._resolver.is_busy or not all(task.done() for task in attempt.probes.values())
 
-    def _give_up(self, attempt: _Attempt) -> Exception:
+    def _attempt_error(self, attempt: _Attempt) -> Exception:
         """The error of a failed attempt.
 
         If the peer has never answered, one address that refuses does not show that it is dead. It may listen only on
@@ -206,11 +206,11 @@ class Dialer:
         return UnreachableError()
 
     def _fallbacks(self) -> list[str]:
-        known = dict.fromkeys([self._caller_address, self._hint, self._last_good_address])
+        known = dict.fromkeys([self._caller_address, self._hinted_address, self._last_good_address])
         return [each for each in known if each not in ("", *self._wrong_addresses, *self._resolver.addresses)]
 
     def _on_probed(self, address: str, probe: asyncio.Task[ProbeResult]) -> None:
-        self._progress.set()
+        self._probe_event.set()
         if (
             address == self._last_good_address
             and not probe.cancelled()
@@ -223,4 +223,4 @@ class Dialer:
         if error and error != self._logged_error:
             _logger.warning("cannot resolve the name %r of node %d: %s", self.host, self._node, error)
         self._logged_error = error
-        self._progress.set()
+        self._probe_event.set()

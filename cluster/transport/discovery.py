@@ -12,7 +12,7 @@ from cluster.replication.envelope import Envelope
 from cluster.transport.channels import open_channel
 from cluster.transport.dialer import Dialer, UnreachableError
 from cluster.transport.handshake import RefusedError, handshake
-from cluster.transport.hello import DISCOVERY, PeerIdentity, discovery_reply_in
+from cluster.transport.hello import DISCOVERY, LocalIdentity, discovery_reply_in
 from cluster.transport.server import Endpoint, PeerServer
 
 DISCOVERY_TIMEOUT_MS = 1_000
@@ -22,7 +22,7 @@ DISCOVERY_TIMEOUT_MS = 1_000
 class Discovery:
     """If the node's store is empty, `identity.discovery_reply` names no cluster yet."""
 
-    def __init__(self, identity: PeerIdentity, peers: Mapping[int, Endpoint]) -> None:
+    def __init__(self, identity: LocalIdentity, peers: Mapping[int, Endpoint]) -> None:
         self._identity = identity
         self._dialers = {node: Dialer(node, *address) for node, address in peers.items()}
         self._server = PeerServer(identity, frozenset(peers), _ignore, self._on_caller)
@@ -56,11 +56,11 @@ class Discovery:
 
     def _on_caller(self, node: int, address: str) -> None:
         if node in self._dialers:
-            self._dialers[node].called_from(address)
+            self._dialers[node].note_caller_address(address)
 
     def _on_hint(self, node: int, address: str) -> None:
         if node in self._dialers:
-            self._dialers[node].seen_at(address)
+            self._dialers[node].note_address_hint(address)
 
 
 def _ignore(_envelope: Envelope) -> None:

@@ -18,8 +18,8 @@ _ENVELOPE_TAG = pb.Frame.ENVELOPE_FIELD_NUMBER << 3 | 2  # 2: a length, then as 
 PIECE_TAG = bytes((pb.Frame.PIECE_FIELD_NUMBER << 3 | 2,))
 """The first byte of a frame that has a piece in the place of an envelope (pieces.py)."""
 _DATA_TAG = pb.Frame.DATA_FIELD_NUMBER << 3 | 2
-PARSED_BYTES_MAX = 16 << 10
-"""A frame up to this size is left to the generated parser: its copies cost less than the steps of `_cut`."""
+PLAIN_PARSE_BYTES_MAX = 16 << 10
+"""A frame up to this size is left to the generated parser: its copies cost less than the steps of `_slice_payloads`."""
 _LENGTH_BYTES_MAX = 5
 """Bytes of an encoded length below 4 GiB. Protobuf allows messages of 2 GiB."""
 
@@ -28,7 +28,7 @@ def join(frame: pb.Frame, data: Iterable[bytes | memoryview]) -> bytes:
     """The bytes of a frame that has an envelope, followed by this data."""
     pieces: list[bytes | memoryview] = [frame.SerializeToString()]
     for payload in data:
-        pieces.append(_prefix(len(payload)))
+        pieces.append(_data_field_prefix(len(payload)))
         pieces.append(payload)
     return b"".join(pieces)
 
@@ -36,7 +36,7 @@ def join(frame: pb.Frame, data: Iterable[bytes | memoryview]) -> bytes:
 def split(raw: bytes) -> tuple[pb.Frame, list[bytes]]:
     """The frame in these bytes, and its data. The data need not be in the frame itself. Raises ValueError."""
     data: list[bytes] = []
-    end = _cut(raw, data) if len(raw) > PARSED_BYTES_MAX else 0
+    end = _slice_payloads(raw, data) if len(raw) > PLAIN_PARSE_BYTES_MAX else 0
     try:
         if end:
             return pb.Frame.FromString(raw[:end]), data
@@ -46,22 +46,22 @@ def split(raw: bytes) -> tuple[pb.Frame, list[bytes]]:
     return frame, list(frame.data)
 
 
-def _cut(raw: bytes, data: list[bytes]) -> int:
+def _slice_payloads(raw: bytes, data: list[bytes]) -> int:
     """Append the data behind the envelope to `data`. Returns where the envelope ends; 0: `join` did not make this."""
     if not raw or raw[0] not in (_ENVELOPE_TAG, PIECE_TAG[0]):
         return 0
     size = len(raw)
-    _, end = _span(raw, 1)
+    _, end = _field_span(raw, 1)
     at = end
     while at < size:
         if raw[at] != _DATA_TAG:
             return 0
-        start, at = _span(raw, at + 1)
+        start, at = _field_span(raw, at + 1)
         data.append(raw[start:at])
     return end if at == size else 0
 
 
-def _span(raw: bytes, at: int) -> tuple[int, int]:
+def _field_span(raw: bytes, at: int) -> tuple[int, int]:
     """Start and end of the field whose length is at `at`. If that is no length, the end is above len(raw)."""
     length = 0
     for number, byte in enumerate(raw[at : at + _LENGTH_BYTES_MAX]):
@@ -72,7 +72,7 @@ def _span(raw: bytes, at: int) -> tuple[int, int]:
     return at, len(raw) + 1
 
 
-def _prefix(length: int) -> bytes:
+def _data_field_prefix(length: int) -> bytes:
     """Tag and length of a data field."""
     out = bytearray((_DATA_TAG,))
     while length > 0x7F:

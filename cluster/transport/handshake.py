@@ -21,19 +21,26 @@ from cluster.transport.authentication import (
     verify_answer,
 )
 from cluster.transport.channels import tls_failure
-from cluster.transport.hello import ANYBODY, EXCHANGE, SERVICE, PeerIdentity, adopt_roster_in, hello_frame
+from cluster.transport.hello import (
+    ANY_NODE_ID,
+    SERVICE,
+    STREAM_METHOD,
+    LocalIdentity,
+    adopt_roster_in,
+    hello_frame,
+)
 from cluster.transport.polled import PolledCall, PolledChannel
 from cluster.wire import peer_pb2 as pb
 
 Channel: TypeAlias = grpc.aio.Channel | PolledChannel
 Call: TypeAlias = grpc.aio.StreamStreamCall[bytes, pb.HelloReply] | PolledCall[pb.HelloReply]
-Exchange: TypeAlias = Callable[..., Call]
+OpenStream: TypeAlias = Callable[..., Call]
 """The gRPC method by which nodes open streams (peer.proto). It has nothing to do with the exchanges of AMQP."""
 
-OnHint = Callable[[int, str], None]
+OnAddressHint = Callable[[int, str], None]
 """Gets the number of a node, and an IP address at which it may be (address_hints.py)."""
 
-OLDER_RELEASE = (
+OLDER_RELEASE_TEXT = (
     "runs an older release, which has no cluster_secret and cannot talk to this one: "
     "stop all nodes, then start them together with the new release"
 )
@@ -64,7 +71,7 @@ class EndedWithoutProofError(ConnectionResetError):
 
 
 async def handshake(
-    identity: PeerIdentity, node: int, channel: Channel, lane: pb.Lane, on_hint: OnHint
+    identity: LocalIdentity, node: int, channel: Channel, lane: pb.Lane, on_hint: OnAddressHint
 ) -> tuple[Call, pb.HelloReply]:
     """Open a stream to a peer. Returns the stream and the reply to the hello.
 
@@ -89,7 +96,7 @@ async def handshake(
     return call, reply
 
 
-def check_reply(identity: PeerIdentity, reply: pb.HelloReply) -> None:
+def check_reply(identity: LocalIdentity, reply: pb.HelloReply) -> None:
     """Raises RefusedError."""
     if max(reply.boot, reply.remembered_boot) > BOOT_MAX or reply.remembered_mark > MARK_MAX:
         raise RefusedError("answers with impossible numbers: its disk or its memory may be damaged")
@@ -100,11 +107,11 @@ def check_reply(identity: PeerIdentity, reply: pb.HelloReply) -> None:
 
 
 async def authenticate(
-    identity: PeerIdentity, channel: Channel, *, node: int, peer: int, lane: pb.Lane
+    identity: LocalIdentity, channel: Channel, *, node: int, peer: int, lane: pb.Lane
 ) -> Call:
-    """Open a stream as `node`, on which both ends have proved to know the secret. `peer` may be `ANYBODY`."""
-    exchange: Exchange = channel.stream_stream(
-        f"/{SERVICE}/{EXCHANGE}", response_deserializer=pb.HelloReply.FromString
+    """Open a stream as `node`, on which both ends have proved to know the secret. `peer` may be `ANY_NODE_ID`."""
+    exchange: OpenStream = channel.stream_stream(
+        f"/{SERVICE}/{STREAM_METHOD}", response_deserializer=pb.HelloReply.FromString
     )
     for secret in identity.secrets:
         claim = make_claim(node, peer, lane)
@@ -114,7 +121,7 @@ async def authenticate(
 
 
 async def _authenticate_with(
-    secret: bytes, identity: PeerIdentity, peer: int, exchange: Exchange, claim: bytes
+    secret: bytes, identity: LocalIdentity, peer: int, exchange: OpenStream, claim: bytes
 ) -> Call | None:
     """None: the peer does not know this secret."""
     first_call = exchange()
@@ -125,7 +132,7 @@ async def _authenticate_with(
     challenge = _header(await first_call.trailing_metadata(), CHALLENGE_KEY)
     if len(challenge) != CHALLENGE_BYTES:
         if await first_call.code() is grpc.StatusCode.OK:
-            raise NotThePeerError(OLDER_RELEASE)
+            raise NotThePeerError(OLDER_RELEASE_TEXT)
         if (reason := tls_failure(await first_call.details() or "")) and identity.certificate is not None:
             raise NotThePeerError(reason)
         raise ConnectionResetError(f"no challenge but {await first_call.code()}")
@@ -140,8 +147,8 @@ async def _authenticate_with(
     node = verify_answer(secret, challenge, claim, answer, proof)
     if node is None:
         return None
-    if peer not in (node, ANYBODY):
-        if node == ANYBODY:
+    if peer not in (node, ANY_NODE_ID):
+        if node == ANY_NODE_ID:
             raise ConnectionResetError("the node has not been admitted yet")
         raise NotThePeerError(f"is node {node}: correct the addresses in peers")
     return call

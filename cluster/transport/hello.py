@@ -13,12 +13,12 @@ from cluster.timeouts import SESSION_GRACE_MS
 from cluster.transport.certificate import PeerCertificate
 from cluster.wire import peer_pb2 as pb
 
-PROTOCOL = 3
+PROTOCOL_VERSION = 3
 """Rises with each change that an older node cannot read. Nodes of different protocols refuse each other."""
 
 # Used in place of generated stubs, which would parse and build whole frames, and copy the data too often (frames.py).
 SERVICE: str = pb.DESCRIPTOR.services_by_name["Peer"].full_name
-EXCHANGE = "Exchange"
+STREAM_METHOD = "Exchange"
 QUERY_METHOD = "Ask"
 
 CONTROL: pb.Lane = pb.LANE_CONTROL
@@ -27,7 +27,7 @@ DISCOVERY: pb.Lane = pb.LANE_UNSPECIFIED
 """Not a lane: the stream ends with the reply to the hello."""
 JOIN: pb.Lane = pb.LANE_JOIN
 """Not a lane either: see join.py."""
-ANYBODY = 0
+ANY_NODE_ID = 0
 """In place of the id of a node that has none, or whose id is not known."""
 
 KEEPALIVE_MS = 1_000
@@ -88,12 +88,12 @@ class TransportError(Exception):
     """The transport cannot start; one line that names the reason."""
 
 
-MEMBER = DiscoveryReply("", BootstrapRecord("1", ()))
+DEFAULT_DISCOVERY_REPLY = DiscoveryReply("", BootstrapRecord("1", ()))
 """The discovery reply of a member that remembers nothing of other nodes."""
 
 
 @dataclass(slots=True, frozen=True)
-class PeerIdentity:
+class LocalIdentity:
     """Who this process is.
 
     Args:
@@ -118,7 +118,7 @@ class PeerIdentity:
     node: int
     boot: int
     mark: Callable[[], int] = lambda: 0
-    discovery_reply: Callable[[int], DiscoveryReply] = lambda _: MEMBER
+    discovery_reply: Callable[[int], DiscoveryReply] = lambda _: DEFAULT_DISCOVERY_REPLY
     version: int = FIRST
     reached: Callable[[], int] = lambda: 0
     certificate: PeerCertificate | None = None
@@ -142,10 +142,10 @@ class PeerIdentity:
         return (self.secret, self.former_secret) if self.former_secret else (self.secret,)
 
 
-def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:
+def hello_frame(identity: LocalIdentity, target: int, lane: pb.Lane) -> pb.Frame:
     """The first frame of a stream."""
     frame = pb.Frame()
-    frame.hello.cluster, frame.hello.protocol = identity.cluster, PROTOCOL
+    frame.hello.cluster, frame.hello.protocol = identity.cluster, PROTOCOL_VERSION
     frame.hello.node, frame.hello.boot = identity.node, identity.boot
     frame.hello.target, frame.hello.lane = target, lane
     frame.hello.mark, frame.hello.version = identity.mark(), identity.version
@@ -157,12 +157,12 @@ def hello_frame(identity: PeerIdentity, target: int, lane: pb.Lane) -> pb.Frame:
     return frame
 
 
-def is_of_own_cluster(identity: PeerIdentity, message: pb.Hello | pb.HelloReply) -> bool:
-    record = identity.discovery_reply(ANYBODY).record
+def is_of_own_cluster(identity: LocalIdentity, message: pb.Hello | pb.HelloReply) -> bool:
+    record = identity.discovery_reply(ANY_NODE_ID).record
     return record is not None and record.cluster == message.cluster_id
 
 
-def adopt_roster_in(identity: PeerIdentity, message: pb.Hello | pb.HelloReply) -> None:
+def adopt_roster_in(identity: LocalIdentity, message: pb.Hello | pb.HelloReply) -> None:
     """Pass on the roster in a hello or a reply, if it is of this cluster and newer. Raises ValueError."""
     if is_of_own_cluster(identity, message) and message.roster and message.revision > identity.revision:
         roster, own = Roster.decode(message.roster), identity.roster()
@@ -170,7 +170,7 @@ def adopt_roster_in(identity: PeerIdentity, message: pb.Hello | pb.HelloReply) -
             identity.on_roster(roster)
 
 
-def describe_self(identity: PeerIdentity, own: DiscoveryReply) -> pb.HelloReply:
+def base_hello_reply(identity: LocalIdentity, own: DiscoveryReply) -> pb.HelloReply:
     """The part of a reply that is the same for every caller."""
     reply = pb.HelloReply(node=identity.node, boot=identity.boot, store=own.store, version=identity.version)
     if own.record is not None:
@@ -180,10 +180,10 @@ def describe_self(identity: PeerIdentity, own: DiscoveryReply) -> pb.HelloReply:
     return reply
 
 
-def reply_to_hello(identity: PeerIdentity, peers: Container[int], hello: pb.Hello) -> pb.HelloReply:
+def reply_to_hello(identity: LocalIdentity, peers: Container[int], hello: pb.Hello) -> pb.HelloReply:
     """The reply has a rejection if this node does not accept the caller."""
     own, roster = identity.discovery_reply(hello.node), identity.roster()
-    reply = describe_self(identity, own)
+    reply = base_hello_reply(identity, own)
     if roster is not None and hello.cluster_id == reply.cluster_id and hello.revision < reply.revision:
         reply.roster = roster.encode()
     reply.rejection = _check_caller(identity, peers, hello)
@@ -193,12 +193,12 @@ def reply_to_hello(identity: PeerIdentity, peers: Container[int], hello: pb.Hell
     return reply
 
 
-def _check_caller(identity: PeerIdentity, peers: Container[int], hello: pb.Hello) -> str:
+def _check_caller(identity: LocalIdentity, peers: Container[int], hello: pb.Hello) -> str:
     """Why the caller is rejected even for discovery; empty if it is not."""
     if hello.cluster != identity.cluster:
         return f"it is of cluster {hello.cluster!r}, this is {identity.cluster!r}"
-    if hello.protocol != PROTOCOL:
-        return f"it speaks protocol {hello.protocol}, this node speaks {PROTOCOL}"
+    if hello.protocol != PROTOCOL_VERSION:
+        return f"it speaks protocol {hello.protocol}, this node speaks {PROTOCOL_VERSION}"
     if hello.node not in peers:
         return f"node {hello.node} is no other member of this cluster"
     return incompatibility(hello.version, identity.reached())

@@ -14,15 +14,22 @@ from cluster.membership.roster_changes import ChangeRefused
 from cluster.replication.version import incompatibility
 from cluster.roster import Profile, Roster
 from cluster.transport.handshake import EndedWithoutProofError, RefusedError, authenticate, check_reply
-from cluster.transport.hello import ANYBODY, JOIN, PROTOCOL, PeerIdentity, describe_self, discovery_reply_in
+from cluster.transport.hello import (
+    ANY_NODE_ID,
+    JOIN,
+    PROTOCOL_VERSION,
+    LocalIdentity,
+    base_hello_reply,
+    discovery_reply_in,
+)
 from cluster.wire import peer_pb2 as pb
 
 Admit = Callable[[Profile], Awaitable[int]]
 """Returns the id of a node once the roster has it. Raises ChangeRefused."""
 
-JOIN_KEY = "join-bin"
+JOIN_SUPPORT_HEADER = "join-bin"
 """A header by which the callee shows that it knows the call. An older release proves the secret, and ends the call."""
-NO_JOIN_CALL = "runs an older release, which admits no nodes: upgrade all nodes of its cluster first"
+JOIN_UNSUPPORTED_TEXT = "runs an older release, which admits no nodes: upgrade all nodes of its cluster first"
 
 
 @dataclass(slots=True, frozen=True)
@@ -54,7 +61,7 @@ async def admit_nobody(_profile: Profile) -> int:
 
 
 async def call_join(
-    identity: PeerIdentity,
+    identity: LocalIdentity,
     channel: grpc.aio.Channel,
     profile: Profile | None = None,
     cluster: str = "",
@@ -66,14 +73,14 @@ async def call_join(
         RefusedError, ConnectionError, grpc.aio.AioRpcError
     """
     try:
-        call = await authenticate(identity, channel, node=ANYBODY, peer=ANYBODY, lane=JOIN)
+        call = await authenticate(identity, channel, node=ANY_NODE_ID, peer=ANY_NODE_ID, lane=JOIN)
     except EndedWithoutProofError:
-        raise RefusedError(NO_JOIN_CALL) from None
-    if (await call.initial_metadata()).get(JOIN_KEY) is None:
-        raise RefusedError(NO_JOIN_CALL)
+        raise RefusedError(JOIN_UNSUPPORTED_TEXT) from None
+    if (await call.initial_metadata()).get(JOIN_SUPPORT_HEADER) is None:
+        raise RefusedError(JOIN_UNSUPPORTED_TEXT)
     hello = pb.Hello(
         cluster=identity.cluster_name,
-        protocol=PROTOCOL,
+        protocol=PROTOCOL_VERSION,
         lane=JOIN,
         version=identity.version,
         cluster_id=cluster,
@@ -95,8 +102,8 @@ async def call_join(
     )
 
 
-async def reply_to_join(identity: PeerIdentity, hello: pb.Hello, admit: Admit) -> pb.HelloReply:
-    node = ANYBODY
+async def reply_to_join(identity: LocalIdentity, hello: pb.Hello, admit: Admit) -> pb.HelloReply:
+    node = ANY_NODE_ID
     try:
         _check_joiner(identity, hello)
         if hello.HasField("profile"):
@@ -105,7 +112,7 @@ async def reply_to_join(identity: PeerIdentity, hello: pb.Hello, admit: Admit) -
     except ChangeRefused as refusal:
         return pb.HelloReply(rejection=str(refusal))
     own, roster = identity.discovery_reply(node), identity.roster()
-    reply = describe_self(identity, own)
+    reply = base_hello_reply(identity, own)
     reply.admitted, reply.remembered_mark, reply.remembered_boot = node, own.mark, own.boot
     if own.record is not None and roster is not None:
         reply.roster = roster.encode()
@@ -114,16 +121,16 @@ async def reply_to_join(identity: PeerIdentity, hello: pb.Hello, admit: Admit) -
     return reply
 
 
-def _check_joiner(identity: PeerIdentity, hello: pb.Hello) -> None:
+def _check_joiner(identity: LocalIdentity, hello: pb.Hello) -> None:
     if hello.cluster != identity.cluster_name:
         raise ChangeRefused(
             f"it has the cluster_name {hello.cluster!r}, the cluster has {identity.cluster_name!r}: "
             "correct cluster_name or seeds"
         )
-    if hello.protocol != PROTOCOL:
-        raise ChangeRefused(f"it speaks protocol {hello.protocol}, the cluster speaks {PROTOCOL}")
+    if hello.protocol != PROTOCOL_VERSION:
+        raise ChangeRefused(f"it speaks protocol {hello.protocol}, the cluster speaks {PROTOCOL_VERSION}")
     if reason := incompatibility(hello.version, identity.reached()):
         raise ChangeRefused(reason)
-    record = identity.discovery_reply(ANYBODY).record
+    record = identity.discovery_reply(ANY_NODE_ID).record
     if hello.HasField("profile") and (record is None or record.cluster != hello.cluster_id):
         raise ChangeRefused("it asks for another cluster of the same name")

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 
 from cluster.replication.envelope import Envelope
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.join import Admit, admit_nobody
 from cluster.transport.peer_connection import ConnectionEvents, PeerConnection
 from cluster.transport.pieces import Admission
@@ -19,7 +19,7 @@ class Network:
 
     def __init__(
         self,
-        identity: PeerIdentity,
+        identity: LocalIdentity,
         listen: Endpoint,
         peers: Mapping[int, Endpoint],
         receive: Receive,
@@ -29,7 +29,7 @@ class Network:
         admit: Admit = admit_nobody,
         admission: Admission | None = None,
     ) -> None:
-        self._listen = listen
+        self._listen_endpoint = listen
         self._events = events
         self._identity = identity
         self._is_started = False
@@ -39,7 +39,7 @@ class Network:
             identity,
             self.connections,
             receive,
-            self._dial,
+            self._on_peer_activity,
             on_query=on_query,
             admit=admit,
             admission=admission,
@@ -55,7 +55,7 @@ class Network:
         """Serve, then connect. A node without a secret does neither. Raises TransportError."""
         if not self._identity.secret:
             return
-        await self._server.start(*self._listen)
+        await self._server.start(*self._listen_endpoint)
         self._is_started = True
         for connection in self.connections.values():
             connection.start()
@@ -119,18 +119,18 @@ class Network:
         """
         self._events.down(node, refused and not self._server.has_stream_from(node))
 
-    def _dial(self, node: int, caller: str) -> None:
+    def _on_peer_activity(self, node: int, caller: str) -> None:
         """Try to reach a peer at once, because it has just called from this IP address, or may just have died.
 
         A rejected call counts only if its address is new, or two nodes that reject each other would never back off.
         """
         connection = self.connections.get(node)
         if connection is not None and (
-            not caller or connection.dialer.called_from(caller) or self._server.has_stream_from(node)
+            not caller or connection.dialer.note_caller_address(caller) or self._server.has_stream_from(node)
         ):
             connection.retry_now()
 
     def _on_hint(self, node: int, address: str) -> None:
         connection = self.connections.get(node)
-        if connection is not None and connection.dialer.seen_at(address):
+        if connection is not None and connection.dialer.note_address_hint(address):
             connection.retry_now()

@@ -21,8 +21,8 @@ from cluster.transport.bulk_lane import BulkLane
 from cluster.transport.channels import open_bulk_channel, open_channel, target_of
 from cluster.transport.codec import to_bytes
 from cluster.transport.dialer import CONNECTION_ERRORS, Dialer, UnreachableError
-from cluster.transport.handshake import Call, Channel, OnHint, RefusedError, handshake
-from cluster.transport.hello import BULK, CONTROL, PeerIdentity
+from cluster.transport.handshake import Call, Channel, OnAddressHint, RefusedError, handshake
+from cluster.transport.hello import BULK, CONTROL, LocalIdentity
 from cluster.transport.probe import CONNECT_TIMEOUT_MS, ProbeResult
 from cluster.transport.query import query
 from cluster.transport.send_queue import SendQueue, bulk_bytes, split_by_lane
@@ -34,7 +34,7 @@ BACKOFF_MS_MIN = 50
 BACKOFF_MS_MAX = 1_000
 BUSY_HELLO_MS_MAX = 60_000
 """The hellos take dozens of passes of both event loops, and a starved node makes only a few in a second."""
-DYING_MS = 30
+REPROBE_DELAY_MS = 30
 """The kernel closes the sockets of a dying process one by one: its port may still be open when a stream breaks."""
 
 
@@ -82,19 +82,19 @@ class PeerConnection:
 
     def __init__(
         self,
-        identity: PeerIdentity,
+        identity: LocalIdentity,
         node: int,
         host: str,
         port: int,
         events: ConnectionEvents,
         *,
-        on_hint: OnHint = lambda _node, _address: None,
+        on_hint: OnAddressHint = lambda _node, _address: None,
     ) -> None:
         self.node = node
         self.is_up = False
         self.refusal = ""  # text of the last `RefusedError`, as long as it holds
         self.dropped = 0  # envelopes dropped because a send queue was full
-        self.dialer = Dialer(node, host, port, self._report_end)
+        self.dialer = Dialer(node, host, port, self._report_peer_dead)
         self._identity = identity
         self._on_hint = on_hint
         self._events = events
@@ -131,7 +131,7 @@ class PeerConnection:
         if streams is None:
             return False
         bulk, size = streams.bulk, bulk_bytes(envelope)
-        if bulk.write_whole(envelope, size):
+        if bulk.try_write_unsplit(envelope, size):
             return True
         split = split_by_lane(envelope)
         is_sent = True
@@ -168,8 +168,8 @@ class PeerConnection:
                 if began_s - up_s > BACKOFF_MS_MAX / 1000:
                     # Only after one that lasted: the peer may end each connection at once, over what this node sends.
                     backoff.reset()
-                if await self._has_ended():
-                    self._report_end()
+                if await self._is_peer_process_dead():
+                    self._report_peer_dead()
             # The time of a try counts as backoff: one that met only silence has waited long enough.
             with contextlib.suppress(TimeoutError):
                 async with asyncio.timeout_at(began_s + backoff.grow() / 1000):
@@ -212,15 +212,15 @@ class PeerConnection:
         lane = BulkLane(bulk, takes_pieces=answer.version >= RELEASE_1_0)
         return _Streams(channels, control, SendQueue(), lane, answer)
 
-    async def _has_ended(self) -> bool:
+    async def _is_peer_process_dead(self) -> bool:
         """Whether the process to which the connection was up has ended. It does not wait for a name server."""
-        probe = await self.dialer.probe_reached()
+        probe = await self.dialer.probe_last_address()
         if probe is ProbeResult.OPEN:
-            await asyncio.sleep(DYING_MS / 1000)
-            probe = await self.dialer.probe_reached()
+            await asyncio.sleep(REPROBE_DELAY_MS / 1000)
+            probe = await self.dialer.probe_last_address()
         return probe is ProbeResult.REFUSED
 
-    def _report_end(self) -> None:
+    def _report_peer_dead(self) -> None:
         if not self._closing and not self.is_up:
             self._events.down(self.node, True)
 

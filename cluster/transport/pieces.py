@@ -20,11 +20,11 @@ from cluster.transport.frames import join, split
 from cluster.wire import peer_pb2 as pb
 
 PIECE_BYTES = 1 << 20
-WHOLE_BYTES_MAX = 2 * PIECE_BYTES
+UNSPLIT_BYTES_MAX = 2 * PIECE_BYTES
 """A payload up to this size stays in the frame of its envelope."""
 PAYLOAD_BYTES_MAX = 1 << 30
 """More than any entry has."""
-WAIT_S_MAX = 5.0
+ADMISSION_WAIT_S_MAX = 5.0
 """The first in line waits no longer."""
 SILENT_S_MAX = 2.0
 """A payload of which nothing has come for so long holds up nobody."""
@@ -35,7 +35,7 @@ def to_frames(envelope: Envelope) -> Iterator[bytes]:
     frame, data = to_frame(envelope)
     del envelope
     for item in range(len(data)):
-        if len(data[item]) > WHOLE_BYTES_MAX:
+        if len(data[item]) > UNSPLIT_BYTES_MAX:
             head = pb.Frame(piece=pb.Piece(item=item, size=len(data[item])))
             for at in range(0, len(data[item]), PIECE_BYTES):
                 yield join(head, [memoryview(data[item])[at : at + PIECE_BYTES]])
@@ -61,34 +61,36 @@ class Admission:
         watch_disk: Callable[[Callable[[], None]], None] = lambda _: None,
     ) -> None:
         self._watch_disk = watch_disk
-        self._changed = asyncio.Event()
+        self._room_changed = asyncio.Event()
         self._room_bytes = room_bytes
-        self._line = asyncio.Lock()
+        self._fifo_lock = asyncio.Lock()
         self.admitted: dict[Reassembly, None] = {}
 
     async def admit(self, assembly: "Reassembly") -> None:
-        async with self._line:
+        async with self._fifo_lock:
             with suppress(TimeoutError):
-                async with asyncio.timeout(WAIT_S_MAX):
+                async with asyncio.timeout(ADMISSION_WAIT_S_MAX):
                     await self._await_room()
             self.admitted[assembly] = None
 
     def release(self, assembly: "Reassembly") -> None:
         self.admitted.pop(assembly, None)
-        self._changed.set()
+        self._room_changed.set()
 
     async def _await_room(self) -> None:
         """There may be more when the disk has written, and when another payload has ended or fallen silent."""
         while True:
             since_s = time.monotonic() - SILENT_S_MAX
-            moving = [each for each in self.admitted if each.moved_s > since_s]
+            moving = [each for each in self.admitted if each.last_piece_s > since_s]
             if sum([each.size_bytes for each in moving]) < self._room_bytes():
                 return
-            self._changed.clear()
-            self._watch_disk(self._changed.set)
+            self._room_changed.clear()
+            self._watch_disk(self._room_changed.set)
             with suppress(TimeoutError):
-                async with asyncio.timeout(min([each.moved_s - since_s for each in moving], default=None)):
-                    await self._changed.wait()
+                async with asyncio.timeout(
+                    min([each.last_piece_s - since_s for each in moving], default=None)
+                ):
+                    await self._room_changed.wait()
 
 
 class Reassembly:
@@ -98,7 +100,7 @@ class Reassembly:
         self._admission = admission
         self._payloads: dict[int, tuple[BytesIO, int]] = {}  # with their sizes, by their items
         self.size_bytes = 0
-        self.moved_s = 0.0
+        self.last_piece_s = 0.0
 
     async def add(self, raw: bytes) -> None:
         frame, data = split(raw)
@@ -112,7 +114,7 @@ class Reassembly:
             self._payloads[piece.item] = BytesIO(bytes(piece.size)), piece.size
             self.size_bytes += piece.size
         payload, size_bytes = self._payloads[piece.item]
-        self.moved_s = time.monotonic()
+        self.last_piece_s = time.monotonic()
         if payload.tell() + len(content) > size_bytes:
             raise ValueError("a payload with more pieces than it names")
         payload.write(content)

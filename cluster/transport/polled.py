@@ -23,15 +23,15 @@ from google.protobuf.message import DecodeError
 
 TESTED_RELEASES = ("1.85.5", "1.86.1")
 """Of grpcio: those with which tests/cluster/transport/ has passed through this module. Any other uses `grpc.aio`."""
-IS_USED = grpc.__version__ in TESTED_RELEASES
+IS_GRPCIO_SUPPORTED = grpc.__version__ in TESTED_RELEASES
 
-_cygrpc: Any = importlib.import_module("grpc._cython.cygrpc") if IS_USED else None
+_cygrpc: Any = importlib.import_module("grpc._cython.cygrpc") if IS_GRPCIO_SUPPORTED else None
 
 POLL_S_MIN, POLL_S_MAX = 0.001, 0.05
 """Between two polls lies a quarter of the time waited so far, within these bounds."""
 
-_CODES = {code.value[0]: code for code in grpc.StatusCode}
-_HEADERS_SENT, _HEADERS, _WRITE, _READ, _STATUS, _MARKER = range(6)
+_STATUS_CODES = {code.value[0]: code for code in grpc.StatusCode}
+_HEADERS_SENT_TAG, _HEADERS_TAG, _WRITE_TAG, _READ_TAG, _STATUS_TAG, _POLL_END_TAG = range(6)
 """Tags of operations. At most one of each kind is in flight."""
 
 Reply = TypeVar("Reply")
@@ -49,9 +49,9 @@ class PolledCall(Generic[Reply]):
     def __init__(self, channel: Any, method: str, parse: Callable[[bytes], Reply], metadata: Headers) -> None:
         self._parse = parse
         batches = (
-            ((_cygrpc.SendInitialMetadataOperation(tuple(metadata), 0),), _HEADERS_SENT),
-            ((_cygrpc.ReceiveInitialMetadataOperation(0),), _HEADERS),
-            ((_cygrpc.ReceiveStatusOnClientOperation(0),), _STATUS),
+            ((_cygrpc.SendInitialMetadataOperation(tuple(metadata), 0),), _HEADERS_SENT_TAG),
+            ((_cygrpc.ReceiveInitialMetadataOperation(0),), _HEADERS_TAG),
+            ((_cygrpc.ReceiveStatusOnClientOperation(0),), _STATUS_TAG),
         )
         self._call = channel.segregated_call(0, method.encode(), None, None, None, None, batches)
         self._in_flight = {tag for _, tag in batches}
@@ -71,31 +71,31 @@ class PolledCall(Generic[Reply]):
 
         The completion is collected when the caller's turn is over, so that its disk and its clients do not wait.
         """
-        if _STATUS in self._results:
+        if _STATUS_TAG in self._results:
             raise self._end_error()
-        self._call.operate((_cygrpc.SendMessageOperation(message, 0),), _WRITE)
-        self._in_flight.add(_WRITE)
+        self._call.operate((_cygrpc.SendMessageOperation(message, 0),), _WRITE_TAG)
+        self._in_flight.add(_WRITE_TAG)
         self.is_writing = True
         self._loop.call_soon(self._poll)
 
     async def writable(self) -> None:
-        await self._result(_WRITE)
+        await self._await_result(_WRITE_TAG)
 
     async def wait_for_connection(self) -> None:
-        await self._result(_HEADERS_SENT)
+        await self._await_result(_HEADERS_SENT_TAG)
 
     async def write(self, message: bytes) -> None:
-        self._begin(_cygrpc.SendMessageOperation(message, 0), _WRITE)
+        self._begin(_cygrpc.SendMessageOperation(message, 0), _WRITE_TAG)
         await self.writable()
 
     async def done_writing(self) -> None:
-        self._begin(_cygrpc.SendCloseFromClientOperation(0), _WRITE)
+        self._begin(_cygrpc.SendCloseFromClientOperation(0), _WRITE_TAG)
         await self.writable()
 
     async def read(self) -> Reply | None:
         """None: the stream has ended."""
-        self._begin(_cygrpc.ReceiveMessageOperation(0), _READ)
-        operation = await self._result(_READ)
+        self._begin(_cygrpc.ReceiveMessageOperation(0), _READ_TAG)
+        operation = await self._await_result(_READ_TAG)
         message = operation.message() if operation is not None else None
         try:
             return self._parse(message) if message is not None else None
@@ -103,16 +103,16 @@ class PolledCall(Generic[Reply]):
             raise ConnectionResetError("a reply that cannot be parsed") from error
 
     async def initial_metadata(self) -> grpc.aio.Metadata:
-        return grpc.aio.Metadata(*(await self._result(_HEADERS)).initial_metadata() or ())
+        return grpc.aio.Metadata(*(await self._await_result(_HEADERS_TAG)).initial_metadata() or ())
 
     async def trailing_metadata(self) -> grpc.aio.Metadata:
-        return grpc.aio.Metadata(*(await self._result(_STATUS)).trailing_metadata() or ())
+        return grpc.aio.Metadata(*(await self._await_result(_STATUS_TAG)).trailing_metadata() or ())
 
     async def code(self) -> grpc.StatusCode:
-        return _CODES.get((await self._result(_STATUS)).code(), grpc.StatusCode.UNKNOWN)
+        return _STATUS_CODES.get((await self._await_result(_STATUS_TAG)).code(), grpc.StatusCode.UNKNOWN)
 
     async def details(self) -> str:
-        return str((await self._result(_STATUS)).details() or "")
+        return str((await self._await_result(_STATUS_TAG)).details() or "")
 
     def cancel(self) -> bool:
         """Returns whether all operations have ended. Only then has gRPC freed the call."""
@@ -124,25 +124,25 @@ class PolledCall(Generic[Reply]):
         self._results.pop(tag, None)
         if self._call.operate((operation,), tag):  # False: the call is over
             self._in_flight.add(tag)
-        self.is_writing = _WRITE in self._in_flight
+        self.is_writing = _WRITE_TAG in self._in_flight
 
     def _poll(self) -> None:
         """Take all completions. `next_event` has no timeout, but an empty batch completes at once, and behind them."""
-        if self._call.operate((), _MARKER):
-            while (event := self._call.next_event()).tag != _MARKER:
+        if self._call.operate((), _POLL_END_TAG):
+            while (event := self._call.next_event()).tag != _POLL_END_TAG:
                 self._in_flight.remove(event.tag)
-                if event.tag == _WRITE:  # its operation holds the message, and is not kept
+                if event.tag == _WRITE_TAG:  # its operation holds the message, and is not kept
                     self.is_writing = False
                 else:
                     self._results[event.tag] = event.batch_operations[0]
-            if _STATUS in self._results and self.on_end is not None:
+            if _STATUS_TAG in self._results and self.on_end is not None:
                 on_end, self.on_end = self.on_end, None
                 on_end(self._end_error())
 
     def _end_error(self) -> ConnectionError:
-        return ConnectionResetError(f"the stream has ended: {self._results[_STATUS].details()}")
+        return ConnectionResetError(f"the stream has ended: {self._results[_STATUS_TAG].details()}")
 
-    async def _result(self, tag: int) -> Any:
+    async def _await_result(self, tag: int) -> Any:
         waited_s = 0.0
         self._poll()
         while tag in self._in_flight:

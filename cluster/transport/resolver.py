@@ -13,7 +13,7 @@ from collections.abc import Callable
 
 ADDRESSES_MAX = 8
 """Addresses of one name that are tried. Each takes a file descriptor while it is."""
-_ABSENT = (socket.EAI_NONAME, socket.EAI_NODATA)
+_NO_SUCH_NAME_ERRNOS = (socket.EAI_NONAME, socket.EAI_NODATA)
 
 
 def is_ip_address(host: str) -> bool:
@@ -47,15 +47,15 @@ class Resolver:
         self._addresses_max = addresses_max
         self._host = host
         self._on_answer = on_answer
-        self._is_name = not is_ip_address(host)
-        self.addresses = [] if self._is_name else [host]
+        self._is_dns_name = not is_ip_address(host)
+        self.addresses = [] if self._is_dns_name else [host]
         self.error = ""
         self.is_absent = False
         self.is_busy = False
 
     def refresh(self) -> None:
         """Begin a look-up, unless one is running: a container or a pod may come back with another address."""
-        if self._is_name and not self.is_busy:
+        if self._is_dns_name and not self.is_busy:
             loop = asyncio.get_running_loop()
             threading.Thread(
                 target=self._resolve_in_thread, args=(loop,), name="resolver", daemon=True
@@ -73,5 +73,5 @@ class Resolver:
     def _set_result(self, addresses: list[str], error: Exception | None) -> None:
         self.addresses = addresses[: self._addresses_max]
         self.error, self.is_busy = str(error or ""), False
-        self.is_absent = isinstance(error, socket.gaierror) and error.errno in _ABSENT
+        self.is_absent = isinstance(error, socket.gaierror) and error.errno in _NO_SUCH_NAME_ERRNOS
         self._on_answer()

@@ -9,7 +9,7 @@ from cluster.roster import Profile
 from cluster.transport.channels import open_channel, target_of
 from cluster.transport.dialer import CONNECTION_ERRORS
 from cluster.transport.handshake import RefusedError
-from cluster.transport.hello import JOIN, PeerIdentity
+from cluster.transport.hello import JOIN, LocalIdentity
 from cluster.transport.join import JoinReply, call_join
 from cluster.transport.probe import CONNECT_TIMEOUT_MS
 from cluster.transport.resolver import Resolver
@@ -20,8 +20,8 @@ LOOKUP_TIMEOUT_S = 1.0
 ADMISSION_TIMEOUT_S = 10.0
 SEED_ADDRESSES_MAX = 128
 """Of one name: twice as many as a cluster can have nodes."""
-NO_ANSWER = "does not answer"
-NO_ADDRESS = "has no address in DNS"
+NO_ANSWER_TEXT = "does not answer"
+NO_ADDRESS_TEXT = "has no address in DNS"
 
 
 class Seed(NamedTuple):
@@ -41,10 +41,10 @@ Answers = dict[Seed, JoinReply | str]
 
 
 class Seeds:
-    def __init__(self, identity: PeerIdentity) -> None:
+    def __init__(self, identity: LocalIdentity) -> None:
         self._identity = identity
         self._resolvers: dict[str, Resolver] = {}
-        self._resolved = asyncio.Event()
+        self._lookup_done = asyncio.Event()
 
     async def inquire(self, endpoints: Iterable[Endpoint], question: bytes = b"") -> Answers:
         """Ask all addresses concurrently what they know."""
@@ -59,7 +59,7 @@ class Seeds:
         return dict(zip(seeds, answers, strict=True))
 
     async def ask(self, seed: Seed, question: bytes, timeout_s: float) -> JoinReply | str:
-        """Inquire at one seed. See `PeerIdentity.answer` for the question, which may be empty."""
+        """Inquire at one seed. See `LocalIdentity.answer` for the question, which may be empty."""
         return await self._call(seed, timeout_s, question=question)
 
     async def request_admission(self, seed: Seed, profile: Profile, cluster: str) -> JoinReply | str:
@@ -68,7 +68,7 @@ class Seeds:
 
     async def _resolve(self, hosts: list[str]) -> None:
         self._resolvers = {
-            host: self._resolvers.get(host) or Resolver(host, self._resolved.set, SEED_ADDRESSES_MAX)
+            host: self._resolvers.get(host) or Resolver(host, self._lookup_done.set, SEED_ADDRESSES_MAX)
             for host in hosts
         }
         for resolver in self._resolvers.values():
@@ -76,8 +76,8 @@ class Seeds:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(LOOKUP_TIMEOUT_S):
                 while any(resolver.is_busy for resolver in self._resolvers.values()):
-                    self._resolved.clear()
-                    await self._resolved.wait()
+                    self._lookup_done.clear()
+                    await self._lookup_done.wait()
 
     async def _call(
         self,
@@ -90,7 +90,7 @@ class Seeds:
         if not seed.ip:
             resolver = self._resolvers[seed.host]
             failure = resolver.error or "no name server has answered yet"
-            return NO_ADDRESS if resolver.is_absent else f"cannot be looked up in DNS ({failure})"
+            return NO_ADDRESS_TEXT if resolver.is_absent else f"cannot be looked up in DNS ({failure})"
         channel = open_channel(self._identity, seed.ip, seed.port, JOIN, name=seed.host)
         try:
             async with channel, asyncio.timeout(timeout_s):
@@ -98,4 +98,4 @@ class Seeds:
         except RefusedError as error:
             return str(error)
         except CONNECTION_ERRORS:
-            return NO_ANSWER
+            return NO_ANSWER_TEXT

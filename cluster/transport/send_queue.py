@@ -29,10 +29,10 @@ MERGE_BYTES_MAX = 1 << 20
 """Waiting envelopes are joined up to this size: a gRPC message costs about 0.1 ms, whatever its size."""
 PIGGYBACK_BYTES_MAX = 256 << 10
 """If the bulk lane is idle, control messages ride on a bulk part up to this size: one gRPC message, not two."""
-ITEM_BYTES = 64
+ITEM_OVERHEAD_BYTES = 64
 """How much each item of an envelope counts, in addition to its payload."""
 
-BULKY = frozenset({RelayFrame, BackupReply, SnapshotPart, RepairReply, *notes.NUMBERS})
+BULK_MESSAGE_TYPES = frozenset({RelayFrame, BackupReply, SnapshotPart, RepairReply, *notes.ENCODERS})
 
 
 class LaneSplit(NamedTuple):
@@ -49,13 +49,13 @@ def bulk_bytes(envelope: Envelope) -> int:
     size = 0
     for _, message in envelope.messages:
         if type(message) is AppendEntries:
-            size += ITEM_BYTES
+            size += ITEM_OVERHEAD_BYTES
             for entry in message.entries:
-                size += len(entry.data) + ITEM_BYTES
+                size += len(entry.data) + ITEM_OVERHEAD_BYTES
     for batch in envelope.batches:
-        size += len(batch.data) + ITEM_BYTES
+        size += len(batch.data) + ITEM_OVERHEAD_BYTES
     for each in envelope.peer_messages:
-        if each.__class__ in BULKY:
+        if each.__class__ in BULK_MESSAGE_TYPES:
             size += _size_bytes(each)
     return size
 
@@ -71,14 +71,16 @@ def split_by_lane(envelope: Envelope) -> LaneSplit:
     if not size:
         return LaneSplit(envelope, _control_bytes(envelope), None, 0)
     bulky = [item for item in envelope.messages if isinstance(item[1], AppendEntries)]
-    large = [each for each in envelope.peer_messages if each.__class__ in BULKY]
+    large = [each for each in envelope.peer_messages if each.__class__ in BULK_MESSAGE_TYPES]
     bulk = Envelope(envelope.sender, envelope.boot, envelope.to_boot)
     bulk.mark, bulk.clock_ms = envelope.mark, envelope.clock_ms
     bulk.messages.extend(bulky)
     bulk.batches, envelope.batches = envelope.batches, []
     if large:
         bulk.peer_messages.extend(large)
-        envelope.peer_messages = [each for each in envelope.peer_messages if each.__class__ not in BULKY]
+        envelope.peer_messages = [
+            each for each in envelope.peer_messages if each.__class__ not in BULK_MESSAGE_TYPES
+        ]
     if bulky:
         envelope.messages = [item for item in envelope.messages if not isinstance(item[1], AppendEntries)]
     rest = _control_bytes(envelope)
@@ -97,19 +99,21 @@ def merge(target: Envelope, more: Envelope) -> None:
 
 def _size_bytes(message: PeerMessage) -> int:
     if isinstance(message, (RelayFrame, RecordsReply, BackupReply)):
-        return ITEM_BYTES + len(message.payload)
+        return ITEM_OVERHEAD_BYTES + len(message.payload)
     if not isinstance(
         message, (SnapshotPart, RepairReply)
     ):  # a note, which ends with its rows if it has some
-        return ITEM_BYTES * (1 + length_hint(message[-1]))
-    size = ITEM_BYTES + sum([len(entry.data) + ITEM_BYTES for entry in message.entries])
+        return ITEM_OVERHEAD_BYTES * (1 + length_hint(message[-1]))
+    size = ITEM_OVERHEAD_BYTES + sum([len(entry.data) + ITEM_OVERHEAD_BYTES for entry in message.entries])
     if isinstance(message, SnapshotPart):
-        size += sum([len(key) + len(value) + ITEM_BYTES for key, value in message.rows])
+        size += sum([len(key) + len(value) + ITEM_OVERHEAD_BYTES for key, value in message.rows])
     return size
 
 
 def _control_bytes(envelope: Envelope) -> int:
-    return ITEM_BYTES * (len(envelope.messages) + len(envelope.expects) + len(envelope.peer_messages))
+    return ITEM_OVERHEAD_BYTES * (
+        len(envelope.messages) + len(envelope.expects) + len(envelope.peer_messages)
+    )
 
 
 class SendQueue:

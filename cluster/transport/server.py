@@ -8,7 +8,7 @@ from collections.abc import Callable, Container
 import grpc
 
 from cluster.transport.channels import open_port
-from cluster.transport.hello import EXCHANGE, QUERY_METHOD, SERVER_OPTIONS, SERVICE, PeerIdentity
+from cluster.transport.hello import QUERY_METHOD, SERVER_OPTIONS, SERVICE, STREAM_METHOD, LocalIdentity
 from cluster.transport.join import Admit, admit_nobody
 from cluster.transport.pieces import Admission
 from cluster.transport.query import QueryHandler, ignore_query
@@ -42,7 +42,7 @@ class PeerServer:
 
     def __init__(
         self,
-        identity: PeerIdentity,
+        identity: LocalIdentity,
         peers: Container[int],
         receive: Receive,
         on_peer_activity: Callable[[int, str], None],
@@ -77,7 +77,9 @@ class PeerServer:
                 response_serializer=pb.QueryResponse.SerializeToString,
             )
         )
-        handler = grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: exchange, QUERY_METHOD: query})
+        handler = grpc.method_handlers_generic_handler(
+            SERVICE, {STREAM_METHOD: exchange, QUERY_METHOD: query}
+        )
         self._server.add_generic_rpc_handlers((handler,))
 
     async def start(self, host: str, port: int) -> None:

@@ -27,15 +27,15 @@ from cluster.transport.authentication import (
 from cluster.transport.codec import from_bytes
 from cluster.transport.frames import PIECE_TAG, split
 from cluster.transport.hello import (
-    ANYBODY,
+    ANY_NODE_ID,
     DISCOVERY,
     JOIN,
-    PeerIdentity,
+    LocalIdentity,
     adopt_roster_in,
     is_of_own_cluster,
     reply_to_hello,
 )
-from cluster.transport.join import JOIN_KEY, Admit, reply_to_join
+from cluster.transport.join import JOIN_SUPPORT_HEADER, Admit, reply_to_join
 from cluster.transport.pieces import Admission, Reassembly
 from cluster.transport.query import QueryHandler
 from cluster.wire import peer_pb2 as pb
@@ -65,7 +65,7 @@ class PeerServicer:
 
     def __init__(
         self,
-        identity: PeerIdentity,
+        identity: LocalIdentity,
         peers: Container[int],
         receive: Receive,
         on_peer_activity: Callable[[int, str], None],
@@ -74,8 +74,8 @@ class PeerServicer:
         admit: Admit,
         admission: Admission,
     ) -> None:
-        self._admission = admission
-        self._admit = admit
+        self._payload_admission = admission
+        self._admit_joiner = admit
         self._identity = identity
         self._peers = peers
         self._receive = receive
@@ -84,10 +84,10 @@ class PeerServicer:
         self._authenticator = PeerAuthenticator(identity.secret, identity.node, identity.former_secret)
         self._peer_log = RateLimitedLog(_logger, "peers", WARNING_PERIOD_S)
         self._unauthenticated_log = RateLimitedLog(_logger, "unauthenticated peers", WARNING_PERIOD_S)
-        self._streams: dict[int, int] = {}  # node -> number of open streams
+        self._stream_counts: dict[int, int] = {}  # node -> number of open streams
         self._boots: dict[int, int] = {}  # node -> boot epoch of its process that was accepted last
-        self._authenticated: dict[str, int] = {}  # connections with a stream of a peer -> the peer
-        self._callers: dict[int, str] = {}  # peer -> IP address from which it has called last
+        self._peer_by_connection: dict[str, int] = {}  # connections with a stream of a peer -> the peer
+        self._caller_addresses: dict[int, str] = {}  # peer -> IP address from which it has called last
 
     def close(self) -> None:
         """Call this after the server has stopped, so that interrupted handshakes are not logged as failures."""
@@ -138,7 +138,7 @@ class PeerServicer:
         return hello
 
     async def _serve_join(self, hello: pb.Hello, context: Context) -> None:
-        reply = await reply_to_join(self._identity, hello, self._admit)
+        reply = await reply_to_join(self._identity, hello, self._admit_joiner)
         await context.write(reply)
         if reply.rejection:
             name = f"node {hello.profile.name!r}" if hello.HasField("profile") else "a node"
@@ -162,16 +162,16 @@ class PeerServicer:
             return
         self._identity.on_address(hello.node, hello.address)
         self._boots[hello.node] = hello.boot
-        self._streams[hello.node] = self._streams.get(hello.node, 0) + 1
-        self._authenticated[context.peer()] = hello.node  # before the reply: the peer may query at once
+        self._stream_counts[hello.node] = self._stream_counts.get(hello.node, 0) + 1
+        self._peer_by_connection[context.peer()] = hello.node  # before the reply: the peer may query at once
         try:
             await context.write(reply)
             if hello.lane == pb.LANE_CONTROL:
                 self._on_peer_activity(hello.node, _ip_address(context.peer()))
             yield True
         finally:
-            self._authenticated.pop(context.peer(), None)
-            self._streams[hello.node] -= 1
+            self._peer_by_connection.pop(context.peer(), None)
+            self._stream_counts[hello.node] -= 1
             if not self.has_stream_from(hello.node):
                 self._on_peer_activity(hello.node, "")
 
@@ -186,7 +186,7 @@ class PeerServicer:
         self, _requests: object, context: "grpc.aio.ServicerContext[pb.QueryRequest, pb.QueryResponse]"
     ) -> None:
         """Serve one query. It is read only if its connection carries an authenticated stream."""
-        if self._authenticated.get(context.peer(), ANYBODY) not in self._peers:
+        if self._peer_by_connection.get(context.peer(), ANY_NODE_ID) not in self._peers:
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return
         request: object = await context.read()
@@ -196,12 +196,12 @@ class PeerServicer:
 
     def has_stream_from(self, node: int) -> bool:
         """Whether this peer has a stream open to this node. Then it lives, even if its address refuses connections."""
-        return self._streams.get(node, 0) > 0
+        return self._stream_counts.get(node, 0) > 0
 
     async def _receive_in_pieces(self, first: bytes, hello: pb.Hello, context: Context) -> bool:
         """Receive an envelope with large payloads. False: the stream is over."""
         raw: object = first
-        with closing(Reassembly(self._admission)) as assembly:
+        with closing(Reassembly(self._payload_admission)) as assembly:
             while isinstance(raw, bytes) and raw[:1] == PIECE_TAG:
                 await assembly.add(raw)
                 raw = await context.read()
@@ -220,41 +220,43 @@ class PeerServicer:
         if not isinstance(claim, bytes) or not isinstance(proof, bytes):
             challenge = self._authenticator.challenge(connection)
             asyncio.get_running_loop().call_later(
-                CHALLENGE_TIMEOUT_S, self._check_answered, connection, challenge
+                CHALLENGE_TIMEOUT_S, self._on_challenge_timeout, connection, challenge
             )
             context.set_trailing_metadata(((CHALLENGE_KEY, challenge),))
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return None
         admission = self._authenticator.admit(connection, claim, proof)
         if admission is None:
-            self._reject(connection, "it has another cluster_secret, or none")
+            self._log_unauthenticated(connection, "it has another cluster_secret, or none")
             context.set_code(grpc.StatusCode.UNAUTHENTICATED)
             return None
         proved = ((ANSWER_KEY, admission.answer), (PROOF_KEY, admission.proof))
         node, target, lane = admission.claim[:3]
-        if (node, target, lane) == (ANYBODY, ANYBODY, JOIN):
-            await context.send_initial_metadata((*proved, (JOIN_KEY, b"1")))
+        if (node, target, lane) == (ANY_NODE_ID, ANY_NODE_ID, JOIN):
+            await context.send_initial_metadata((*proved, (JOIN_SUPPORT_HEADER, b"1")))
             return admission.claim
         if target != self._identity.node:
             await context.send_initial_metadata(proved)
             context.set_trailing_metadata(proved)
             # Perhaps an attacker relays the call of a peer to this node. It must get no more.
-            if self._identity.node != ANYBODY:
+            if self._identity.node != ANY_NODE_ID:
                 self._warn(f"ended a call of node {node} at {connection}", f"it looks for node {target}")
             return None
         if node in self._peers:
-            self._callers[node] = _ip_address(connection)
-        self._callers = {peer: address for peer, address in self._callers.items() if peer in self._peers}
-        others = {peer: address for peer, address in self._callers.items() if peer != node}
+            self._caller_addresses[node] = _ip_address(connection)
+        self._caller_addresses = {
+            peer: address for peer, address in self._caller_addresses.items() if peer in self._peers
+        }
+        others = {peer: address for peer, address in self._caller_addresses.items() if peer != node}
         hints = ((HINTS_KEY, encode_hints(others)),) if others else ()
         await context.send_initial_metadata((*proved, *hints))
         return admission.claim
 
-    def _check_answered(self, connection: str, challenge: bytes) -> None:
+    def _on_challenge_timeout(self, connection: str, challenge: bytes) -> None:
         if self._authenticator.is_unanswered(connection, challenge):
-            self._reject(connection, "it did not answer the challenge")
+            self._log_unauthenticated(connection, "it did not answer the challenge")
 
-    def _reject(self, connection: str, reason: str) -> None:
+    def _log_unauthenticated(self, connection: str, reason: str) -> None:
         host = connection.rpartition(":")[0]  # without the port, which differs from call to call
         self._unauthenticated_log.warn(
             f"rejected an unauthenticated peer at {connection}: {reason}", key=host

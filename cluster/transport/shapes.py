@@ -52,22 +52,22 @@ class Shape(NamedTuple):
     from_tuple: Callable[..., Any] | None = None
 
 
-_SINGLE = {
+_SINGULAR_KINDS = {
     FieldDescriptor.TYPE_UINT64: Kind.UINT64,
     FieldDescriptor.TYPE_UINT32: Kind.UINT32,
     FieldDescriptor.TYPE_BOOL: Kind.BOOL,
     FieldDescriptor.TYPE_BYTES: Kind.BYTES,
     FieldDescriptor.TYPE_MESSAGE: Kind.MESSAGE,
 }
-_REPEATED = {
+_REPEATED_KINDS = {
     FieldDescriptor.TYPE_UINT64: Kind.PACKED_UINT64,
     FieldDescriptor.TYPE_UINT32: Kind.PACKED_UINT32,
     FieldDescriptor.TYPE_MESSAGE: Kind.MESSAGES,
 }
-_PAYLOADS = ("data", "payload")
+_PAYLOAD_FIELD_NAMES = ("data", "payload")
 
 
-class Shapes:
+class ShapeBuilder:
     """Finds shapes.
 
     Args:
@@ -76,7 +76,7 @@ class Shapes:
     """
 
     def __init__(self, inner: Mapping[str, type], converters: Mapping[str, Callable[[int], Any]]) -> None:
-        self._inner = inner
+        self._nested_classes = inner
         self._converters = converters
 
     def of(self, cls: type, place: Any, names: Sequence[str] | None = None) -> Shape | None:
@@ -91,14 +91,14 @@ class Shapes:
         return Shape(cls, place.number, tuple(fields))
 
     def _field(self, message: Any, name: str) -> Field | None:
-        if name in _PAYLOADS:
+        if name in _PAYLOAD_FIELD_NAMES:
             return Field(name, 0, Kind.PAYLOAD)
         described = message.fields_by_name[name]
         # The releases of protobuf have no common attribute that tells this.
         is_repeated = hasattr(getattr(GetMessageClass(message)(), name), "extend")
-        kind = (_REPEATED if is_repeated else _SINGLE).get(described.type)
+        kind = (_REPEATED_KINDS if is_repeated else _SINGULAR_KINDS).get(described.type)
         if kind in (Kind.MESSAGE, Kind.MESSAGES):
-            inner = self.of(self._inner[name], described) if name in self._inner else None
+            inner = self.of(self._nested_classes[name], described) if name in self._nested_classes else None
             if inner is not None and is_dataclass(inner.cls):
                 to_tuple = attrgetter(*[each.name for each in inner.fields])
                 inner = inner._replace(to_tuple=to_tuple, from_tuple=inner.cls)

@@ -18,7 +18,7 @@ def start_in_the_future(cluster: Cluster, node: Node) -> None:
     """Releases up to 0.4.0 took both numbers from the wall clock."""
     node.stop()
     environment = Environment(store_of(node), cluster="test", node=node.name)
-    LmdbStore(environment).environment.begin_above(YEAR_2100_MS)
+    LmdbStore(environment).environment.raise_boot_epoch(YEAR_2100_MS)
     environment.close_and_drop_journal(YEAR_2100_MS << 20)
     node.start()
     cluster.wait_ready()

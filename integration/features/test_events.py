@@ -10,7 +10,7 @@ import pytest
 from pika import frame, spec
 
 from integration.harness import HOST, Cluster, Node
-from node.broker.events import ACTOR, EVENT_EXCHANGE
+from node.broker.events import ACTOR_HEADER, EVENT_EXCHANGE
 
 PROXY = "127.0.0.5"
 Events = Iterator[tuple[str, dict[str, Any]]]
@@ -47,7 +47,7 @@ def test_each_event_comes_once_also_when_the_leader_dies(tmp_path: Path) -> None
             seen.append(next(events))
             second.api("PUT", "vhosts/last")
             seen.append(next(events))
-        assert [(key, headers["name"], headers[ACTOR]) for key, headers in seen] == [
+        assert [(key, headers["name"], headers[ACTOR_HEADER]) for key, headers in seen] == [
             ("queue.created", "own", "guest"),
             ("queue.deleted", "own", "rmq-internal"),
             ("vhost.created", "last", "guest"),

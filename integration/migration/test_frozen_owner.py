@@ -10,8 +10,8 @@ from integration.links.proxy import Proxy
 from integration.links.under_faults import judge
 from integration.migration.manual import WAIT_S_MAX, add_vhost, channel_to, real_rabbitmq
 from integration.migration.test_live_rabbitmq import BODY_BYTES, take
-from node.cli.migrate.decisions import Name
-from node.cli.migrate.shovels import shovel_value
+from node.cli.migrate.decisions import QueueName
+from node.cli.migrate.shovels import shovel_definition
 from node.links.uri import parse_uri
 
 COUNT = 200
@@ -43,7 +43,9 @@ def test_no_message_is_overtaken(tmp_path: Path) -> None:
                     channel.queue_bind(queue, "amq.fanout")
         for queue, (_, keeps) in QUEUES.items():
             uri = parse_uri(f"amqp://guest:guest@{HOST}:{proxy.ports[0]}?heartbeat=5&keep_amqp10={keeps}")
-            value = shovel_value(Name("shop", queue), uri, is_back=False) | {"src-prefetch-count": 20}
+            value = shovel_definition(QueueName("shop", queue), uri, is_back=False) | {
+                "src-prefetch-count": 20
+            }
             other.api("PUT", f"parameters/shovel/shop/{queue}", {"value": value})
         with channel_to(old, "shop", confirms=False) as channel:
             assert wait_for(

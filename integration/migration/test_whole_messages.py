@@ -13,7 +13,7 @@ from integration.harness import Cluster, Node
 from integration.helpers.amqp10_client import Amqp10Client
 from integration.helpers.raw_stream import RawStream
 from integration.migration.manual import START, Command, add_vhost, channel_to, real_rabbitmq
-from node.links.rabbitmq.options import NEAR_LIMIT, NO_PREVIEW
+from node.links.rabbitmq.options import NEAR_LIMIT_WARNING, NO_PREVIEW_WARNING
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import (
     Header,
@@ -181,7 +181,7 @@ def test_messages_that_cannot_be_read_twice_arrive_and_are_reported(old: Node, n
         for price in (1, Decimal("1.5"), 2):
             channel.basic_publish(amqp.Message(b"", application_headers={"price": price}), "", "decimal")
     output = Command(START, old, new, *SOON).end()
-    assert "done: moved 307," in output and NEAR_LIMIT in output and NO_PREVIEW in output
+    assert "done: moved 307," in output and NEAR_LIMIT_WARNING in output and NO_PREVIEW_WARNING in output
     assert [each[3]["application_headers"]["price"] for each in peek(new, "decimal", 3)] == [1, 1.5, 2]
     assert_rich(new, "worn", 2)
     assert [int(each[3]["message_id"]) for each in peek(new, "uuid", 300)] == list(range(300))

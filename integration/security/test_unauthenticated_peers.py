@@ -24,7 +24,7 @@ from cluster.transport.authentication import (
     prove_call,
 )
 from cluster.transport.codec import to_bytes
-from cluster.transport.hello import BULK, CONTROL, DISCOVERY, PROTOCOL, PeerIdentity, hello_frame
+from cluster.transport.hello import BULK, CONTROL, DISCOVERY, PROTOCOL_VERSION, LocalIdentity, hello_frame
 from cluster.wire import peer_pb2 as pb
 from integration.harness import HOST, SECRET, Cluster, Node, wait_for
 from integration.nothing_lost import connected
@@ -33,7 +33,7 @@ from tests.cluster.transport.caller import PATH, Call, call_with, challenge, pro
 
 FORMATION = "test of n1,n2,n3, 16 shards, 3 replicas"
 HELLOS = [
-    hello_frame(PeerIdentity(cluster, 2, 1 << 40, lambda: 1 << 62, secret=b""), 1, lane).SerializeToString()
+    hello_frame(LocalIdentity(cluster, 2, 1 << 40, lambda: 1 << 62, secret=b""), 1, lane).SerializeToString()
     for cluster in ("", FORMATION)
     for lane in (CONTROL, BULK)
 ]
@@ -253,7 +253,7 @@ def test_peer_protocol_errors_crash_no_node(cluster: Cluster) -> None:
     ) -> tuple[Call, pb.HelloReply]:
         call = await proved_call(channel, node=2, target=1, lane=lane, secret=SECRET.encode())
         frame = pb.Frame(
-            hello={"cluster": FORMATION, "protocol": PROTOCOL, "node": 2, "target": 1, "lane": lane}
+            hello={"cluster": FORMATION, "protocol": PROTOCOL_VERSION, "node": 2, "target": 1, "lane": lane}
         )
         frame.hello.boot, frame.hello.mark = known.remembered_boot, known.remembered_mark + 1000
         frame.hello.cluster_id, frame.hello.version = known.cluster_id, NEWEST

@@ -15,7 +15,7 @@ import pytest
 from integration.backup.commands import channel_of, take_all
 from integration.harness import HOST
 from integration.standby.sites import Site, two_sites
-from node.cli.load_generator import CHANNEL, STAMP_BYTES, LoadClient, LoadTarget, Pair
+from node.cli.load_generator import CHANNEL, TIMESTAMP_BYTES, ClientPair, LoadClient, LoadTarget
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire.methods import BasicAck, BasicPublish, frame, method_frame
 
@@ -35,7 +35,7 @@ LOAD_S = (8.0, 16.0)
 """The kill comes at a random moment between these."""
 
 
-class LaggingPair(Pair):
+class LaggingPair(ClientPair):
     """Each body begins with its number, from 1. The consumer acks in order, and falls ever further behind."""
 
     def __init__(self) -> None:
@@ -56,7 +56,7 @@ class LaggingPair(Pair):
 
     def catch_up(self, elapsed_s: float) -> None:
         numbers = range(self._sent + 1, int(elapsed_s * PUBLISH_RATE) + 1)
-        bodies = [number.to_bytes(STAMP_BYTES, "big").ljust(SIZE_BYTES, b"\0") for number in numbers]
+        bodies = [number.to_bytes(TIMESTAMP_BYTES, "big").ljust(SIZE_BYTES, b"\0") for number in numbers]
         self._publisher.transport.write(b"".join([self._head + frame(3, CHANNEL, body) for body in bodies]))
         self._sent += len(bodies)
         if (due := min(self.consumed, int(elapsed_s * ACK_RATE))) > self.acked:
@@ -95,7 +95,7 @@ def test_all_that_was_confirmed_before_the_instant_is_there(tmp_path: Path, kill
         took_s = time.monotonic() - began_s
         west.wait_ready()
         with channel_of(west.nodes[0].url) as channel:
-            copied = [int.from_bytes(body[:STAMP_BYTES], "big") for body in take_all(channel, QUEUE)]
+            copied = [int.from_bytes(body[:TIMESTAMP_BYTES], "big") for body in take_all(channel, QUEUE)]
     due, confirmed = pair.confirmed_before(predecessor["instant_ms"]), pair.confirmed_before(killed_ms)
     missing = set(range(min(copied[0], pair.acked + 1), due + 1)).difference(copied)
     print(

@@ -9,7 +9,7 @@ from typing import Any
 
 from integration.harness import HOST, Cluster, Node
 from node.cli.commands.bench import run_load
-from node.cli.load_generator import LoadTarget, Pair
+from node.cli.load_generator import ClientPair, LoadTarget
 
 
 def _bench(node: Node, *arguments: str) -> "subprocess.Popen[str]":
@@ -42,7 +42,7 @@ def test_messages_that_outlast_the_time_are_measured(cluster: Cluster) -> None:
     node = cluster.nodes[0]
 
     async def run() -> dict[str, Any]:
-        pair = Pair("late", 100)
+        pair = ClientPair("late", 100)
         try:
             await pair.open(LoadTarget(HOST, node.amqp, "guest", "guest", "/"))
             return (await run_load("late", [pair], 100, 0))[0]

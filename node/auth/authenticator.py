@@ -29,11 +29,11 @@ logger = logging.getLogger(__name__)
 
 PASSWORDLESS_MECHANISMS: Final = ("EXTERNAL", "ANONYMOUS")
 """The mechanisms of SASL without a password. The user only has to exist."""
-BUSY: Final = TryLater("its login was not checked, because too many others wait or have failed")
+TOO_BUSY_ANSWER: Final = TryLater("its login was not checked, because too many others wait or have failed")
 ANSWERS_PER_TURN_MAX: Final = 100
 """Thousands may wait for one hash. Their sessions start over many turns of the loop, between other work."""
-TOKENS_MAX: Final = 256
-TOKENS_PER_ADDRESS_MAX: Final = 32
+TOKEN_CHECKS_MAX: Final = 256
+ADDRESS_TOKEN_CHECKS_MAX: Final = 32
 """Tokens that are checked at once. One at a time, each would take several turns of a busy loop."""
 
 Answer = Identity | str
@@ -50,24 +50,24 @@ class Authenticator:
         chain: BackendChain | None = None,
     ) -> None:
         self._chain = chain
-        self._walks: set[asyncio.Task[Answer]] = set()
+        self._chain_tasks: set[asyncio.Task[Answer]] = set()
         self._metadata = metadata
-        self._passwords = PasswordChecks(metadata)
-        self._tokens = tokens
+        self._password_checks = PasswordChecks(metadata)
+        self._token_verifier = tokens
         self._token_queue: FairQueue[Answer] = FairQueue(
-            running_max=TOKENS_MAX, running_per_address_max=TOKENS_PER_ADDRESS_MAX
+            running_max=TOKEN_CHECKS_MAX, running_per_address_max=ADDRESS_TOKEN_CHECKS_MAX
         )
         self._token_throttle = LoginThrottle()
         self._due_replies: deque[tuple[_Reply, Answer]] = deque()
 
     def close(self) -> None:
         """Cancel the checks that have not begun."""
-        for walk in self._walks:
+        for walk in self._chain_tasks:
             walk.cancel()
-        self._passwords.close()
+        self._password_checks.close()
         self._token_queue.close()
-        if self._tokens is not None:
-            self._tokens.close()
+        if self._token_verifier is not None:
+            self._token_verifier.close()
 
     async def identify(self, user: str, password: str, address: str) -> Answer:
         """The user's identity, or the reason for the rejection, for the log."""
@@ -91,7 +91,7 @@ class Authenticator:
         A check is skipped if its client is no longer connected when its turn comes.
         """
         conn, mechanism, user, password, address, vhost, client_id = request
-        reply = partial(_report, result, conn, mechanism, address)
+        reply = partial(_log_and_reply, result, conn, mechanism, address)
         if mechanism in PASSWORDLESS_MECHANISMS and not user:
             reply("it wants to log in with a certificate and has shown none")
         else:
@@ -104,20 +104,20 @@ class Authenticator:
         """Every login comes here: of each protocol, and of the HTTP API."""
         user, password, address = login.user, login.password, login.address
         if self._chain is not None:
-            local = LocalBackends(partial(self._check_in_chain, is_wanted), self._tags_of)
+            local = LocalBackends(partial(self._check_local_backend, is_wanted), self._tags_of)
             walk = asyncio.create_task(self._chain.identify(login, local))
-            self._walks.add(walk)
-            walk.add_done_callback(self._walks.discard)
-            walk.add_done_callback(lambda done: self._reply_soon(reply, _result_of(done) or BUSY))
+            self._chain_tasks.add(walk)
+            walk.add_done_callback(self._chain_tasks.discard)
+            walk.add_done_callback(lambda done: self._reply_soon(reply, _result_of(done) or TOO_BUSY_ANSWER))
             return
         if password is None:
-            reply(self._check_name(user))
+            reply(self._check_user_exists(user))
             return
-        if self._tokens is not None and is_token(password):
-            checked = self._check_token(self._tokens, password, login, is_wanted)
+        if self._token_verifier is not None and is_token(password):
+            checked = self._check_token(self._token_verifier, password, login, is_wanted)
             checked.add_done_callback(partial(self._on_token_checked, user, network_of(address), reply))
             return
-        verdict = self._passwords.check(user, password, address, is_wanted)
+        verdict = self._password_checks.check(user, password, address, is_wanted)
         if isinstance(verdict, asyncio.Future):
             verdict.add_done_callback(
                 lambda done: self._reply_soon(reply, _answer_of(user, _result_of(done)))
@@ -125,25 +125,27 @@ class Authenticator:
         else:
             reply(_answer_of(user, verdict))
 
-    async def _check_in_chain(
+    async def _check_local_backend(
         self, is_wanted: Callable[[], bool], backend: str, login: Login
     ) -> Answer | None:
         """No refusal is delayed here: the next backend may accept the login."""
         user, password = login.user, login.password
         if password is None:
-            return self._check_name(user) if backend == "internal" else None
-        if self._tokens is not None and is_token(password):
+            return self._check_user_exists(user) if backend == "internal" else None
+        if self._token_verifier is not None and is_token(password):
             if backend != "oauth2":
                 return None
-            return await self._check_token(self._tokens, password, login, is_wanted) or BUSY
-        if backend != "internal" or self._passwords.is_known_to_fail(user, password):
+            return (
+                await self._check_token(self._token_verifier, password, login, is_wanted) or TOO_BUSY_ANSWER
+            )
+        if backend != "internal" or self._password_checks.is_known_to_fail(user, password):
             return None
-        verdict = self._passwords.check(user, password, login.address, is_wanted)
+        verdict = self._password_checks.check(user, password, login.address, is_wanted)
         return _answer_of(
             user, await asyncio.shield(verdict) if isinstance(verdict, asyncio.Future) else verdict
         )
 
-    def _check_name(self, user: str) -> Answer:
+    def _check_user_exists(self, user: str) -> Answer:
         return "there is no such user" if self._tags_of(user) is None else Identity(user)
 
     def _tags_of(self, user: str) -> tuple[str, ...] | None:
@@ -165,7 +167,7 @@ class Authenticator:
             wait_s = self._token_throttle.wait_s(address, user, loop.time())
             loop.call_later(WAIT_S_MAX if wait_s is None else wait_s, self._reply_soon, reply, answer)
         else:
-            self._reply_soon(reply, answer or BUSY)
+            self._reply_soon(reply, answer or TOO_BUSY_ANSWER)
 
     def _reply_soon(self, reply: _Reply, answer: Answer) -> None:
         if not self._due_replies:
@@ -193,11 +195,11 @@ def _result_of(check: "asyncio.Future[Any]") -> Any:
 
 def _answer_of(user: str, is_right: bool | None) -> Answer:
     if is_right is None:
-        return BUSY
+        return TOO_BUSY_ANSWER
     return Identity(user) if is_right else BAD_CREDENTIALS
 
 
-def _report(
+def _log_and_reply(
     result: Callable[[int, Answer], None], conn: int, mechanism: str, address: str, answer: Answer
 ) -> None:
     if isinstance(answer, Identity):

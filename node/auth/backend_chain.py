@@ -32,7 +32,7 @@ class BackendChain:
     """`servers` are by the names of their backends."""
 
     def __init__(self, steps: Sequence[BackendPair], servers: Mapping[str, RemoteServer]) -> None:
-        self._steps = steps
+        self._backend_pairs = steps
         self._servers = servers
 
     async def close(self) -> None:
@@ -42,7 +42,7 @@ class BackendChain:
     async def identify(self, login: Login, local: LocalBackends) -> Identity | str:
         """If one backend could not decide, the client is told to try later: its password may be right."""
         refusal = BAD_CREDENTIALS
-        for step in self._steps:
+        for step in self._backend_pairs:
             answer = await self._try_backend(step, login, local)
             if isinstance(answer, Identity):
                 return answer

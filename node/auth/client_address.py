@@ -4,7 +4,7 @@ import ipaddress
 from functools import lru_cache
 from typing import Final
 
-OUTSIDER: Final = "127.255.255.254"
+UNTRUSTED_LOOPBACK_IP: Final = "127.255.255.254"
 """A link connects from here if it dials this machine for a user who may be anywhere. So it is no local client."""
 FORWARDING_PREFIXES: Final = ("x-forwarded-", "x-original-", "x-envoy-")
 FORWARDING_HEADERS: Final = frozenset(
@@ -23,7 +23,7 @@ def is_loopback(host: str | None) -> bool:
     except ValueError:
         return False
     address = getattr(address, "ipv4_mapped", None) or address
-    return address.is_loopback and str(address) != OUTSIDER
+    return address.is_loopback and str(address) != UNTRUSTED_LOOPBACK_IP
 
 
 def is_forwarding_header(name: str) -> bool:

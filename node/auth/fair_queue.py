@@ -31,9 +31,10 @@ class FairQueue(Generic[T]):
         self._running_max = running_max
         self._running_per_address_max = running_per_address_max
         self._jobs: dict[str, deque[_Job[T]]] = {}  # by address; none is empty
-        self._weights: dict[str, int] = {}  # of `_jobs`
-        self._weight = 0
-        self._turns: deque[str] = deque()  # once each: the addresses that have a job and may start it
+        self._weight_by_address: dict[str, int] = {}  # of `_jobs`
+        self._waiting_weight = 0
+        # Once each: the addresses that have a job and may start it.
+        self._ready_addresses: deque[str] = deque()
         self._running_by_address: Counter[str] = Counter()
         self._tasks: set[asyncio.Task[T]] = set()
 
@@ -44,8 +45,10 @@ class FairQueue(Generic[T]):
                 job.result.cancel()
 
     def has_room(self, address: str) -> bool:
-        own = self._weights.get(address, 0)
-        return own < WAITING_PER_ADDRESS_MAX and self._weight < (WAITING_MAX // 2 if own else WAITING_MAX)
+        own = self._weight_by_address.get(address, 0)
+        return own < WAITING_PER_ADDRESS_MAX and self._waiting_weight < (
+            WAITING_MAX // 2 if own else WAITING_MAX
+        )
 
     def submit(
         self,
@@ -60,31 +63,31 @@ class FairQueue(Generic[T]):
             result.set_result(None)
             return result
         if address not in self._jobs:
-            self._jobs[address], self._weights[address] = deque(), 0
+            self._jobs[address], self._weight_by_address[address] = deque(), 0
             if self._running_by_address[address] < self._running_per_address_max:
-                self._turns.append(address)
+                self._ready_addresses.append(address)
         self._jobs[address].append(_Job(work, is_wanted, weight, result))
-        self._weights[address] += weight
-        self._weight += weight
+        self._weight_by_address[address] += weight
+        self._waiting_weight += weight
         self._start_jobs()
         return result
 
     def _start_jobs(self) -> None:
-        while self._turns and len(self._tasks) < self._running_max:
-            address = self._turns.popleft()
+        while self._ready_addresses and len(self._tasks) < self._running_max:
+            address = self._ready_addresses.popleft()
             job = self._take_wanted(address)
             if job is not None:
                 self._start(address, job)
             if address in self._jobs and self._running_by_address[address] < self._running_per_address_max:
-                self._turns.append(address)
+                self._ready_addresses.append(address)
 
     def _take_wanted(self, address: str) -> _Job[T] | None:
         while jobs := self._jobs.get(address):
             job = jobs.popleft()
-            self._weights[address] -= job.weight
-            self._weight -= job.weight
+            self._weight_by_address[address] -= job.weight
+            self._waiting_weight -= job.weight
             if not jobs:
-                del self._jobs[address], self._weights[address]
+                del self._jobs[address], self._weight_by_address[address]
             if not job.result.cancelled():
                 if job.is_wanted():
                     return job
@@ -100,7 +103,7 @@ class FairQueue(Generic[T]):
     def _finish(self, address: str, job: _Job[T], task: "asyncio.Task[T]") -> None:
         self._tasks.remove(task)
         if address in self._jobs and self._running_by_address[address] == self._running_per_address_max:
-            self._turns.append(address)
+            self._ready_addresses.append(address)
         self._running_by_address[address] -= 1
         if not self._running_by_address[address]:
             del self._running_by_address[address]

@@ -14,13 +14,13 @@ from aiohttp import web
 from node.auth.client_address import is_loopback
 from node.auth.forwarded_headers import forwarded_host, forwarded_scheme, is_forwarded
 
-BY_DOMAIN: Final = "this machine, by a name of the Internet"
+REBINDING_PSEUDO_ADDRESS: Final = "this machine, by a name of the Internet"
 """Replaces the address of a loopback request with a domain in `Host`, which may be DNS rebinding."""
-VIA_PROXY: Final = "a proxy on this machine"
+PROXY_PSEUDO_ADDRESS: Final = "a proxy on this machine"
 """Replaces the address of a request that a local proxy has forwarded."""
 FORM_TYPES: Final = frozenset({"application/x-www-form-urlencoded", "multipart/form-data", "text/plain"})
 """Content types that a page may POST cross-site without a CORS preflight."""
-HOSTS: Final = Path("/etc/hosts")
+HOSTS_FILE: Final = Path("/etc/hosts")
 
 
 def parse_login(header: str) -> tuple[str, str] | None:
@@ -40,7 +40,7 @@ def parse_login(header: str) -> tuple[str, str] | None:
     return (user, password) if colon else None
 
 
-def is_from_other_site(request: web.BaseRequest) -> bool:
+def is_cross_site(request: web.BaseRequest) -> bool:
     """Whether a browser sends the request for a page of another site (CSRF).
 
     The browser adds the password that it remembers, and the user knows nothing of it. Programs send none of these
@@ -65,15 +65,15 @@ def is_from_other_site(request: web.BaseRequest) -> bool:
 
 
 def address_of(request: web.BaseRequest) -> str:
-    """The address from which a request comes, or `VIA_PROXY` or `BY_DOMAIN`.
+    """The address from which a request comes, or `PROXY_PSEUDO_ADDRESS` or `REBINDING_PSEUDO_ADDRESS`.
 
     A loopback address alone does not prove a local caller. A proxy here passes on the requests of everybody. And
     whoever owns a name such as evil.example can point it here (DNS rebinding). If a browser here has a page of that
     site open, it takes the node for a part of the site, and lets the page send any request.
     """
     if is_loopback(request.remote) and is_forwarded(request):
-        return VIA_PROXY
-    return BY_DOMAIN if is_loopback_with_domain_host(request) else request.remote or ""
+        return PROXY_PSEUDO_ADDRESS
+    return REBINDING_PSEUDO_ADDRESS if is_loopback_with_domain_host(request) else request.remote or ""
 
 
 def is_encrypted(request: web.BaseRequest) -> bool:
@@ -101,7 +101,7 @@ def has_own_host_name(headers: Mapping[str, str]) -> bool:
 
     It does not show that the request comes from here: a proxy on this machine may pass on the name that others ask for.
     """
-    return _name(headers.get("Host", "")) in _own_names(HOSTS, socket.gethostname().lower())
+    return _name(headers.get("Host", "")) in _own_names(HOSTS_FILE, socket.gethostname().lower())
 
 
 def _needs_preflight(request: web.BaseRequest) -> bool:

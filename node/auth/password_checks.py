@@ -28,11 +28,11 @@ from node.broker.metadata.records import UserRecord
 
 ACCEPTED_CACHE_MAX: Final = 250_000
 """A fleet's passwords must fit, or its devices would be hashed again whenever they return."""
-SWEPT_USERS: Final = 2
+SWEPT_PER_INSERT: Final = 2
 """Each new entry of that cache checks so many old ones, so deleted users leave faster than new ones come."""
 REJECTED_CACHE_MAX: Final = 1_000
 """Wrong passwords have their own cache, so that guessing cannot evict the correct ones."""
-JOINED_MAX: Final = 200_000
+SHARED_WAITERS_MAX: Final = 200_000
 """Logins that wait for a check which another has begun. Clients that give up and return count each time."""
 THREADS_MAX: Final = 4
 """Concurrent checks, and never on more than half of the cores: the others are for messages."""
@@ -48,13 +48,13 @@ class PasswordChecks:
 
     def __init__(self, metadata: Callable[[], MetadataMachine]) -> None:
         self._metadata = metadata
-        self._key = secrets.token_bytes(32)
+        self._digest_key = secrets.token_bytes(32)
         self._accepted: OrderedDict[str, bytes] = OrderedDict()  # by user, the digest of its login
         self._rejected_cache: OrderedDict[bytes, None] = OrderedDict()  # digests, oldest first
-        self._guesses = LoginThrottle()  # by address and user
-        self._repeats = LoginThrottle()  # by address and digest
+        self._guess_throttle = LoginThrottle()  # by address and user
+        self._repeat_throttle = LoginThrottle()  # by address and digest
         self._checks: dict[bytes, _Check] = {}  # in flight, by digest
-        self._joined_count = 0
+        self._shared_waiter_count = 0
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
         self._threads = ThreadPoolExecutor(threads, "logins")
         self._queue: FairQueue[bool] = FairQueue(running_max=threads, running_per_address_max=1)
@@ -76,12 +76,12 @@ class PasswordChecks:
         address, now_s = network_of(address), asyncio.get_running_loop().time()
         if digest in self._rejected_cache:
             # It is no guess. So devices with an old password take no turns from those with the new one.
-            wait_s = self._repeats.wait_s(address, digest.hex(), now_s)
+            wait_s = self._repeat_throttle.wait_s(address, digest.hex(), now_s)
             return asyncio.create_task(asyncio.sleep(wait_s, False)) if wait_s else False
-        wait_s = self._guesses.wait_s(address, user, now_s)
+        wait_s = self._guess_throttle.wait_s(address, user, now_s)
         if wait_s == 0 and matches_fast_hash(record, password):
-            self._guesses.reset(address, user)
-            self._accept(user, digest)
+            self._guess_throttle.reset(address, user)
+            self._cache_accepted(user, digest)
             return True
         if wait_s is None or not self._queue.has_room(address):
             return None
@@ -101,14 +101,14 @@ class PasswordChecks:
         )
 
     def _join(self, check: _Check, is_wanted: Callable[[], bool]) -> "asyncio.Future[bool | None] | None":
-        if self._joined_count >= JOINED_MAX:
+        if self._shared_waiter_count >= SHARED_WAITERS_MAX:
             return None
-        self._joined_count += 1
+        self._shared_waiter_count += 1
         check.waiters.append(is_wanted)
         return check.task
 
     def _end_check(self, digest: bytes) -> None:
-        self._joined_count -= len(self._checks.pop(digest).waiters) - 1
+        self._shared_waiter_count -= len(self._checks.pop(digest).waiters) - 1
 
     async def _check_later(
         self, user: str, password: str, address: str, wait_s: float, waiters: list[Callable[[], bool]]
@@ -122,7 +122,7 @@ class PasswordChecks:
             weight_of(user, password),
         )
         if is_right:
-            self._guesses.reset(address, user)
+            self._guess_throttle.reset(address, user)
         return is_right
 
     async def _verify(self, user: str, password: str) -> bool:
@@ -132,16 +132,16 @@ class PasswordChecks:
         is_right = await asyncio.get_running_loop().run_in_executor(self._threads, verify)
         digest = self._digest(record, user, password)
         if is_right:
-            self._accept(user, digest)
+            self._cache_accepted(user, digest)
         else:
             self._rejected_cache[digest] = None
             if len(self._rejected_cache) > REJECTED_CACHE_MAX:
                 self._rejected_cache.popitem(last=False)
         return is_right
 
-    def _accept(self, user: str, digest: bytes) -> None:
+    def _cache_accepted(self, user: str, digest: bytes) -> None:
         accepted, accounts = self._accepted, self._metadata().accounts
-        for other in list(islice(accepted, SWEPT_USERS)):
+        for other in list(islice(accepted, SWEPT_PER_INSERT)):
             if accounts.user(other) is None or len(accepted) >= ACCEPTED_CACHE_MAX:
                 del accepted[other]
             else:
@@ -151,4 +151,4 @@ class PasswordChecks:
     def _digest(self, record: UserRecord | None, user: str, password: str) -> bytes:
         """The cache key: a keyed hash that reveals nothing of the password, and changes with the user's stored hash."""
         stored = record.password_hash if record is not None else b""
-        return hashlib.blake2s(repr((stored, user, password)).encode(), key=self._key).digest()
+        return hashlib.blake2s(repr((stored, user, password)).encode(), key=self._digest_key).digest()

@@ -7,8 +7,8 @@ from typing import NamedTuple
 from node.backup.errors import BackupError, DamagedBackup, ObjectLocked
 from node.backup.manifest import (
     ENCRYPTED_SUFFIX,
-    MANIFEST_NAME,
-    PART_NAME,
+    MANIFEST_NAME_PATTERN,
+    PART_NAME_PATTERN,
     Manifest,
     NewerFormat,
     decode,
@@ -33,10 +33,10 @@ class Catalog:
     def __init__(self, target: Target) -> None:
         self.target = target
         self.files = target.files()
-        manifests = (found[1] for found in map(MANIFEST_NAME.fullmatch, self.files) if found)
+        manifests = (found[1] for found in map(MANIFEST_NAME_PATTERN.fullmatch, self.files) if found)
         self.ids = sorted(sorted(manifests), key=number_of)
         newest = number_of(self.ids[-1]) if self.ids else 0
-        begun = {found[1] for found in map(PART_NAME.fullmatch, self.files) if found}
+        begun = {found[1] for found in map(PART_NAME_PATTERN.fullmatch, self.files) if found}
         self.unfinished = sorted((each for each in begun if number_of(each) > newest), key=number_of)
         self.next_number = newest + 1
 
@@ -77,7 +77,7 @@ class Catalog:
 
     def has_parts(self, *, are_encrypted: bool) -> bool:
         """The names tell it, so a damaged manifest hides nothing."""
-        parts = filter(PART_NAME.fullmatch, self.files)
+        parts = filter(PART_NAME_PATTERN.fullmatch, self.files)
         return any(name.endswith(ENCRYPTED_SUFFIX) == are_encrypted for name in parts)
 
     def require_dedicated(self) -> None:
@@ -85,7 +85,7 @@ class Catalog:
         if name := self._foreign_file():
             raise BackupError(f"{self.target} holds other files ({name}): choose an empty or a new folder")
 
-    def require_target(self) -> None:
+    def require_plausible_target(self) -> None:
         """Refuse what is likely a mistyped address."""
         if name := self._foreign_file():
             raise BackupError(f"{self.target} holds no backups, but other files ({name}): check the address")
@@ -134,7 +134,7 @@ def delete_unfinished(catalog: Catalog, sparing: Set[str] = frozenset()) -> None
     """Delete what interrupted backups have written. Needs the lock, but reads no manifest."""
     folders = tuple(map(part_folder, catalog.unfinished))
     for name in catalog.files:
-        if name.startswith(folders) and PART_NAME.fullmatch(name) and name not in sparing:
+        if name.startswith(folders) and PART_NAME_PATTERN.fullmatch(name) and name not in sparing:
             _delete_unless_locked(catalog.target, name)
 
 
@@ -149,7 +149,7 @@ def delete_unused_parts(target: Target) -> None:
         except DamagedBackup:
             unknown_up_to = number_of(backup_id)
     for name in catalog.files:
-        found = PART_NAME.fullmatch(name)
+        found = PART_NAME_PATTERN.fullmatch(name)
         if found and name not in used and number_of(found[1]) > unknown_up_to:
             _delete_unless_locked(target, name)
 

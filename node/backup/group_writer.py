@@ -18,7 +18,7 @@ SMALL_PARTS_MAX = 8
 """So many small parts in a row are merged. Else each backup of a growing queue would leave one more for ever."""
 
 
-class Base(NamedTuple):
+class IncrementalBase(NamedTuple):
     """What a target has of a group already: `parts` hold every entry up to `since` that may be live, but the lost."""
 
     since: int = 0
@@ -44,17 +44,22 @@ def count_worth_keeping(parts: Sequence[Part]) -> int:
 
 class GroupWriter:
     def __init__(
-        self, target: Target, prefix: str, position: Position, base: Base, recipients: Sequence[str]
+        self,
+        target: Target,
+        prefix: str,
+        position: Position,
+        base: IncrementalBase,
+        recipients: Sequence[str],
     ) -> None:
         """The parts of `base` must be encrypted to just these `recipients`, or be plain if there are none."""
         self._is_encrypted = bool(recipients)
         self._reader = PartReader(target)
-        self._position = position
+        self._cut_position = position
         self._base = base
-        self._rows = PartWriter(target, f"{prefix}-rows", recipients)
+        self._row_writer = PartWriter(target, f"{prefix}-rows", recipients)
         self._live_index_writer = PartWriter(target, f"{prefix}-live", recipients)
-        self._entries = PartWriter(target, f"{prefix}-entries", recipients)
-        self._lasts = [part.last for part in base.parts]
+        self._entry_writer = PartWriter(target, f"{prefix}-entries", recipients)
+        self._base_last_indexes = [part.last for part in base.parts]
         self._live_counts = [0] * len(base.parts)
         self._lost_in_base = set(base.lost)
         self._lost_indexes: list[int] = []
@@ -62,40 +67,40 @@ class GroupWriter:
 
     def add_rows(self, rows: Iterable[Row]) -> None:
         for key, value in rows:
-            self._rows.add_row(key, value)
+            self._row_writer.add_row(key, value)
 
-    def add_live(self, indexes: Iterable[int]) -> None:
+    def add_live_indexes(self, indexes: Iterable[int]) -> None:
         for index in indexes:
             self._live_index_writer.add_index(index)
-            place = bisect_left(self._lasts, index)
+            place = bisect_left(self._base_last_indexes, index)
             if index in self._lost_in_base:
                 self._lost_indexes.append(index)
-            elif place < len(self._lasts) and self._base.parts[place].first <= index:
+            elif place < len(self._base_last_indexes) and self._base.parts[place].first <= index:
                 self._live_counts[place] += 1
             else:
                 self._awaited_entry_count += 1
 
     def add_entries(self, entries: Iterable[Entry]) -> None:
         for entry in entries:
-            self._entries.add_entry(entry)
+            self._entry_writer.add_entry(entry)
             self._awaited_entry_count -= 1
 
-    def add_lost(self, index: int) -> None:
+    def add_lost_index(self, index: int) -> None:
         self._lost_indexes.append(index)
         self._awaited_entry_count -= 1
 
     def flush(self) -> None:
         """Free the buffers, because the stream goes on with another group."""
-        for writer in (self._rows, self._live_index_writer, self._entries):
+        for writer in (self._row_writer, self._live_index_writer, self._entry_writer):
             writer.flush()
 
-    def stored(self) -> Base:
+    def stored(self) -> IncrementalBase:
         """What a later cut can build on, if the stream ends now. Entries arrive in the order of their indexes."""
-        if not self._entries.parts:
+        if not self._entry_writer.parts:
             return self._base
-        since = self._entries.parts[-1].last
+        since = self._entry_writer.parts[-1].last
         lost = sorted(index for index in {*self._base.lost, *self._lost_indexes} if index <= since)
-        return Base(since, (*self._base.parts, *self._entries.parts), tuple(lost))
+        return IncrementalBase(since, (*self._base.parts, *self._entry_writer.parts), tuple(lost))
 
     def finish(self) -> Group:
         """Call it when the stream has ended. Raises Damaged if a part of the base is."""
@@ -103,7 +108,7 @@ class GroupWriter:
         if self._awaited_entry_count:
             raise DamagedBackup(f"{self._awaited_entry_count} log entries that hold messages are missing")
         kept = self._needed_parts() if self._is_encrypted else self._repack()
-        position = self._position
+        position = self._cut_position
         return Group(
             index=position.index,
             term=position.term,
@@ -111,9 +116,9 @@ class GroupWriter:
             version=position.version,
             incarnation=position.incarnation,
             messages=position.messages,
-            rows=tuple(self._rows.parts),
+            rows=tuple(self._row_writer.parts),
             live=tuple(self._live_index_writer.parts),
-            entries=tuple(sorted([*kept, *self._entries.parts], key=lambda part: part.first)),
+            entries=tuple(sorted([*kept, *self._entry_writer.parts], key=lambda part: part.first)),
             lost=tuple(self._lost_indexes),
         )
 
@@ -125,14 +130,14 @@ class GroupWriter:
         for parts, is_wasteful in self._runs():
             if not is_wasteful:
                 kept += parts
-                self._entries.flush()  # a new part must not span a kept one
+                self._entry_writer.flush()  # a new part must not span a kept one
                 continue
             for entry in self._reader.entries(parts):
                 if wanted < entry.index:
                     wanted = next((index for index in live if index >= entry.index), 0)
                 if wanted == entry.index:
-                    self._entries.add_entry(entry)
-        self._entries.flush()
+                    self._entry_writer.add_entry(entry)
+        self._entry_writer.flush()
         return kept
 
     def _runs(self) -> Iterator[tuple[list[Part], bool]]:

@@ -20,9 +20,9 @@ PLAIN_FORMAT = 1
 """A backup that is not encrypted is written in this one, so that earlier releases read it."""
 ENCRYPTED_SUFFIX = ".age"
 
-_ID = r"[0-9]{8}T[0-9]{6}Z-[0-9]{4,}"
-MANIFEST_NAME = re.compile(rf"manifests/({_ID})\.json")
-PART_NAME = re.compile(rf"parts/({_ID})/[0-9]+-(?:rows|live|entries)-[0-9]+(?:\.age)?")
+_ID_PATTERN = r"[0-9]{8}T[0-9]{6}Z-[0-9]{4,}"
+MANIFEST_NAME_PATTERN = re.compile(rf"manifests/({_ID_PATTERN})\.json")
+PART_NAME_PATTERN = re.compile(rf"parts/({_ID_PATTERN})/[0-9]+-(?:rows|live|entries)-[0-9]+(?:\.age)?")
 
 
 class NewerFormat(BackupError):
@@ -46,7 +46,7 @@ class Part(_Frozen):
         dead: how many of its entries were no longer live at the cut of the manifest that lists it.
     """
 
-    name: Annotated[str, Field(pattern=f"^{PART_NAME.pattern}$")]
+    name: Annotated[str, Field(pattern=f"^{PART_NAME_PATTERN.pattern}$")]
     size_bytes: NonNegativeInt
     sha256: str
     etag: str
@@ -139,8 +139,8 @@ class Manifest(_Frozen):
 
     def descends_from(self, other: "Manifest") -> bool:
         """Whether the other cut is in the past of this cluster, or of one from which it was restored."""
-        cluster_id, position = _position(*other.cut)
-        own = (_position(*cut) for cut in (*self.ancestors, self.cut))
+        cluster_id, position = _lineage_position(*other.cut)
+        own = (_lineage_position(*cut) for cut in (*self.ancestors, self.cut))
         return any(each == cluster_id and reached >= position for each, reached in own)
 
     @property
@@ -148,7 +148,7 @@ class Manifest(_Frozen):
         return f"{datetime.fromtimestamp(self.time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
 
 
-def _position(lineage: str, index: int) -> tuple[str, tuple[int, int]]:
+def _lineage_position(lineage: str, index: int) -> tuple[str, tuple[int, int]]:
     """The cluster's id, and what never goes back in it: its number of recoveries, and the index of its metadata."""
     cluster_id, _, generation = lineage.partition("/")
     return cluster_id, (int(generation) if generation.isdecimal() else 0, index)

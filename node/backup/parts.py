@@ -13,11 +13,11 @@ from node.backup.targets.target import Target
 
 PART_BYTES = 8 << 20
 """A part ends with the record that takes it to this size, before compression."""
-SAMPLE_BYTES = 64 << 10
+COMPRESSION_SAMPLE_BYTES = 64 << 10
 
-_ROW = struct.Struct(">II")  # sizes of key and value
+_ROW_HEADER = struct.Struct(">II")  # sizes of key and value
 _INDEX = struct.Struct(">Q")
-_ENTRY = struct.Struct(">QQBqI")  # index, term, kind, ts, size of the data
+_ENTRY_HEADER = struct.Struct(">QQBqI")  # index, term, kind, ts, size of the data
 
 Row = tuple[bytes, bytes]
 
@@ -37,13 +37,13 @@ class PartWriter:
         self._records = self._first_index = self._last_index = 0
 
     def add_row(self, key: bytes, value: bytes) -> None:
-        self._add(0, _ROW.pack(len(key), len(value)) + key, value)
+        self._add(0, _ROW_HEADER.pack(len(key), len(value)) + key, value)
 
     def add_index(self, index: int) -> None:
         self._add(index, _INDEX.pack(index), b"")
 
     def add_entry(self, entry: Entry) -> None:
-        head = _ENTRY.pack(entry.index, entry.term, entry.kind, entry.ts, len(entry.data))
+        head = _ENTRY_HEADER.pack(entry.index, entry.term, entry.kind, entry.ts, len(entry.data))
         self._add(entry.index, head, entry.data)
 
     def _add(self, index: int, head: bytes, data: bytes) -> None:
@@ -84,8 +84,8 @@ class PartWriter:
 
 def _is_compressible(data: bytearray) -> bool:
     """Whether a sample shrinks to half. zlib is slowest on the data that gain least."""
-    start = max(0, len(data) - SAMPLE_BYTES) // 2
-    sample = data[start : start + SAMPLE_BYTES]
+    start = max(0, len(data) - COMPRESSION_SAMPLE_BYTES) // 2
+    sample = data[start : start + COMPRESSION_SAMPLE_BYTES]
     return len(zlib.compress(sample, 1)) * 2 <= len(sample)
 
 
@@ -119,8 +119,8 @@ class PartReader:
         for part in parts:
             data, at = self._records(part), 0
             while at < len(data):
-                key_bytes, value_bytes = _ROW.unpack_from(data, at)
-                key = at + _ROW.size
+                key_bytes, value_bytes = _ROW_HEADER.unpack_from(data, at)
+                key = at + _ROW_HEADER.size
                 at = key + key_bytes + value_bytes
                 yield data[key : key + key_bytes], data[key + key_bytes : at]
 
@@ -132,8 +132,8 @@ class PartReader:
         for part in parts:
             data, at = self._records(part), 0
             while at < len(data):
-                index, term, kind, ts, size_bytes = _ENTRY.unpack_from(data, at)
-                at += _ENTRY.size + size_bytes
+                index, term, kind, ts, size_bytes = _ENTRY_HEADER.unpack_from(data, at)
+                at += _ENTRY_HEADER.size + size_bytes
                 yield Entry(index, term, kind, ts, data[at - size_bytes : at])
 
     def _records(self, part: Part) -> bytes:

@@ -9,12 +9,12 @@ from collections.abc import Callable
 
 from node.config.settings import ConfigError
 
-KINDS = "Ed25519, or RSA of 2048 to 4096 bits"
-PUBLIC = re.compile(
+SUPPORTED_KINDS_TEXT = "Ed25519, or RSA of 2048 to 4096 bits"
+PUBLIC_KEY_PATTERN = re.compile(
     r"((?:sk-)?(?:ssh-(?:ed25519|rsa|dss)|ecdsa-sha2-nistp\d{3})(?:(?:-cert-v01)?@openssh\.com)?\s+AAAA[\w+/=]*)"
 )
 """A type and a key, also of the types that cannot encrypt."""
-PRIVATE = re.compile(
+PRIVATE_KEY_PATTERN = re.compile(
     r"-----BEGIN ([A-Z ]{0,16}PRIVATE KEY)-----((?:(?!-----).)*)-----END \1-----(?:\\[rn])*", re.DOTALL
 )
 _PEM_HEADER = re.compile(r"(?:Proc-Type|DEK-Info): \S+")
@@ -24,7 +24,7 @@ AskPassphrase = Callable[[str], bytes]
 
 
 def checked_public(text: str) -> str:
-    """A match of `PUBLIC` as OpenSSH spells it. Raises ValueError.
+    """A match of `PUBLIC_KEY_PATTERN` as OpenSSH spells it. Raises ValueError.
 
     The age library ignores what follows a key. The manifest would then name a key that no private one matches.
     """
@@ -46,14 +46,16 @@ def fingerprint(public: str) -> str:
 
 
 def read_private(block: re.Match[str], source: str, ask: AskPassphrase) -> tuple[str, bytes]:
-    """Of a match of `PRIVATE`: the public key, and the private one in OpenSSH's format without a passphrase."""
+    """Of a match of `PRIVATE_KEY_PATTERN`: the public key, and the private one in OpenSSH's format without a
+    passphrase.
+    """
     try:
         from cryptography.exceptions import InvalidTag, UnsupportedAlgorithm  # noqa: PLC0415 - Intel Macs lack it
         from cryptography.hazmat.primitives import serialization as forms  # noqa: PLC0415
     except ImportError:
         raise ConfigError(f"{source} has an SSH key, which needs `pip install cryptography bcrypt`") from None
     load = forms.load_ssh_private_key if block[1].startswith("OPENSSH") else forms.load_pem_private_key
-    pem, problem = _normalize_pem(block), f"is damaged, or is not {KINDS}"
+    pem, problem = _normalize_pem(block), f"is damaged, or is not {SUPPORTED_KINDS_TEXT}"
     try:
         with warnings.catch_warnings(action="ignore"):  # of DSA, which the age library refuses anyway
             try:
@@ -65,7 +67,8 @@ def read_private(block: re.Match[str], source: str, ask: AskPassphrase) -> tuple
             private = key.private_bytes(forms.Encoding.PEM, forms.PrivateFormat.OpenSSH, forms.NoEncryption())
     except UnsupportedAlgorithm:
         raise ConfigError(
-            f"the SSH key in {source} is not {KINDS}, or has an unusual cipher, which `ssh-keygen -p` replaces"
+            f"the SSH key in {source} is not {SUPPORTED_KINDS_TEXT}, or has an unusual "
+            "cipher, which `ssh-keygen -p` replaces"
         ) from None
     except (ValueError, TypeError, InvalidTag):
         raise ConfigError(f"the SSH key in {source} {problem}") from None

@@ -10,17 +10,17 @@ from contextlib import AbstractContextManager
 from typing import Protocol
 
 import node
-from cluster.backup.stream import Entries, Header, Live, Lost, Record, Rows
+from cluster.backup.stream import Entries, Header, LiveIndexes, Lost, Record, Rows
 from node.backup.catalog import Catalog, delete_old, delete_unfinished, delete_unused_parts
 from node.backup.errors import BackupError, DamagedBackup, StreamDropped
-from node.backup.group_writer import Base, GroupWriter, count_worth_keeping
+from node.backup.group_writer import GroupWriter, IncrementalBase, count_worth_keeping
 from node.backup.keys import name_of
 from node.backup.manifest import Group, Manifest, encode, make_id, manifest_name, part_folder
 from node.backup.parts import PartReader
 from node.backup.progress import ProgressReporter
 from node.backup.targets.target import Target
 
-CUTS_MAX = 5
+CUT_ATTEMPTS_MAX = 5
 
 
 class Source(Protocol):
@@ -60,15 +60,15 @@ def take_backup(
         delete_unfinished(Catalog(target))
         try:
             catalog = Catalog(target)
-            previous = None if is_full else _previous(catalog, keys, progress)
+            previous = None if is_full else _previous_manifest(catalog, keys, progress)
             try:
-                manifest = _copy(source, catalog, previous, keys, progress)
+                manifest = _copy_cut(source, catalog, previous, keys, progress)
             except DamagedBackup as error:
                 progress.note(f"cannot build on the previous backup: {error}; taking a full one")
                 delete_unfinished(Catalog(target))
-                manifest = _copy(source, catalog, None, keys, progress)
+                manifest = _copy_cut(source, catalog, None, keys, progress)
             require_lock()
-            _reconcile_parts(Catalog(target), manifest)
+            _check_and_prune_parts(Catalog(target), manifest)
         except BaseException:
             target.stop_waiting()
             with contextlib.suppress(BackupError):  # then the next backup deletes them
@@ -97,7 +97,9 @@ def _check_target(catalog: Catalog, recipients: Sequence[str] | None) -> None:
         )
 
 
-def _previous(catalog: Catalog, recipients: tuple[str, ...], progress: ProgressReporter) -> Manifest | None:
+def _previous_manifest(
+    catalog: Catalog, recipients: tuple[str, ...], progress: ProgressReporter
+) -> Manifest | None:
     """The backup to build on. It has the same keys, so that each key of a manifest opens all its parts."""
     for backup_id in reversed(catalog.ids):
         try:
@@ -114,7 +116,7 @@ def _previous(catalog: Catalog, recipients: tuple[str, ...], progress: ProgressR
     return None
 
 
-def _copy(
+def _copy_cut(
     source: Source,
     catalog: Catalog,
     previous: Manifest | None,
@@ -122,7 +124,7 @@ def _copy(
     progress: ProgressReporter,
 ) -> Manifest:
     """A node, or a proxy before it, may not wait as long as the target takes. Then a new cut sends only the rest."""
-    bases = _bases(catalog, previous, progress) if previous else {}
+    bases = _incremental_bases(catalog, previous, progress) if previous else {}
     earlier: Manifest | Header | None = previous
     is_incremental, id_ms = previous is not None, 0
     cuts = 0
@@ -136,12 +138,12 @@ def _copy(
             id_ms = max(header.time_ms, id_ms + 1000)  # each cut has its own folder, whatever the clock does
             backup_id = make_id(time_ms=id_ms, number=catalog.next_number)
             bases = bases if header.is_incremental else {}
-            writers = _writers(catalog.target, backup_id, header, bases, recipients)
+            writers = _group_writers(catalog.target, backup_id, header, bases, recipients)
             progress.begin("copying", sum(position.entries for position in header.groups))
             try:
                 _store(records, writers, progress)
             except StreamDropped as error:
-                if cuts == CUTS_MAX:
+                if cuts == CUT_ATTEMPTS_MAX:
                     raise
                 progress.note(f"{error}; going on with a new cut, which keeps the messages that are stored")
                 bases = {group: writer.stored() for group, writer in enumerate(writers)}
@@ -177,18 +179,26 @@ def _finish(
     )
 
 
-def _writers(
-    target: Target, backup_id: str, header: Header, bases: Mapping[int, Base], recipients: Sequence[str]
+def _group_writers(
+    target: Target,
+    backup_id: str,
+    header: Header,
+    bases: Mapping[int, IncrementalBase],
+    recipients: Sequence[str],
 ) -> list[GroupWriter]:
     return [
         GroupWriter(
-            target, f"{part_folder(backup_id)}{group}", position, bases.get(group, Base()), recipients
+            target,
+            f"{part_folder(backup_id)}{group}",
+            position,
+            bases.get(group, IncrementalBase()),
+            recipients,
         )
         for group, position in enumerate(header.groups)
     ]
 
 
-def _reconcile_parts(catalog: Catalog, manifest: Manifest) -> None:
+def _check_and_prune_parts(catalog: Catalog, manifest: Manifest) -> None:
     """Make sure that the target has the parts of a manifest, and none that only an earlier cut needed."""
     names = {part.name for part in manifest.parts()}
     if missing := names - catalog.files.keys():
@@ -196,12 +206,16 @@ def _reconcile_parts(catalog: Catalog, manifest: Manifest) -> None:
     delete_unfinished(catalog, sparing=names)
 
 
-def _bases(catalog: Catalog, previous: Manifest, progress: ProgressReporter) -> dict[int, Base]:
+def _incremental_bases(
+    catalog: Catalog, previous: Manifest, progress: ProgressReporter
+) -> dict[int, IncrementalBase]:
     progress.begin("checking", sum(part.size_bytes for group in previous.groups for part in group.entries))
-    return {number: _base(catalog, group, progress) for number, group in enumerate(previous.groups)}
+    return {
+        number: _incremental_base(catalog, group, progress) for number, group in enumerate(previous.groups)
+    }
 
 
-def _base(catalog: Catalog, group: Group, progress: ProgressReporter) -> Base:
+def _incremental_base(catalog: Catalog, group: Group, progress: ProgressReporter) -> IncrementalBase:
     """The parts of a group up to the first that is damaged, or not worth keeping. The node sends the rest again."""
     reader, parts = PartReader(catalog.target), group.entries
     count = count_worth_keeping(parts) if parts and parts[0].is_encrypted else len(parts)
@@ -217,7 +231,7 @@ def _base(catalog: Catalog, group: Group, progress: ProgressReporter) -> Base:
                 break
         progress.advance(part.size_bytes)
     since = parts[count].first - 1 if count < len(parts) else group.index
-    return Base(since, parts[:count], tuple(index for index in group.lost if index <= since))
+    return IncrementalBase(since, parts[:count], tuple(index for index in group.lost if index <= since))
 
 
 def _store(records: Iterator[Record], writers: list[GroupWriter], progress: ProgressReporter) -> None:
@@ -230,13 +244,13 @@ def _store(records: Iterator[Record], writers: list[GroupWriter], progress: Prog
         match record:
             case Rows():
                 writer.add_rows(record.rows)
-            case Live():
-                writer.add_live(record.indexes)
+            case LiveIndexes():
+                writer.add_live_indexes(record.indexes)
             case Entries():
                 writer.add_entries(record.entries)
                 progress.advance(len(record.entries))
             case Lost():
-                writer.add_lost(record.index)
+                writer.add_lost_index(record.index)
                 progress.advance(1)
 
 

@@ -15,7 +15,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
 
 
-class Contents(NamedTuple):
+class BackupCounts(NamedTuple):
     """`messages` are ready, unacked, delayed or on their way to a dead letter exchange."""
 
     queues: int
@@ -28,7 +28,7 @@ class Contents(NamedTuple):
 
 def verify(
     target: Target, manifest: Manifest, progress: ProgressReporter, identities: Identities
-) -> Contents:
+) -> BackupCounts:
     """Read every file of a backup. The state of one group is in memory at a time. Raises Damaged or BackupError."""
     version = max(group.version for group in manifest.groups)
     if version > QueueMachine.version:
@@ -43,7 +43,7 @@ def verify(
     ended = sum(
         [_verify_group(reader, number, group, queues) for number, group in enumerate(manifest.groups)]
     )
-    return Contents(len(queues), sum(queues.values()) + ended)
+    return BackupCounts(len(queues), sum(queues.values()) + ended)
 
 
 def _require_key(manifest: Manifest, identities: Identities) -> None:

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from node.broker.argument_tables import Arguments
 from node.broker.queue_arguments import QUEUE_ARGUMENTS, declares_stream
 
-KEY_LIMITS = ("x-key-max-unacked", "x-key-delivery-rate")
+PER_KEY_LIMIT_ARGUMENTS = ("x-key-max-unacked", "x-key-delivery-rate")
 
 
 class Conflict(NamedTuple):
@@ -22,13 +22,13 @@ def find_conflicts(arguments: Arguments) -> Iterator[Conflict]:
         return
     given = {
         name: value
-        for name in ("x-order-by", "x-fair-by", "x-max-priority", *KEY_LIMITS)
+        for name in ("x-order-by", "x-fair-by", "x-max-priority", *PER_KEY_LIMIT_ARGUMENTS)
         if (value := arguments.get(name)) and QUEUE_ARGUMENTS[name].check(value, arguments) is None
     }
     key = next((name for name in ("x-order-by", "x-fair-by") if name in given), "")
     if not key:
         advice = "a limit for each key needs a key: set x-fair-by, by an argument or a policy"
-        yield from (Conflict(name, "", advice) for name in KEY_LIMITS if name in given)
+        yield from (Conflict(name, "", advice) for name in PER_KEY_LIMIT_ARGUMENTS if name in given)
         return
     if "x-max-priority" in given:
         yield Conflict(

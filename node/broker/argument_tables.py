@@ -20,7 +20,7 @@ CACHED_TABLES_MAX = 1024
 """How many decoded tables are cached. Many queues are declared with the same few tables."""
 CACHED_BYTES_MAX = 256
 """A table with more encoded bytes than this is decoded each time, because clients may send very long ones."""
-TERM_VALUES_MAX = 64
+SHOWN_VALUES_MAX = 64
 """An error text shows so many values of a table or an array."""
 
 Arguments = Mapping[str, Any]
@@ -36,7 +36,7 @@ def check_size_and_depth(table: Arguments) -> None:
         )
 
 
-def check_unframed(table: Arguments) -> None:
+def check_fits_frame(table: Arguments) -> None:
     """Raise 406 for new arguments that did not come in a frame, and that no frame could have carried."""
     check_size_and_depth(table)
     if len(encode_table(table)) > ARGUMENTS_BYTES_MAX:
@@ -48,7 +48,7 @@ def encode_table(table: Arguments | None) -> bytes:
     if not table:
         return EMPTY
     try:
-        encoded = codec.write_table(_in_order(table))
+        encoded = codec.write_table(_with_sorted_keys(table))
         # Every replica must be able to decode the table. If it cannot be decoded, the client must get the error now.
         decode_table(encoded)
     except (ValueError, KeyError, TypeError, RecursionError, AmqpError) as error:
@@ -63,7 +63,7 @@ def decode_table(data: bytes) -> Arguments:
 
 def intern_table(data: bytes) -> bytes:
     """An equal table, to be kept. Many queues and bindings have the same few, which are then in memory once."""
-    return _recent(data) if len(data) <= CACHED_BYTES_MAX else data
+    return _intern_cached(data) if len(data) <= CACHED_BYTES_MAX else data
 
 
 def _decode(data: bytes) -> Arguments:
@@ -72,19 +72,19 @@ def _decode(data: bytes) -> Arguments:
     return table
 
 
-_recent = lru_cache(CACHED_TABLES_MAX)(bytes)
+_intern_cached = lru_cache(CACHED_TABLES_MAX)(bytes)
 _decode_cached = lru_cache(CACHED_TABLES_MAX)(_decode)
 
 
-def _in_order(table: Arguments) -> dict[str, Any]:
-    return {key: _value_in_order(table[key]) for key in sorted(table)}
+def _with_sorted_keys(table: Arguments) -> dict[str, Any]:
+    return {key: _value_with_sorted_keys(table[key]) for key in sorted(table)}
 
 
-def _value_in_order(value: Any) -> Any:
+def _value_with_sorted_keys(value: Any) -> Any:
     if isinstance(value, dict):
-        return _in_order(value)
+        return _with_sorted_keys(value)
     if isinstance(value, list):
-        return [_value_in_order(item) for item in value]
+        return [_value_with_sorted_keys(item) for item in value]
     return value
 
 
@@ -106,13 +106,13 @@ def is_same(one: Any, other: Any) -> bool:
 
 def show(value: Any) -> str:
     """A value as RabbitMQ prints it in error texts: a string as it is, any other value as an Erlang term."""
-    return value if isinstance(value, str) else term(value)
+    return value if isinstance(value, str) else erlang_term(value)
 
 
-def term(value: Any) -> str:
+def erlang_term(value: Any) -> str:
     """A value as an Erlang term. A long table or array is only named."""
-    if has_more_values(value, TERM_VALUES_MAX):
-        return f"{field_types.type_name(value)} of more than {TERM_VALUES_MAX} values"
+    if has_more_values(value, SHOWN_VALUES_MAX):
+        return f"{field_types.type_name(value)} of more than {SHOWN_VALUES_MAX} values"
     if value is None:
         return "undefined"
     if isinstance(value, bool):
@@ -120,7 +120,7 @@ def term(value: Any) -> str:
     if isinstance(value, str):
         return f'<<"{value}">>'
     if isinstance(value, bytes):
-        return field_types.erlang_bytes(value)
+        return field_types.format_erlang_binary(value)
     if isinstance(value, field_types.Decimal):
         return f"{{{value.scale},{value.value}}}"
     if isinstance(value, dict):
@@ -131,4 +131,4 @@ def term(value: Any) -> str:
 
 
 def _typed_term(value: Any) -> str:
-    return f"{field_types.type_name(value)},{term(value)}"
+    return f"{field_types.type_name(value)},{erlang_term(value)}"

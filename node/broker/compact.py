@@ -11,7 +11,7 @@ TUPLE_SIZE_MAX: Final = 8
 INTERNED_TEXTS_MAX: Final = 256
 INTERNED_SIZE_MAX: Final = 255
 
-_recent: Final = lru_cache(INTERNED_TEXTS_MAX)(str)
+_intern_cached: Final = lru_cache(INTERNED_TEXTS_MAX)(str)
 
 
 def with_item(items: SmallSet[T], item: T) -> SmallSet[T]:
@@ -35,4 +35,4 @@ def without_item(items: SmallSet[T], item: T) -> SmallSet[T]:
 
 def intern_text(text: str) -> str:
     """An equal text, to be kept. One that recurs often is then in memory once, and others cost nothing more."""
-    return _recent(text) if len(text) <= INTERNED_SIZE_MAX else text
+    return _intern_cached(text) if len(text) <= INTERNED_SIZE_MAX else text

@@ -15,9 +15,9 @@ EVENT_VHOST = "/"
 EVENT_EXCHANGE = "amq.rabbitmq.event"
 TRACE_EXCHANGE = "amq.rabbitmq.trace"
 """That of the firehose, in every vhost."""
-EXCHANGES_SINCE = {EVENT_EXCHANGE: Behaviour.RELEASE_0_4, TRACE_EXCHANGE: Behaviour.RELEASE_1_0}
-NO_DESTINATION = "exchange '{}' takes only events of the broker: it cannot be a destination"
-ACTOR = "user_who_performed_action"
+EXCHANGE_VERSIONS_MIN = {EVENT_EXCHANGE: Behaviour.RELEASE_0_4, TRACE_EXCHANGE: Behaviour.RELEASE_1_0}
+NOT_A_DESTINATION_TEXT = "exchange '{}' takes only events of the broker: it cannot be a destination"
+ACTOR_HEADER = "user_who_performed_action"
 INTERNAL_USER = "rmq-internal"
 """The actor of what the broker does by itself."""
 HEADERS_BYTES_MAX = 3800
@@ -68,21 +68,21 @@ def _widen_integers(value: Any) -> Any:
     return Long(value) if isinstance(value, int) and not isinstance(value, bool) else value
 
 
-def pid(node_name: str, session_id: int) -> str:
+def erlang_pid(node_name: str, session_id: int) -> str:
     """Identifies a connection or a channel in events, in the shape of an Erlang process id."""
     return f"<{node_name}.0.{session_id}.0>"
 
 
-def table_terms(table: Mapping[str, FieldValue]) -> list[str]:
+def erlang_table_terms(table: Mapping[str, FieldValue]) -> list[str]:
     """A field table as events show it, a text for each field: `{<<"x-max-length">>,signedint,5}`."""
-    return [f"{{{_binary(name)},{_typed_term(value)}}}" for name, value in table.items()]
+    return [f"{{{_erlang_binary(name)},{_typed_term(value)}}}" for name, value in table.items()]
 
 
 def _typed_term(value: FieldValue) -> str:
     if isinstance(value, str | bytes):
-        term = _binary(value)
+        term = _erlang_binary(value)
     elif isinstance(value, dict):
-        term = f"[{','.join(table_terms(value))}]"
+        term = f"[{','.join(erlang_table_terms(value))}]"
     elif isinstance(value, list):
         term = f"[{','.join([f'{{{_typed_term(each)}}}' for each in value])}]"
     elif isinstance(value, Decimal):
@@ -92,7 +92,7 @@ def _typed_term(value: FieldValue) -> str:
     return f"{type_name(value)},{term}"
 
 
-def _binary(value: str | bytes) -> str:
+def _erlang_binary(value: str | bytes) -> str:
     data = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
     data = data[:HEADERS_BYTES_MAX]  # the header of a longer one is omitted anyway
     if data.isascii() and (text := data.decode()).isprintable() and text:

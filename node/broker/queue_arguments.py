@@ -39,7 +39,7 @@ BY_HEADER = "header:"
 BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
 COLOCATE = "x-colocate"
-UNIQUE = "x-message-deduplication"
+DEDUPLICATION_ARGUMENT = "x-message-deduplication"
 UNLIMITED_RETURNS = "x-unlimited-returns"
 DISCONNECTED_TIMEOUT = "x-consumer-disconnected-timeout"
 GROUP_NAME_SIZE_MAX = 255
@@ -56,66 +56,66 @@ NEVER_REACHED_BYTES = 1 << 62
 # --- checks ------------------------------------------------------------------------------------------
 
 
-def _integer(value: Any, _: Arguments) -> str | None:
+def _check_integer(value: Any, _: Arguments) -> str | None:
     return None if type_class(value) == "int" else f'"expected integer, got {type_name(value)}"'
 
 
-def _not_negative(value: Any, arguments: Arguments) -> str | None:
-    return _integer(value, arguments) or (f"{{value_negative,{value}}}" if value < 0 else None)
+def _check_not_negative(value: Any, arguments: Arguments) -> str | None:
+    return _check_integer(value, arguments) or (f"{{value_negative,{value}}}" if value < 0 else None)
 
 
-def _positive(value: Any, arguments: Arguments) -> str | None:
-    return _not_negative(value, arguments) or ("{value_zero,0}" if value == 0 else None)
+def _check_positive(value: Any, arguments: Arguments) -> str | None:
+    return _check_not_negative(value, arguments) or ("{value_zero,0}" if value == 0 else None)
 
 
-def _milliseconds(value: Any, arguments: Arguments) -> str | None:
-    return _not_negative(value, arguments) or (
+def _check_milliseconds(value: Any, arguments: Arguments) -> str | None:
+    return _check_not_negative(value, arguments) or (
         f"{{value_too_large,{value}}}" if value > EXPIRY_MS_MAX else None
     )
 
 
-def _expires(value: Any, arguments: Arguments) -> str | None:
-    return _milliseconds(value, arguments) or ("{value_zero,0}" if value == 0 else None)
+def _check_expires(value: Any, arguments: Arguments) -> str | None:
+    return _check_milliseconds(value, arguments) or ("{value_zero,0}" if value == 0 else None)
 
 
-def _priority(value: Any, arguments: Arguments) -> str | None:
+def _check_priority(value: Any, arguments: Arguments) -> str | None:
     too_big = f"{{max_value_exceeded,{value}}}"
-    return _not_negative(value, arguments) or (too_big if value > PRIORITY_MAX else None)
+    return _check_not_negative(value, arguments) or (too_big if value > PRIORITY_MAX else None)
 
 
-def _dedup_max(value: Any, arguments: Arguments) -> str | None:
-    is_valid = _positive(value, arguments) is None and value <= DEDUP_IDS_MAX
+def _check_dedup_max(value: Any, arguments: Arguments) -> str | None:
+    is_valid = _check_positive(value, arguments) is None and value <= DEDUP_IDS_MAX
     return None if is_valid else f'"expected a number of ids from 1 to {DEDUP_IDS_MAX}"'
 
 
-def _initial_offset(value: Any, arguments: Arguments) -> str | None:
-    is_valid = _not_negative(value, arguments) is None and value <= INITIAL_OFFSET_MAX
+def _check_initial_offset(value: Any, arguments: Arguments) -> str | None:
+    is_valid = _check_not_negative(value, arguments) is None and value <= INITIAL_OFFSET_MAX
     return None if is_valid else f'"expected an offset from 0 to {INITIAL_OFFSET_MAX}"'
 
 
-def _boolean(value: Any, _: Arguments) -> str | None:
+def _check_boolean(value: Any, _: Arguments) -> str | None:
     return None if isinstance(value, bool) else f"{{unacceptable_type,{type_name(value)}}}"
 
 
-def _text(value: Any, _: Arguments) -> str | None:
+def _check_text(value: Any, _: Arguments) -> str | None:
     return None if isinstance(value, str) else f"{{unacceptable_type,{type_name(value)}}}"
 
 
 def _one_of(*allowed: str, otherwise: str) -> Check:
     def check(value: Any, arguments: Arguments) -> str | None:
         error = otherwise.format(value=value)
-        return _text(value, arguments) or (None if value in allowed else error)
+        return _check_text(value, arguments) or (None if value in allowed else error)
 
     return check
 
 
-def _dead_letter_routing_key(value: Any, arguments: Arguments) -> str | None:
+def _check_dead_letter_key(value: Any, arguments: Arguments) -> str | None:
     alone = "x-dead-letter-exchange" not in arguments
-    return _text(value, arguments) or ("routing_key_but_no_dlx_defined" if alone else None)
+    return _check_text(value, arguments) or ("routing_key_but_no_dlx_defined" if alone else None)
 
 
-def _queue_version(value: Any, arguments: Arguments) -> str | None:
-    return _not_negative(value, arguments) or (None if value in (1, 2) else unsupported_version(value))
+def _check_queue_version(value: Any, arguments: Arguments) -> str | None:
+    return _check_not_negative(value, arguments) or (None if value in (1, 2) else unsupported_version(value))
 
 
 def unsupported_version(value: int) -> str:
@@ -123,8 +123,8 @@ def unsupported_version(value: int) -> str:
     return f"\"unsupported queue version '{value}'\""
 
 
-def _max_age(value: Any, arguments: Arguments) -> str | None:
-    return _text(value, arguments) or (None if age_ms(value) else "invalid_max_age")
+def _check_max_age(value: Any, arguments: Arguments) -> str | None:
+    return _check_text(value, arguments) or (None if age_ms(value) else "invalid_max_age")
 
 
 def age_ms(text: str) -> int:
@@ -135,8 +135,8 @@ def age_ms(text: str) -> int:
     return min(int(count[:20]) * AGE_UNITS_S[unit] * 1000, AGE_MS_MAX)
 
 
-def _retention(value: Any, arguments: Arguments) -> str | None:
-    return _text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
+def _check_retention(value: Any, arguments: Arguments) -> str | None:
+    return _check_text(value, arguments) or (None if age_ms(value) else '"expected an age such as 90m or 7D"')
 
 
 def _with_error_text(check: Check, expected: str) -> Check:
@@ -144,7 +144,7 @@ def _with_error_text(check: Check, expected: str) -> Check:
     return lambda value, arguments: check(value, arguments) and f'"expected {expected}"'
 
 
-def _switch(value: Any, _: Arguments) -> str | None:
+def _check_lenient_boolean(value: Any, _: Arguments) -> str | None:
     return '"expected true or false"' if parse_boolean(value) is None else None
 
 
@@ -154,8 +154,8 @@ def parse_boolean(value: Any) -> bool | None:
     return {"true": True, "1": True, "false": False, "0": False}.get(text)
 
 
-def _rate(value: Any, _: Arguments) -> str | None:
-    if isinstance(value, str) and interval_ns(value):
+def _check_rate(value: Any, _: Arguments) -> str | None:
+    if isinstance(value, str) and rate_interval_ns(value):
         return None
     return (
         '"expected a rate such as 20/s, 600/m, 5000/h, 10/D or 1/2s: '
@@ -163,7 +163,7 @@ def _rate(value: Any, _: Arguments) -> str | None:
     )
 
 
-def interval_ns(text: str) -> int:
+def rate_interval_ns(text: str) -> int:
     """The time between two messages at a rate such as `600/m` or `100/15m`. 0: it is none."""
     count, _, period = text.partition("/")
     if period.endswith("M"):  # a month in an age, but here more likely meant as a minute
@@ -174,45 +174,45 @@ def interval_ns(text: str) -> int:
     return -(-period_ms * 1_000_000 // int(count.lstrip("0"))) if period_ms <= RATE_PERIOD_MS_MAX else 0
 
 
-def _order_by(value: Any, arguments: Arguments) -> str | None:
-    if value == BY_GROUP_ID or not (error := _order_by_before_1_0(value, arguments)):
+def _check_order_by(value: Any, arguments: Arguments) -> str | None:
+    if value == BY_GROUP_ID or not (error := _check_order_by_before_1_0(value, arguments)):
         return None
     return (
         f'"expected {BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME"' if isinstance(value, str) else error
     )
 
 
-def _order_by_before_1_0(value: Any, arguments: Arguments) -> str | None:
+def _check_order_by_before_1_0(value: Any, arguments: Arguments) -> str | None:
     if not isinstance(value, str) or value == BY_ROUTING_KEY:
-        return _text(value, arguments)
+        return _check_text(value, arguments)
     name = value.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
     is_valid = value.startswith(BY_HEADER) and 0 < len(name) <= HEADER_NAME_BYTES_MAX
     return None if is_valid else f'"expected {BY_ROUTING_KEY} or {BY_HEADER}NAME"'
 
 
-def _group_name(value: Any, arguments: Arguments) -> str | None:
+def _check_group_name(value: Any, arguments: Arguments) -> str | None:
     error = f'"expected a name of at most {GROUP_NAME_SIZE_MAX} characters"'
-    return _text(value, arguments) or (None if len(value) <= GROUP_NAME_SIZE_MAX else error)
+    return _check_text(value, arguments) or (None if len(value) <= GROUP_NAME_SIZE_MAX else error)
 
 
-def _filter_size(value: Any, arguments: Arguments) -> str | None:
+def _check_filter_size(value: Any, arguments: Arguments) -> str | None:
     error = '"Invalid value for x-stream-filter-size-bytes"'
-    return _not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
+    return _check_not_negative(value, arguments) or (None if 16 <= value <= 255 else error)
 
 
-_COUNT = _with_error_text(_positive, "an integer from 1; for no limit, leave it out")
-_KEY = _with_error_text(_order_by, f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
-_WINDOW = _with_error_text(_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
-_BOOLEAN_CHECK = _with_error_text(_boolean, "true or false")
-_TIMEOUT_ACTION = _one_of("cancel", "release", otherwise='"expected cancel or release"')
-_STRATEGY = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
-_OVERFLOW = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
-_MODE = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
-_TYPE = _one_of("classic", "quorum", "stream", otherwise="\"unsupported queue type '{value}'\"")
-_LOCATOR = _one_of(
+_COUNT_CHECK = _with_error_text(_check_positive, "an integer from 1; for no limit, leave it out")
+_KEY_SOURCE_CHECK = _with_error_text(_check_order_by, f"{BY_ROUTING_KEY}, {BY_GROUP_ID} or {BY_HEADER}NAME")
+_DEDUP_WINDOW_CHECK = _with_error_text(_check_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
+_BOOLEAN_CHECK = _with_error_text(_check_boolean, "true or false")
+_TIMEOUT_ACTION_CHECK = _one_of("cancel", "release", otherwise='"expected cancel or release"')
+_DLX_STRATEGY_CHECK = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
+_OVERFLOW_CHECK = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
+_QUEUE_MODE_CHECK = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
+_QUEUE_TYPE_CHECK = _one_of("classic", "quorum", "stream", otherwise="\"unsupported queue type '{value}'\"")
+_LEADER_LOCATOR_CHECK = _one_of(
     "client-local", "balanced", "random", "least-leaders", otherwise="invalid_queue_locator_arg"
 )
-_RETRY = _one_of("disabled", "all", "failed", "returned", otherwise="invalid_delayed_retry_type")
+_RETRY_TYPE_CHECK = _one_of("disabled", "all", "failed", "returned", otherwise="invalid_delayed_retry_type")
 
 
 # --- the table ---------------------------------------------------------------------------------------
@@ -239,7 +239,7 @@ class QueueArgument(NamedTuple):
     since: int = 0
 
 
-def _online(name: str, check: Check, setting: str, since: int = 0) -> QueueArgument:
+def _changeable_argument(name: str, check: Check, setting: str, since: int = 0) -> QueueArgument:
     """An argument that a policy may set, and that may change while the queue runs."""
     return QueueArgument(name, check, setting, by_policy=True, online=True, since=since)
 
@@ -248,59 +248,73 @@ def _online(name: str, check: Check, setting: str, since: int = 0) -> QueueArgum
 QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
     row.name: row
     for row in (
-        _online("x-expires", _expires, "expires_ms"),
-        _online("x-message-ttl", _milliseconds, "ttl_ms"),
-        _online("x-dead-letter-exchange", _text, "dead_letter_exchange"),
-        _online("x-dead-letter-routing-key", _dead_letter_routing_key, "dead_letter_routing_key"),
-        _online("x-dead-letter-strategy", _STRATEGY, "dead_letter_strategy"),
-        _online("x-max-length", _not_negative, "length_max"),
-        _online("x-max-length-bytes", _not_negative, "bytes_max"),
-        QueueArgument("x-max-in-memory-length", _not_negative, by_policy=True),
-        QueueArgument("x-max-in-memory-bytes", _not_negative, by_policy=True),
-        QueueArgument("x-max-priority", _priority, "priority_max"),
-        _online("x-overflow", _OVERFLOW, "overflow"),
-        QueueArgument("x-queue-mode", _MODE, by_policy=True),
-        QueueArgument("x-queue-version", _queue_version, by_policy=True),
-        QueueArgument("x-single-active-consumer", _boolean, "single_active"),
-        QueueArgument("x-queue-type", _TYPE, "type"),
-        QueueArgument("x-quorum-initial-group-size", _positive),
-        QueueArgument("x-quorum-target-group-size", _positive, by_policy=True),
-        QueueArgument("x-max-age", _max_age, "max_age", by_policy=True, online=True, streams_only=True),
-        QueueArgument("x-stream-max-segment-size-bytes", _not_negative, by_policy=True, streams_only=True),
-        QueueArgument("x-stream-filter-size-bytes", _filter_size, streams_only=True),
-        QueueArgument("x-initial-cluster-size", _positive, streams_only=True),
-        QueueArgument("x-queue-leader-locator", _LOCATOR, by_policy=True),
-        _online("x-delivery-limit", _integer, "delivery_limit"),
-        QueueArgument("x-consumer-timeout", _not_negative, "consumer_timeout_ms", by_policy=True),
-        QueueArgument(DISCONNECTED_TIMEOUT, _not_negative, "disconnected_timeout_ms", by_policy=True),
-        QueueArgument("x-delayed-retry-type", _RETRY, "retry_type", by_policy=True),
-        QueueArgument("x-delayed-retry-min", _milliseconds, "retry_ms", by_policy=True),
-        QueueArgument("x-delayed-retry-max", _milliseconds, "retry_max_ms", by_policy=True),
-        QueueArgument("x-member-placement-tag", _text),
-        _online("x-order-by", _order_by, "order_by", Behaviour.RELEASE_0_5),
-        _online("x-retain-acked", _retention, "retain_acked", Behaviour.RELEASE_0_5),
-        _online("x-retain-acked-bytes", _not_negative, "history_bytes_max", Behaviour.RELEASE_1_0),
-        _online("x-stuck-after", _milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
-        _online(COLOCATE, _group_name, "colocate", Behaviour.RELEASE_1_1),
-        _online("x-delivery-rate", _rate, "delivery_rate", Behaviour.RELEASE_1_1),
-        _online("x-max-unacked", _COUNT, "unacked_max", Behaviour.RELEASE_1_1),
-        _online("x-fair-by", _KEY, "fair_by", Behaviour.RELEASE_1_1),
-        _online("x-key-max-unacked", _COUNT, "key_unacked_max", Behaviour.RELEASE_1_1),
-        _online("x-key-delivery-rate", _rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
-        _online(
+        _changeable_argument("x-expires", _check_expires, "expires_ms"),
+        _changeable_argument("x-message-ttl", _check_milliseconds, "ttl_ms"),
+        _changeable_argument("x-dead-letter-exchange", _check_text, "dead_letter_exchange"),
+        _changeable_argument("x-dead-letter-routing-key", _check_dead_letter_key, "dead_letter_routing_key"),
+        _changeable_argument("x-dead-letter-strategy", _DLX_STRATEGY_CHECK, "dead_letter_strategy"),
+        _changeable_argument("x-max-length", _check_not_negative, "length_max"),
+        _changeable_argument("x-max-length-bytes", _check_not_negative, "bytes_max"),
+        QueueArgument("x-max-in-memory-length", _check_not_negative, by_policy=True),
+        QueueArgument("x-max-in-memory-bytes", _check_not_negative, by_policy=True),
+        QueueArgument("x-max-priority", _check_priority, "priority_max"),
+        _changeable_argument("x-overflow", _OVERFLOW_CHECK, "overflow"),
+        QueueArgument("x-queue-mode", _QUEUE_MODE_CHECK, by_policy=True),
+        QueueArgument("x-queue-version", _check_queue_version, by_policy=True),
+        QueueArgument("x-single-active-consumer", _check_boolean, "single_active"),
+        QueueArgument("x-queue-type", _QUEUE_TYPE_CHECK, "type"),
+        QueueArgument("x-quorum-initial-group-size", _check_positive),
+        QueueArgument("x-quorum-target-group-size", _check_positive, by_policy=True),
+        QueueArgument("x-max-age", _check_max_age, "max_age", by_policy=True, online=True, streams_only=True),
+        QueueArgument(
+            "x-stream-max-segment-size-bytes", _check_not_negative, by_policy=True, streams_only=True
+        ),
+        QueueArgument("x-stream-filter-size-bytes", _check_filter_size, streams_only=True),
+        QueueArgument("x-initial-cluster-size", _check_positive, streams_only=True),
+        QueueArgument("x-queue-leader-locator", _LEADER_LOCATOR_CHECK, by_policy=True),
+        _changeable_argument("x-delivery-limit", _check_integer, "delivery_limit"),
+        QueueArgument("x-consumer-timeout", _check_not_negative, "consumer_timeout_ms", by_policy=True),
+        QueueArgument(DISCONNECTED_TIMEOUT, _check_not_negative, "disconnected_timeout_ms", by_policy=True),
+        QueueArgument("x-delayed-retry-type", _RETRY_TYPE_CHECK, "retry_type", by_policy=True),
+        QueueArgument("x-delayed-retry-min", _check_milliseconds, "retry_ms", by_policy=True),
+        QueueArgument("x-delayed-retry-max", _check_milliseconds, "retry_max_ms", by_policy=True),
+        QueueArgument("x-member-placement-tag", _check_text),
+        _changeable_argument("x-order-by", _check_order_by, "order_by", Behaviour.RELEASE_0_5),
+        _changeable_argument("x-retain-acked", _check_retention, "retain_acked", Behaviour.RELEASE_0_5),
+        _changeable_argument(
+            "x-retain-acked-bytes", _check_not_negative, "history_bytes_max", Behaviour.RELEASE_1_0
+        ),
+        _changeable_argument("x-stuck-after", _check_milliseconds, "stuck_after_ms", Behaviour.RELEASE_1_1),
+        _changeable_argument(COLOCATE, _check_group_name, "colocate", Behaviour.RELEASE_1_1),
+        _changeable_argument("x-delivery-rate", _check_rate, "delivery_rate", Behaviour.RELEASE_1_1),
+        _changeable_argument("x-max-unacked", _COUNT_CHECK, "unacked_max", Behaviour.RELEASE_1_1),
+        _changeable_argument("x-fair-by", _KEY_SOURCE_CHECK, "fair_by", Behaviour.RELEASE_1_1),
+        _changeable_argument("x-key-max-unacked", _COUNT_CHECK, "key_unacked_max", Behaviour.RELEASE_1_1),
+        _changeable_argument("x-key-delivery-rate", _check_rate, "key_delivery_rate", Behaviour.RELEASE_1_1),
+        _changeable_argument(
             "x-quorum-priorities",
-            _with_error_text(_boolean, "true or false"),
+            _with_error_text(_check_boolean, "true or false"),
             "has_quorum_priorities",
             Behaviour.RELEASE_1_1,
         ),
-        _online("x-consumer-timeout-action", _TIMEOUT_ACTION, "timeout_action", Behaviour.RELEASE_1_1),
-        QueueArgument(
-            INITIAL_OFFSET, _initial_offset, "initial_offset", streams_only=True, since=Behaviour.RELEASE_1_1
+        _changeable_argument(
+            "x-consumer-timeout-action", _TIMEOUT_ACTION_CHECK, "timeout_action", Behaviour.RELEASE_1_1
         ),
-        _online("x-dedup-window", _WINDOW, "dedup_window", Behaviour.RELEASE_1_1),
-        _online("x-dedup-max", _dedup_max, "dedup_ids_max", Behaviour.RELEASE_1_1),
-        _online(UNIQUE, _switch, "is_unique", Behaviour.RELEASE_1_1),
-        _online(UNLIMITED_RETURNS, _BOOLEAN_CHECK, "has_unlimited_returns", Behaviour.RELEASE_1_1),
+        QueueArgument(
+            INITIAL_OFFSET,
+            _check_initial_offset,
+            "initial_offset",
+            streams_only=True,
+            since=Behaviour.RELEASE_1_1,
+        ),
+        _changeable_argument("x-dedup-window", _DEDUP_WINDOW_CHECK, "dedup_window", Behaviour.RELEASE_1_1),
+        _changeable_argument("x-dedup-max", _check_dedup_max, "dedup_ids_max", Behaviour.RELEASE_1_1),
+        _changeable_argument(
+            DEDUPLICATION_ARGUMENT, _check_lenient_boolean, "is_unique", Behaviour.RELEASE_1_1
+        ),
+        _changeable_argument(
+            UNLIMITED_RETURNS, _BOOLEAN_CHECK, "has_unlimited_returns", Behaviour.RELEASE_1_1
+        ),
     )
 }
 STREAM_SETTINGS = frozenset(
@@ -341,9 +355,9 @@ def implies_unlimited_returns(arguments: Mapping[str, Any]) -> bool:
     return "x-delayed-retry-type" in arguments and arguments["x-delayed-retry-type"] == "returned"
 
 
-def argument_of(key: str) -> str:
+def argument_of_policy_key(key: str) -> str:
     """The argument that a policy's key stands for. The key of RabbitMQ's deduplication plugin has the `x-` already."""
-    return key if key == UNIQUE else f"x-{key}"
+    return key if key == DEDUPLICATION_ARGUMENT else f"x-{key}"
 
 
 def known_arguments(version: int) -> dict[str, QueueArgument]:
@@ -354,11 +368,11 @@ def known_arguments(version: int) -> dict[str, QueueArgument]:
     if version < Behaviour.RELEASE_1_1:
         known[DISCONNECTED_TIMEOUT] = known[DISCONNECTED_TIMEOUT]._replace(setting="")
     if version == Behaviour.RELEASE_0_5:
-        known["x-order-by"] = known["x-order-by"]._replace(check=_order_by_before_1_0)
+        known["x-order-by"] = known["x-order-by"]._replace(check=_check_order_by_before_1_0)
     return known
 
 
-def version_to_set(arguments: Mapping[str, Any]) -> Behaviour:
+def version_needed_for(arguments: Mapping[str, Any]) -> Behaviour:
     """The version from which a policy or an online change may have these arguments."""
     since = [QUEUE_ARGUMENTS[name].since for name in arguments if name in QUEUE_ARGUMENTS]
     if arguments.get("x-order-by") == BY_GROUP_ID:
@@ -402,7 +416,7 @@ class Settings:
         history_bytes_max: most bytes of the bodies of such messages, -1: no limit.
         stuck_after_ms: a consumer without progress for so long is reported as stuck. 0: never, -1: the default.
         colocate: the queues of a vhost with the same name here are kept in one shard. Empty: none.
-        delivery_rate: for all consumers together; see `interval_ns`. Empty: no limit.
+        delivery_rate: for all consumers together; see `rate_interval_ns`. Empty: no limit.
         unacked_max: most messages that all consumers hold together, 0: no limit.
         fair_by: like `order_by`. The next message is of the key that has the fewest unacked.
         key_unacked_max: like `unacked_max`, for each key.
@@ -459,14 +473,14 @@ class Settings:
     @cached_property
     def schedule(self) -> tuple[str | int, ...]:
         """The settings for keys and for limits on deliveries."""
-        return (*self.key_schedule, self.delivery_rate, self.unacked_max)
+        return (*self.key_settings, self.delivery_rate, self.unacked_max)
 
     @cached_property
-    def key_schedule(self) -> tuple[str | int, ...]:
+    def key_settings(self) -> tuple[str | int, ...]:
         return (self.order_by, self.fair_by, self.key_delivery_rate, self.key_unacked_max)
 
     @cached_property
-    def is_merely_fair(self) -> bool:
+    def is_fifo_but_for_fairness(self) -> bool:
         """Whether nothing but fairness keeps it from being `is_plain_fifo`."""
         return replace(self, fair_by="").is_plain_fifo and not (
             self.key_delivery_rate or self.key_unacked_max
@@ -482,7 +496,7 @@ class Settings:
         return bool(self.delivery_rate or self.unacked_max or self.key_delivery_rate or self.key_unacked_max)
 
     @cached_property
-    def is_scheduled(self) -> bool:
+    def has_keys_or_throttles(self) -> bool:
         """Whether keys or limits decide which message goes next, and when."""
         return bool(self.key_by or self.delivery_rate or self.unacked_max)
 
@@ -510,7 +524,7 @@ class Settings:
     def skips_admission(self) -> bool:
         """No rule concerns new plain messages."""
         return self.ttl_ms < 0 and not (
-            self.is_limited or self.is_scheduled or self.counts_bytes or self.is_unique
+            self.is_limited or self.has_keys_or_throttles or self.counts_bytes or self.is_unique
         )
 
     @cached_property
@@ -523,7 +537,7 @@ class Settings:
         """Whether new messages and ready ones never affect each other, as by priorities, keys, ids or limits."""
         return not (
             self.priority_max
-            or self.is_scheduled
+            or self.has_keys_or_throttles
             or self.is_unique
             or self.length_max >= 0
             or 0 <= self.bytes_max < NEVER_REACHED_BYTES
@@ -550,7 +564,7 @@ class Settings:
         return self.dead_letter_exchange is not None
 
     @cached_property
-    def keeps_dead_letters(self) -> bool:
+    def holds_unrouted_dead_letters(self) -> bool:
         """Whether a dead letter that no queue takes waits until one does."""
         return self.dead_letter_strategy == "at-least-once"
 
@@ -589,7 +603,7 @@ def read_settings(arguments: Arguments, version: int = NEWEST) -> Settings:
             and (row.name in STREAM_SETTINGS if is_stream else not row.streams_only)
         }
     )
-    if UNIQUE in arguments:
+    if DEDUPLICATION_ARGUMENT in arguments:
         settings = replace(settings, is_unique=bool(parse_boolean(settings.is_unique)))
     return _without_conflicts(settings)
 

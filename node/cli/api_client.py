@@ -52,13 +52,13 @@ _ENTITY_NAMES = {
 }
 """What a path names, by its collection; the numbers count the segments behind it."""
 
-_REASONS = {
+_MESSAGE_BY_ERROR_CODE = {
     "vhost_not_found": "there is no such virtual host: see warren vhosts",
     "vhost_or_user_not_found": "there is no such user, or no such virtual host: see warren users and warren vhosts",
 }
 """The API's error codes, in words for people."""
 
-_ERRORS = {404: NotFound, 502: Unavailable, 503: Unavailable, 504: Unavailable}
+_EXCEPTION_BY_STATUS = {404: NotFound, 502: Unavailable, 503: Unavailable, 504: Unavailable}
 
 
 def _default_login() -> tuple[str, SecretFile]:
@@ -122,7 +122,7 @@ class ApiClient:
         self.target = target
         self.timeout_s = timeout_s
         self.is_patient = is_patient
-        self._login_options = login_options  # for the error after a wrong password
+        self._login_options_hint = login_options  # for the error after a wrong password
 
     def get(self, *path: str, **query: str) -> Any:
         return self._parse(self._request("GET", path, query=query), "GET", path)
@@ -144,14 +144,16 @@ class ApiClient:
 
     def put(self, *path: str, body: object) -> bool:
         """Returns whether the entity was created."""
-        return _warn(self._request("PUT", path, body=body)).status == 201
+        return _print_response_warnings(self._request("PUT", path, body=body)).status == 201
 
     def change(
         self, method: str, *path: str, body: object = None, reason: str | None = None, **query: str
     ) -> Any:
         """Prints the warnings, and returns what `post` does. `reason` goes to a client whose connection is closed."""
         headers = {"X-Reason": reason} if reason else {}
-        response = _warn(self._request(method, path, body=body, query=query, headers=headers))
+        response = _print_response_warnings(
+            self._request(method, path, body=body, query=query, headers=headers)
+        )
         return self._parse(response, method, path) if response.body else None
 
     def preview(self, method: str, *path: str, body: object = None) -> Any:
@@ -218,11 +220,11 @@ class ApiClient:
 
     def _raise_error(self, response: Response, method: str, path: tuple[str, ...]) -> NoReturn:
         """Raise a `RequestError` with the cause and, where it is known, the remedy."""
-        target, reason = self.target, _reason(response.body)
+        target, reason = self.target, _error_reason(response.body)
         if _is_failed_login(response):
             raise RequestError(
                 f"{target.where} refuses the password of {target.user!r}: "
-                f"give your credentials with {self._login_options}, http://user:password@host:port"
+                f"give your credentials with {self._login_options_hint}, http://user:password@host:port"
             )
         if response.status == 401:
             raise RequestError(f"the user {target.user!r} may not do this: {reason}")
@@ -242,22 +244,22 @@ class ApiClient:
                 raise NotFound(f"there is no {entity.format(*path[1:])}")
             if len(path) == 2:  # a list of what is in a virtual host
                 raise NotFound(f"there is no virtual host {path[1]!r}")
-        raise _ERRORS.get(response.status, RequestError)(
-            _REASONS.get(reason or "", reason)
+        raise _EXCEPTION_BY_STATUS.get(response.status, RequestError)(
+            _MESSAGE_BY_ERROR_CODE.get(reason or "", reason)
             or f"{target.where}: {response.status} for {method} /api/{'/'.join(path)}"
         )
 
 
-def _warn(response: Response) -> Response:
+def _print_response_warnings(response: Response) -> Response:
     print_warnings(response.warnings)
     return response
 
 
 def _is_failed_login(response: Response) -> bool:
-    return response.status == 401 and _reason(response.body) in (None, "Login failed", "Not_Authorized")
+    return response.status == 401 and _error_reason(response.body) in (None, "Login failed", "Not_Authorized")
 
 
-def _reason(body: bytes) -> str | None:
+def _error_reason(body: bytes) -> str | None:
     """The reason in an error response; None if the response is not from the API."""
     try:
         error = json.loads(body)

@@ -14,10 +14,10 @@ from node.message.nesting import is_deeper
 Commands: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"
 """What `add_subparsers` returns; argparse has no public name for it."""
 
-Run = Callable[[ApiClient, argparse.Namespace], None]
-Listing = Mapping[str, str] | Run
+CommandHandler = Callable[[ApiClient, argparse.Namespace], None]
+Listing = Mapping[str, str] | CommandHandler
 """The columns of the API's collection that has the name of the command, or a function that prints the list."""
-COMPLETE_S_MAX = 2.0
+COMPLETION_TIMEOUT_S = 2.0
 """Timeout of the request that completes a name."""
 _GLOBAL_COLLECTIONS = {
     "users": ("users",),
@@ -29,11 +29,18 @@ _GLOBAL_COLLECTIONS = {
 
 
 def add_command(
-    commands: Commands, word: str, run: Run, text: str, example: str, *, has_vhost: bool = False, of: str = ""
+    commands: Commands,
+    word: str,
+    run: CommandHandler,
+    text: str,
+    example: str,
+    *,
+    has_vhost: bool = False,
+    of: str = "",
 ) -> argparse.ArgumentParser:
     """Add a command with the common options; the caller adds its own.
 
-    `text` is its help in a few words, and `example` a command line that can be copied. `of`: see `add_name`.
+    `text` is its help in a few words, and `example` a command line that can be copied. `of`: see `add_name_argument`.
     """
     parser = commands.add_parser(
         word,
@@ -53,23 +60,23 @@ def add_command(
         vhost = parser.add_argument(
             "--vhost", default=argparse.SUPPRESS, metavar="NAME", help="virtual host (default: /)"
         )
-        complete(vhost, "vhosts")
+        add_name_completer(vhost, "vhosts")
     if of:
-        add_name(parser, of)
+        add_name_argument(parser, of)
     parser.set_defaults(run=lambda options: _call(run, options))
     return parser
 
 
-def _call(run: Run, options: argparse.Namespace) -> int:
+def _call(run: CommandHandler, options: argparse.Namespace) -> int:
     run(ApiClient(options.url), options)
     return 0
 
 
-def add_list(
+def add_list_command(
     commands: Commands, word: str, listing: Listing, text: str, example: str, *, has_vhost: bool = False
 ) -> argparse.ArgumentParser:
     """Add a command that prints a list, with --json and --columns."""
-    parser = add_command(commands, word, _lister(word, listing), text, example, has_vhost=has_vhost)
+    parser = add_command(commands, word, _list_handler(word, listing), text, example, has_vhost=has_vhost)
     add_json(parser)
     parser.add_argument(
         "--columns",
@@ -84,40 +91,42 @@ def add_group(
     commands: Commands, word: str, listing: Listing, text: str, example: str, *, has_vhost: bool = False
 ) -> Commands:
     """Add a group of subcommands. Without a subcommand it prints a list."""
-    run = _lister(word, listing)
-    parser = add_list(commands, word, run, text, example, has_vhost=has_vhost)
+    run = _list_handler(word, listing)
+    parser = add_list_command(commands, word, run, text, example, has_vhost=has_vhost)
     group = parser.add_subparsers(title="commands", metavar="COMMAND")
-    add_list(
+    add_list_command(
         group, "list", run, f"list {word}, as without a command", f"{example} --json", has_vhost=has_vhost
     )
     return group
 
 
-def _lister(collection: str, listing: Listing) -> Run:
+def _list_handler(collection: str, listing: Listing) -> CommandHandler:
     if callable(listing):
         return listing
     return lambda api, options: list_entities(api, options, collection, listing)
 
 
-def add_name(parser: argparse.ArgumentParser, kind: str) -> None:
+def add_name_argument(parser: argparse.ArgumentParser, kind: str) -> None:
     """Add the argument that names an existing queue, stream, exchange, user or vhost."""
     text = f"name of the {'virtual host' if kind == 'vhost' else kind}"
-    complete(parser.add_argument(kind, help=text), "queues" if kind == "stream" else f"{kind}s")
+    add_name_completer(parser.add_argument(kind, help=text), "queues" if kind == "stream" else f"{kind}s")
 
 
 def add_json(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--json", action="store_true", default=argparse.SUPPRESS, help="print JSON")
 
 
-def add_pairs(parser: argparse.ArgumentParser, name: str, text: str) -> None:
+def add_name_value_pairs(parser: argparse.ArgumentParser, name: str, text: str) -> None:
     """Add an argument or an option that takes `name=value`, any number of times."""
     if name.startswith("-"):
-        parser.add_argument(name, type=pair, action="append", default=[], metavar="NAME=VALUE", help=text)
+        parser.add_argument(
+            name, type=parse_name_value, action="append", default=[], metavar="NAME=VALUE", help=text
+        )
     else:
-        parser.add_argument(name, type=pair, nargs="+", metavar="NAME=VALUE", help=text)
+        parser.add_argument(name, type=parse_name_value, nargs="+", metavar="NAME=VALUE", help=text)
 
 
-def pair(text: str) -> tuple[str, Any]:
+def parse_name_value(text: str) -> tuple[str, Any]:
     """Read `name=value`. The value is JSON, or else a text: 5 and true are no texts, "5" is one."""
     name, equals, value = text.partition("=")
     if not name or not equals:
@@ -149,20 +158,22 @@ def count(text: str) -> int:
     return number
 
 
-def offset(text: str) -> int:
+def parse_offset(text: str) -> int:
     if not (text.isascii() and text.isdigit()):
         raise argparse.ArgumentTypeError(f"{text!r} is not an offset: a number from 0")
     return int(text)
 
 
-def complete(argument: argparse.Action, collection: str, field: str = "name") -> None:
+def add_name_completer(argument: argparse.Action, collection: str, field: str = "name") -> None:
     """Have the shell complete an argument with the names in a collection of the API, such as "queues"."""
 
     def names(parsed_args: argparse.Namespace, **_: object) -> Sequence[str]:
         vhost = getattr(parsed_args, "vhost", None)
         path = _GLOBAL_COLLECTIONS.get(collection, (collection, vhost or "/"))
         try:
-            api = ApiClient(getattr(parsed_args, "url", None), timeout_s=COMPLETE_S_MAX, is_patient=False)
+            api = ApiClient(
+                getattr(parsed_args, "url", None), timeout_s=COMPLETION_TIMEOUT_S, is_patient=False
+            )
             items = api.get(*path)[collection] if collection == "standbys" else api.get(*path, columns=field)
             return [item[field] for item in items]
         except RequestError:

@@ -35,16 +35,16 @@ COLUMNS = {
     "ERROR": "error",
     "KEYS": "keys",
 }
-KEY_CHARACTERS = 12
+SHOWN_KEY_CHARACTERS = 12
 """The table shows so much of each public key."""
-LONG_WAIT_S = 10.0
+STREAM_IDLE_SUSPECT_S = 10.0
 """A stream that was not read for so long may have ended for that reason. Proxies commonly wait for 30 or 60 s."""
 
 
 def _create(options: argparse.Namespace) -> None:
     started = time.monotonic()
     recipients = _recipients(options)
-    target = open_noting(options.target)
+    target = open_target_with_notes(options.target)
     # A scheduler ends a job with SIGTERM. As after Ctrl-C, the unfinished files and the lock are then deleted.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
     with ProgressLine() as progress:
@@ -52,12 +52,12 @@ def _create(options: argparse.Namespace) -> None:
         manifest = take_backup(
             source, target, progress, is_full=options.full, keep=options.keep, recipients=recipients
         )
-    warn_of_lost(manifest)
+    warn_of_lost_entries(manifest)
     encryption = f"; encrypted to {', '.join(map(name_of, recipients))}" if recipients else ""
     print_line(
         f"backup {manifest.id}: {_kind(manifest)}, {format_count(manifest.messages, 'message')}; "
-        f"wrote {_size(manifest.added_bytes)} of "
-        f"{_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
+        f"wrote {_format_size(manifest.added_bytes)} of "
+        f"{_format_size(manifest.size_bytes)} to {target} in {time.monotonic() - started:.1f} s; "
         f"publishers waited {manifest.pause_ms} ms{encryption}"
     )
 
@@ -72,21 +72,21 @@ def _recipients(options: argparse.Namespace) -> tuple[str, ...] | None:
 
 
 def _list(options: argparse.Namespace) -> None:
-    catalog = Catalog(open_noting(options.target))
-    catalog.require_target()
-    items = [_item(catalog, backup_id) for backup_id in catalog.ids]
+    catalog = Catalog(open_target_with_notes(options.target))
+    catalog.require_plausible_target()
+    items = [_backup_row(catalog, backup_id) for backup_id in catalog.ids]
     warn_of_unfinished(catalog)
     if options.json:
         show_json(items)
         return
     for item in items:
-        item["keys"] = ",".join(name_of(key)[:KEY_CHARACTERS] for key in item.get("recipients", ()))
+        item["keys"] = ",".join(name_of(key)[:SHOWN_KEY_CHARACTERS] for key in item.get("recipients", ()))
         if item["error"] is None:
-            item |= {"size": _size(item["size_bytes"]), "added": _size(item["added_bytes"])}
+            item |= {"size": _format_size(item["size_bytes"]), "added": _format_size(item["added_bytes"])}
     show_list(items, COLUMNS, of=f"backups in {catalog.target}")
 
 
-def _item(catalog: Catalog, backup_id: str) -> dict[str, Any]:
+def _backup_row(catalog: Catalog, backup_id: str) -> dict[str, Any]:
     try:
         manifest = catalog.manifest(backup_id)
     except (DamagedBackup, NewerFormat) as error:
@@ -113,7 +113,7 @@ def _verify(options: argparse.Namespace) -> None:
     from node.backup.verify import verify, verify_files  # noqa: PLC0415  # taking a backup needs no broker
 
     identities = read_identities(options.identity)
-    catalog = Catalog(open_noting(options.target))
+    catalog = Catalog(open_target_with_notes(options.target))
     chosen = catalog.choose(options.backup or LATEST)
     if not options.backup and (doubt := describe_ambiguous_latest(catalog)):
         print_note(doubt)
@@ -129,12 +129,12 @@ def _verify(options: argparse.Namespace) -> None:
                     result += describe_decryption(manifest, identities)
                 else:
                     verify_files(catalog.target, manifest, progress, intact)
-                    result = f"all checksums match{_describe_unopened(manifest, identities)}"
+                    result = f"all checksums match{_describe_undecrypted(manifest, identities)}"
         except DamagedBackup as error:
             failures.append(describe_damage(catalog, backup_id, error))
         else:
             intact.update(part.name for part in manifest.parts())
-            warn_of_lost(manifest)
+            warn_of_lost_entries(manifest)
             print_line(f"backup {backup_id}: {result}")
     if failures:
         for failure in failures[:-1]:
@@ -149,7 +149,7 @@ def describe_decryption(manifest: Manifest, identities: Identities) -> str:
     return "; it is not encrypted" if identities.recipients else ""
 
 
-def _describe_unopened(manifest: Manifest, identities: Identities) -> str:
+def _describe_undecrypted(manifest: Manifest, identities: Identities) -> str:
     """The end of the line about a backup of which only the checksums were compared."""
     if not manifest.recipients:
         return describe_decryption(manifest, identities)
@@ -160,7 +160,7 @@ def _describe_unopened(manifest: Manifest, identities: Identities) -> str:
 
 
 def _delete(options: argparse.Namespace) -> None:
-    print_line(f"deleted backup {delete_backup(open_noting(options.target), options.backup)}")
+    print_line(f"deleted backup {delete_backup(open_target_with_notes(options.target), options.backup)}")
 
 
 def _keygen(options: argparse.Namespace) -> None:
@@ -170,7 +170,7 @@ def _keygen(options: argparse.Namespace) -> None:
 ACTIONS = {"create": _create, "list": _list, "verify": _verify, "delete": _delete, "keygen": _keygen}
 
 
-def open_noting(address: str) -> Target:
+def open_target_with_notes(address: str) -> Target:
     return open_target(address, ProgressLine().note)
 
 
@@ -197,7 +197,7 @@ def warn_of_unfinished(catalog: Catalog) -> None:
         print_note(f"backup {backup_id} does not count: it is still being taken, or was interrupted")
 
 
-def warn_of_lost(manifest: Manifest) -> None:
+def warn_of_lost_entries(manifest: Manifest) -> None:
     if lost := sum(len(group.lost) for group in manifest.groups):
         print_note(
             f"backup {manifest.id} lacks the messages of {lost} log entries, which the cluster had lost"
@@ -208,7 +208,7 @@ def _kind(manifest: Manifest) -> str:
     return "incremental" if manifest.is_incremental else "full"
 
 
-def _size(size_bytes: int) -> str:
+def _format_size(size_bytes: int) -> str:
     power = min(3, max(1, (size_bytes.bit_length() - 1) // 10))
     return f"{size_bytes / 1024**power:.1f} {' KMG'[power]}iB"
 
@@ -243,7 +243,7 @@ class ApiSource:
             for record in read_records(response.read):
                 handed_at = time.monotonic()
                 yield record
-                has_waited |= time.monotonic() - handed_at >= LONG_WAIT_S
+                has_waited |= time.monotonic() - handed_at >= STREAM_IDLE_SUSPECT_S
         except (BackupFailed, OSError, http.client.HTTPException) as error:
             reason = "the connection has ended" if isinstance(error, http.client.IncompleteRead) else error
             kind = StreamDropped if has_waited else BackupError

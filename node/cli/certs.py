@@ -9,7 +9,7 @@ from node.config.settings import ConfigError
 from node.storage import fsync
 from node.storage.data_directory import StartupError
 
-CA_LINK = "ca.pem"
+CA_SYMLINK_NAME = "ca.pem"
 
 
 def add_certs(parser: argparse.ArgumentParser) -> None:
@@ -35,8 +35,8 @@ def _certs(options: argparse.Namespace) -> int:
 
     try:
         ca = CertificateAuthority(options.directory)
-        if f"{options.name}.pem" == CA_LINK and (options.directory / CA_LINK).is_symlink():
-            (options.directory / CA_LINK).unlink()  # writing through the link would destroy the CA
+        if f"{options.name}.pem" == CA_SYMLINK_NAME and (options.directory / CA_SYMLINK_NAME).is_symlink():
+            (options.directory / CA_SYMLINK_NAME).unlink()  # writing through the link would destroy the CA
         certificate, key = ca.make(options.name, [host for host in options.hosts.split(",") if host])
     except ValueError as error:
         raise ConfigError(str(error)) from None
@@ -49,7 +49,7 @@ def link_ca(certificate: Path) -> Path:
 
     The key gets no second name: a script that copies all files but `authority.key` to the nodes would leak it.
     """
-    link = certificate.with_name(CA_LINK)
+    link = certificate.with_name(CA_SYMLINK_NAME)
     with suppress(OSError):
         link.symlink_to(certificate.name)
         fsync.sync_directory(link.parent)

@@ -4,23 +4,25 @@ import argparse
 import sys
 
 from node.cli.api_client import ApiClient, fill_path
-from node.cli.arguments import Run
+from node.cli.arguments import CommandHandler
 from node.cli.output import print_line, show_list
 
 _COLUMNS = {"KIND": "kind", "VHOST": "vhost", "NAME": "name", "WARNING": "reason"}
 
 
-def plain_change(method: str, path: str, done: str, *, body: object = None) -> Run:
+def make_change_command(method: str, path: str, done: str, *, body: object = None) -> CommandHandler:
     """A whole command. `path` and `done` name its arguments, as in `{queue}`; `{scope}` is that of --vhost, or `/`."""
 
     def run(api: ApiClient, options: argparse.Namespace) -> None:
         values = vars(options) | {"scope": options.vhost or "/"}
-        change(api, options, method, *fill_path(path, values), body=body, done=done.format_map(values))
+        apply_or_preview(
+            api, options, method, *fill_path(path, values), body=body, done=done.format_map(values)
+        )
 
     return run
 
 
-def change(
+def apply_or_preview(
     api: ApiClient, options: argparse.Namespace, method: str, *path: str, body: object = None, done: str
 ) -> None:
     if not options.dry_run:
@@ -32,7 +34,7 @@ def change(
         print_line("it would drop no queued message, and switch nothing off")
 
 
-def is_confirmed(question: str) -> bool:
+def ask_confirmation(question: str) -> bool:
     print(f"{question} (yes/no) ", end="", flush=True)
     answer = sys.stdin.buffer.readline() if sys.stdin is not None else b""
     if not answer.endswith(b"\n") or not sys.stdin.isatty():

@@ -112,7 +112,9 @@ def open_request(
         login = f"{target.user}:{target.password}".encode()
         request.add_unredirected_header("Authorization", f"Basic {b64encode(login).decode()}")
     # A node is reached directly: a proxy of the environment would get the requests for 127.0.0.1.
-    opener = urllib.request.build_opener(urllib.request.ProxyHandler({}), _Redirects, _Https)
+    opener = urllib.request.build_opener(
+        urllib.request.ProxyHandler({}), _SafeRedirectHandler, _VerifyingHttpsHandler
+    )
     try:
         try:
             response = opener.open(request, timeout=timeout_s)
@@ -128,12 +130,12 @@ def open_request(
         raise Unavailable(f"no node answers at {target.where}: {reason}") from error
 
 
-class _Https(urllib.request.HTTPSHandler):
+class _VerifyingHttpsHandler(urllib.request.HTTPSHandler):
     def https_open(self, req: urllib.request.Request) -> http.client.HTTPResponse:
         return self.do_open(http.client.HTTPSConnection, req, context=verifying_context())
 
 
-class _Redirects(urllib.request.HTTPRedirectHandler):
+class _SafeRedirectHandler(urllib.request.HTTPRedirectHandler):
     """Follows a redirect only for reading, and keeps the password from every other scheme, host and port.
 
     urllib would repeat a POST as a GET, whose success would pass for that of the change.

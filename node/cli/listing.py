@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from node.cli.api_client import ApiClient
 from node.cli.output import Item, show_json, show_list
 
-_ONLY_IF_SET = {"held_by"}
+_COLUMNS_HIDDEN_IF_EMPTY = {"held_by"}
 """Columns that release 1.0 lacked. Scripts take the last column, so these appear only when a row has a value."""
 
 
@@ -19,7 +19,7 @@ def list_entities(
     query = {} if has_all_fields else {"columns": ",".join(chosen_columns(options, columns).values())}
     path = (collection, options.vhost) if options.vhost else (collection,)
     items = api.get(*path, **query)
-    unset = {field for field in _ONLY_IF_SET if not any(item.get(field) for item in items)}
+    unset = {field for field in _COLUMNS_HIDDEN_IF_EMPTY if not any(item.get(field) for item in items)}
     shown = {header: field for header, field in columns.items() if field not in unset}
     show(options, items, shown, of=collection.replace("-", " "))
 

@@ -38,15 +38,15 @@ from node.protocols.amqp091.wire.methods import (
 )
 from node.protocols.amqp091.wire.scan_items import ACK, BODY, METHOD
 
-PROTOCOL: Final = b"AMQP\x00\x00\x09\x01"
+PROTOCOL_HEADER: Final = b"AMQP\x00\x00\x09\x01"
 CHANNEL: Final = 1
 RUN_BYTES_MAX: Final = 1 << 20
-STAMP_BYTES: Final = 8
+TIMESTAMP_BYTES: Final = 8
 """Each body begins with the time when it was sent."""
 PREFETCH: Final = 2000
 SILENCE_S_MAX: Final = 30.0
 """The test fails if a node is silent for so long."""
-DELIVER: Final = BasicDeliver.class_id << 16 | BasicDeliver.method_id
+DELIVER_METHOD_ID: Final = BasicDeliver.class_id << 16 | BasicDeliver.method_id
 
 
 class LoadTarget(NamedTuple):
@@ -82,15 +82,15 @@ class LatencySamples:
 class LoadClient(asyncio.Protocol):
     """One connection with one channel. It reports confirms and deliveries to its pair."""
 
-    def __init__(self, pair: "Pair") -> None:
+    def __init__(self, pair: "ClientPair") -> None:
         self._pair = pair
         self._unparsed_input = b""
-        self._received: asyncio.Queue[Method | None] = asyncio.Queue()
+        self._received_methods: asyncio.Queue[Method | None] = asyncio.Queue()
         self.transport: Any = None
 
     async def open(self, target: LoadTarget) -> None:
         """Log in and open the channel."""
-        self.transport.write(PROTOCOL)
+        self.transport.write(PROTOCOL_HEADER)
         await self.receive(ConnectionStart)
         response = f"\0{target.user}\0{target.password}".encode()
         properties: dict[str, Any] = {
@@ -114,7 +114,7 @@ class LoadClient(asyncio.Protocol):
         """The next method of this kind. Raises RequestError if the node closes the connection or is silent."""
         while True:
             try:
-                method = await asyncio.wait_for(self._received.get(), SILENCE_S_MAX)
+                method = await asyncio.wait_for(self._received_methods.get(), SILENCE_S_MAX)
             except TimeoutError:
                 raise RequestError(f"the node has not answered for {SILENCE_S_MAX:.0f} s") from None
             if method is None:
@@ -128,7 +128,7 @@ class LoadClient(asyncio.Protocol):
         self.transport = transport
 
     def connection_lost(self, exc: Exception | None) -> None:  # noqa: ARG002 - why does not matter
-        self._received.put_nowait(None)
+        self._received_methods.put_nowait(None)
         self._pair.end("the node has closed a connection")
 
     def data_received(self, data: bytes) -> None:
@@ -138,21 +138,21 @@ class LoadClient(asyncio.Protocol):
         confirmed, stamps = 0, []
         for item in items:
             if item[0] == BODY:
-                stamps.append(item[2][:STAMP_BYTES])
+                stamps.append(item[2][:TIMESTAMP_BYTES])
             elif item[0] == ACK:
                 confirmed = item[3]
-            elif item[0] == METHOD and item[2] != DELIVER:
+            elif item[0] == METHOD and item[2] != DELIVER_METHOD_ID:
                 method = decode_method(item[2], item[3])
                 if isinstance(method, ConnectionClose | ChannelClose):
                     self._pair.end(f"the node refuses: {method.reply_text}")
-                self._received.put_nowait(method)
+                self._received_methods.put_nowait(method)
         if confirmed:
             self._pair.confirmed(confirmed)
         if stamps:
             self._pair.delivered(self, stamps)
 
 
-class Pair:
+class ClientPair:
     """A publisher and a consumer of one queue, which must exist and be empty.
 
     Attributes:
@@ -167,10 +167,10 @@ class Pair:
         self._sent = self._confirmed = 0
         self._unconfirmed: deque[tuple[int, int, int]] = deque()  # last number, when, messages
         self._publisher, self._consumer = LoadClient(self), LoadClient(self)
-        self._is_over = False
+        self._is_closed = False
         self.window = self.consumed = 0
         self.failure = ""
-        self._confirms, self._deliveries = LatencySamples(), LatencySamples()
+        self._confirm_latencies, self._delivery_latencies = LatencySamples(), LatencySamples()
 
     async def open(self, target: LoadTarget) -> None:
         loop = asyncio.get_running_loop()
@@ -186,7 +186,7 @@ class Pair:
 
     def begin(self, window: int, confirms: LatencySamples, deliveries: LatencySamples) -> None:
         """Send messages from now on, and measure how long they take."""
-        self.window, self._confirms, self._deliveries = window, confirms, deliveries
+        self.window, self._confirm_latencies, self._delivery_latencies = window, confirms, deliveries
         self._send()
 
     @property
@@ -199,25 +199,25 @@ class Pair:
         self._confirmed = max(self._confirmed, last)
         while self._unconfirmed and self._unconfirmed[0][0] <= last:
             _, sent_ns, count = self._unconfirmed.popleft()
-            self._confirms.add(sent_ns, count)
+            self._confirm_latencies.add(sent_ns, count)
         self._send()
 
     def delivered(self, consumer: LoadClient, stamps: list[bytes]) -> None:
         """The consumer has got messages that were sent at these times."""
         self.consumed += len(stamps)
         for stamp, count in Counter(stamps).items():
-            self._deliveries.add(int.from_bytes(stamp, "big"), count)
+            self._delivery_latencies.add(int.from_bytes(stamp, "big"), count)
         consumer.send(CHANNEL, BasicAck(self.consumed, multiple=True))
         self._send()
 
     def end(self, failure: str) -> None:
         """Stop sending, and keep the first failure."""
-        if not self._is_over and not self.failure:
+        if not self._is_closed and not self.failure:
             self.failure = failure
             self.window = 0
 
     def close(self) -> None:
-        self._is_over, self.window = True, 0
+        self._is_closed, self.window = True, 0
         for client in (self._publisher, self._consumer):
             if client.transport is not None:
                 client.send(0, ConnectionClose(200, "done"))
@@ -229,7 +229,7 @@ class Pair:
         if count <= 0 or count * 2 < self.window:
             return
         now_ns = time.monotonic_ns()
-        body = now_ns.to_bytes(STAMP_BYTES, "big").ljust(self._size_bytes, b"\0")
+        body = now_ns.to_bytes(TIMESTAMP_BYTES, "big").ljust(self._size_bytes, b"\0")
         header = encode_header(self._size_bytes, BasicProperties(delivery_mode=2))
         publish = method_frame(CHANNEL, BasicPublish(routing_key=self._queue))
         self._sent += count

@@ -13,16 +13,16 @@ from pathlib import Path
 import node
 from node.backup.errors import BackupError
 from node.cli.certs import add_certs
-from node.cli.commands.backup import TARGET_HELP, add_backup_choice
+from node.cli.commands.backup import TARGET_HELP, add_restore_options
 from node.cli.dev.optional_ports import OPTIONAL_PORTS
-from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, complete_urls, default_site
+from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, default_site, normalize_primary_urls
 from node.cli.http_client import RequestError
 from node.cli.output import printable
 from node.cli.parser import Parser
 from node.cli.status import run_status
 from node.config.model import PROCESSES_MAX
 from node.config.settings import ALIASES, ENV_PREFIX, RETIRED, SECRETS, Config, ConfigError, setting_names
-from node.runtime.processes.channel import read_orders
+from node.runtime.processes.channel import read_start_orders
 from node.runtime.processes.supervisor import needs_supervisor, supervise
 from node.runtime.rabbitmq_compat.settings import load_settings
 from node.storage.data_directory import StartupError, describe
@@ -92,7 +92,7 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
         type=int,
         help=f"number of nodes, 1 to {NODES_MAX} (default: 3, or the present members)",
     )
-    _add_site(parser)
+    _add_site_options(parser)
     parser.add_argument(
         "--tls",
         action="store_true",
@@ -109,7 +109,7 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
         "--restart", metavar="NAME", help="start a node that has died; --data says where its cluster is"
     )
     single.add_argument("--restore", metavar="TARGET", help=f"begin with a backup from {TARGET_HELP}")
-    add_backup_choice(parser)
+    add_restore_options(parser)
     single.add_argument(
         "--add",
         action="store_true",
@@ -118,17 +118,21 @@ def _add_dev(parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(run=_dev)
 
 
-def _add_site(parser: argparse.ArgumentParser) -> None:
+def _add_site_options(parser: argparse.ArgumentParser) -> None:
     first, second = FIRST_SITE, SECOND_SITE
     parser.add_argument("--data", type=Path, help=f"directory of the data ({first.data})")
-    parser.add_argument("--amqp-port", type=_port, help=f"AMQP port of the first node ({first.amqp_port})")
-    parser.add_argument("--http-port", type=_port, help=f"HTTP port of the first node ({first.http_port})")
+    parser.add_argument(
+        "--amqp-port", type=_parse_port, help=f"AMQP port of the first node ({first.amqp_port})"
+    )
+    parser.add_argument(
+        "--http-port", type=_parse_port, help=f"HTTP port of the first node ({first.http_port})"
+    )
     for port in OPTIONAL_PORTS:
         parser.add_argument(
-            f"--{port.setting.replace('_', '-')}-port", type=_port, help=f"{port.help} (none)"
+            f"--{port.setting.replace('_', '-')}-port", type=_parse_port, help=f"{port.help} (none)"
         )
     parser.add_argument(
-        "--cluster-port", type=_port, help=f"cluster port of the first node ({first.cluster_port})"
+        "--cluster-port", type=_parse_port, help=f"cluster port of the first node ({first.cluster_port})"
     )
     parser.add_argument(
         "--standby-of",
@@ -139,7 +143,7 @@ def _add_site(parser: argparse.ArgumentParser) -> None:
     )
 
 
-def _port(text: str) -> int:
+def _parse_port(text: str) -> int:
     port = int(text) if text.isascii() and text.isdigit() else 0
     if not 0 < port < 65536 - NODES_MAX:
         raise argparse.ArgumentTypeError(f"{text!r} is not a port")
@@ -159,7 +163,7 @@ def _dev(options: argparse.Namespace) -> int:
         raise ConfigError(f"--processes: must be 1 to {PROCESSES_MAX}, not {options.processes}")
     if options.processes is not None and (options.add or options.restart is not None):
         raise ConfigError("--processes: all nodes have the same number, which is set when the cluster starts")
-    _choose_site(options)
+    _apply_site_defaults(options)
     if options.restore is not None:
         from node.cli.restore import restore_for_dev
 
@@ -190,12 +194,12 @@ def _dev(options: argparse.Namespace) -> int:
     return run_dev(options.data, options.nodes, ports, options.processes, options.standby_of)
 
 
-def _choose_site(options: argparse.Namespace) -> None:
+def _apply_site_defaults(options: argparse.Namespace) -> None:
     """Complete --standby-of, and the flags whose defaults depend on it."""
     if options.standby_of is not None:
         if options.add or options.restart is not None or options.restore is not None:
             raise ConfigError("--standby-of: cannot be combined with --add, --restart or --restore")
-        options.standby_of = complete_urls(options.standby_of)
+        options.standby_of = normalize_primary_urls(options.standby_of)
     for name, default in default_site(options.standby_of)._asdict().items():
         if getattr(options, name) is None:
             setattr(options, name, default)
@@ -216,7 +220,7 @@ def _add_restore(parser: argparse.ArgumentParser) -> None:
         "It takes the settings of `warren serve`, and does nothing on other nodes or where there is data."
     )
     parser.add_argument("target", help=TARGET_HELP)
-    add_backup_choice(parser)
+    add_restore_options(parser)
     _add_settings(parser)
     parser.set_defaults(run=_restore)
 
@@ -239,7 +243,7 @@ def _add_setting(parser: argparse.ArgumentParser, name: str, text: str) -> None:
     parser.add_argument(f"--{name.replace('_', '-')}", dest=f"setting_{name}", metavar="VALUE", help=text)
 
 
-def _settings(options: argparse.Namespace) -> Config:
+def _load_config(options: argparse.Namespace) -> Config:
     _require_linux()
     given = vars(options)
     flags = {
@@ -250,15 +254,15 @@ def _settings(options: argparse.Namespace) -> Config:
 
 
 def _restore(options: argparse.Namespace) -> int:
-    config = _settings(options)
+    config = _load_config(options)
     from node.cli.restore import run_restore  # as in `_serve`
 
     return run_restore(config, options.target, options.backup, options.identity)
 
 
 def _serve(options: argparse.Namespace) -> int:
-    orders = read_orders()
-    config = _settings(options) if orders is None else orders.config
+    orders = read_start_orders()
+    config = _load_config(options) if orders is None else orders.config
     if orders is None and needs_supervisor(config):
         return supervise(config)
     gc.disable()  # until `tune_gc`: imports and restored checkpoints make many objects and no garbage
@@ -266,7 +270,7 @@ def _serve(options: argparse.Namespace) -> int:
     with without_system_cas():
         from node.app import run
 
-    return run(config, lambda: _settings(options), orders)
+    return run(config, lambda: _load_config(options), orders)
 
 
 def _add_status(parser: argparse.ArgumentParser) -> None:

@@ -11,9 +11,9 @@ REPORT_S = 1.0
 """Progress is printed at most so often."""
 BAR_WIDTH = 20
 
-_ACTIONS = {"join": "is joining", "drain": "is being drained", "replace": "is being replaced"}
-_STATES = {"switching": ", switching", "throttling": ", its publishers are slowed"}
-_REASONS = {
+_PHRASE_BY_MOVE_KIND = {"join": "is joining", "drain": "is being drained", "replace": "is being replaced"}
+_PHRASE_BY_STATE = {"switching": ", switching", "throttling": ", its publishers are slowed"}
+_PHRASE_BY_REASON = {
     "operator": "on request",
     "load": "to balance the load",
     "disk": "to even out the disks",
@@ -31,7 +31,7 @@ def describe_move(move: Item, *, has_bar: bool = False) -> str:
     if "queue" in move:
         return _describe_queue_move(move)
     text = (
-        f"{move['node']} {_ACTIONS.get(move['kind'], move['kind'])}"
+        f"{move['node']} {_PHRASE_BY_MOVE_KIND.get(move['kind'], move['kind'])}"
         if move["node"]
         else "replicas are being rebalanced"
     )
@@ -44,13 +44,16 @@ def describe_move(move: Item, *, has_bar: bool = False) -> str:
         )
     if has_bar and move["groups_done"] is not None and move["groups"]:
         text += f" {_bar(move['groups_done'], move['groups'])}"
-    return _with_wait(text, move)
+    return _with_wait_reason(text, move)
 
 
 def _describe_queue_move(move: Item) -> str:
     name = "a queue" if move["queue"] is None else f"queue {move['queue']}"
     vhost = "" if move["vhost"] in (None, "/") else f" in vhost {move['vhost']}"
-    way = f"from shard {move['from_shard']} to {move['to_shard']} {_REASONS.get(move['reason'], move['reason'])}"
+    way = (
+        f"from shard {move['from_shard']} to {move['to_shard']} "
+        f"{_PHRASE_BY_REASON.get(move['reason'], move['reason'])}"
+    )
     return f"{name}{vhost} is moving {way}: {describe_progress(move)}"
 
 
@@ -59,14 +62,14 @@ def describe_progress(move: Item) -> str:
     text = _bar(move["percent"] or 0, 100)
     if move["percent"] is not None:
         text += f" {move['percent']}%, {move['copied_bytes'] / (1 << 20):.1f} MiB copied"
-    return _with_wait(text + _STATES.get(move["state"], ""), move)
+    return _with_wait_reason(text + _PHRASE_BY_STATE.get(move["state"], ""), move)
 
 
 def _bar(done: int, total: int) -> str:
     return f"[{'#' * (BAR_WIDTH * done // total):.<{BAR_WIDTH}}]"
 
 
-def _with_wait(text: str, move: Item) -> str:
+def _with_wait_reason(text: str, move: Item) -> str:
     return f"{text}; waiting because {move['waits_for']}" if move["waits_for"] else text
 
 

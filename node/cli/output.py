@@ -37,13 +37,13 @@ def show_list(items: Sequence[Item], columns: Mapping[str, str], *, of: str) -> 
 
     `columns` maps header to field; a dot leads into a field, as in `message_stats.publish`.
     """
-    rows = [[cell(find(item, field)) for field in columns.values()] for item in items]
+    rows = [[format_cell(get_dotted_field(item, field)) for field in columns.values()] for item in items]
     print(table(list(columns), rows) if rows else f"no {of}", flush=True)
 
 
 def show_item(item: Item) -> None:
     """Print the fields of one entity that are set, one a line, by the names that `--columns` takes."""
-    rows = [[name, cell(value)] for name, value in _flatten(item) if cell(value) != "-"]
+    rows = [[name, format_cell(value)] for name, value in _flatten(item) if format_cell(value) != "-"]
     print(table(["FIELD", "VALUE"], rows), flush=True)
 
 
@@ -55,7 +55,7 @@ def _flatten(item: Item, prefix: str = "") -> Iterator[tuple[str, object]]:
             yield f"{prefix}{name}", value
 
 
-def find(item: Item, field: str) -> object:
+def get_dotted_field(item: Item, field: str) -> object:
     """The value of a dotted field; None if it is missing."""
     value: object = item
     for name in field.split("."):
@@ -63,7 +63,7 @@ def find(item: Item, field: str) -> object:
     return value
 
 
-def cell(value: object) -> str:
+def format_cell(value: object) -> str:
     """Write a value for a person, in one line."""
     if value is None or value in ("", [], {}):
         return "-"
@@ -72,9 +72,9 @@ def cell(value: object) -> str:
     if isinstance(value, float):
         return f"{value:.1f}"
     if isinstance(value, Mapping):
-        return ", ".join(f"{name}={cell(part)}" for name, part in value.items())
+        return ", ".join(f"{name}={format_cell(part)}" for name, part in value.items())
     if isinstance(value, list):
-        return ", ".join(map(cell, value))
+        return ", ".join(map(format_cell, value))
     return str(value)
 
 
@@ -85,10 +85,11 @@ def format_count(number: int, noun: str, spec: str = ",") -> str:
 
 def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     lines = [[printable(text) for text in line] for line in [header, *rows]]
-    widths = [max(width(line[column]) for line in lines) for column in range(len(header))]
+    widths = [max(display_width(line[column]) for line in lines) for column in range(len(header))]
     return "\n".join(
         "  ".join(
-            text + " " * (column_width - width(text)) for text, column_width in zip(line, widths, strict=True)
+            text + " " * (column_width - display_width(text))
+            for text, column_width in zip(line, widths, strict=True)
         ).rstrip()
         for line in lines
     )
@@ -109,7 +110,7 @@ def without_passwords(text: str) -> str:
     return re.sub(r'([?&]password=)[^&"]*', r"\1***", text)
 
 
-def width(text: str) -> int:
+def display_width(text: str) -> int:
     """How many columns of a terminal the text takes."""
     if text.isascii():
         return len(text)

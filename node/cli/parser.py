@@ -8,7 +8,7 @@ from itertools import pairwise
 from typing import Any, NoReturn
 
 from node.cli.output import printable, without_passwords
-from node.cli.suggestions import Tree, closest, suggest_commands, suggest_option
+from node.cli.suggestions import CommandTree, closest, suggest_commands, suggest_option
 
 _OPTION = re.compile(r"(--?[^\W\d][\w.-]*)(=.*)?", re.DOTALL)
 
@@ -20,7 +20,7 @@ class _UsageError(Exception):
 class Parser(argparse.ArgumentParser):
     """An error is explained by the parser of the last subcommand that was understood."""
 
-    _words: Sequence[str] = ()
+    _command_line: Sequence[str] = ()
 
     def parse_args(self, args: Any = None, namespace: Any = None) -> Any:
         try:
@@ -31,12 +31,17 @@ class Parser(argparse.ArgumentParser):
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> Any:
         """A command may supply a subcommand that the user has left out, which argparse cannot do."""
         imply_command = self.get_default("imply_command")
-        self._words = imply_command(args) if imply_command else args
+        self._command_line = imply_command(args) if imply_command else args
         try:
-            namespace, surplus = super().parse_known_args(self._words, namespace)
+            namespace, surplus = super().parse_known_args(self._command_line, namespace)
         except _UsageError:
             # A mistyped subcommand was taken for the first argument of the implied one.
-            if self._words != args and args and args[0].isalpha() and closest(args[0], self._tree()):
+            if (
+                self._command_line != args
+                and args
+                and args[0].isalpha()
+                and closest(args[0], self._command_tree())
+            ):
                 self._refuse_command(args)
             raise
         if surplus:
@@ -44,14 +49,14 @@ class Parser(argparse.ArgumentParser):
         return namespace, surplus
 
     def error(self, message: str) -> NoReturn:
-        self._check_options(self._words)
+        self._check_options(self._command_line)
         self._refuse(message)
 
     def _check_value(self, action: argparse.Action, value: Any) -> None:
         if isinstance(action, argparse._SubParsersAction) and value not in action.choices:
-            at = self._words.index(value)
-            self._check_options(self._words[:at])
-            self._refuse_command(self._words[at:])
+            at = self._command_line.index(value)
+            self._check_options(self._command_line[:at])
+            self._refuse_command(self._command_line[at:])
         super()._check_value(action, value)
 
     def _check_options(self, words: Sequence[str]) -> None:
@@ -66,13 +71,13 @@ class Parser(argparse.ArgumentParser):
                 self._refuse_option(option)
 
     def _refuse_option(self, option: str) -> NoReturn:
-        if self._has_below(option):
+        if self._subcommand_has_option(option):
             self._refuse(f"{option} belongs after the command that takes it")
         meant = suggest_option(option, self._option_string_actions)
         self._refuse(f"there is no option {option}", [meant] if meant else [])
 
     def _refuse_command(self, words: Sequence[str]) -> NoReturn:
-        tree = self._tree()
+        tree = self._command_tree()
         meant = suggest_commands(words, tree, is_root=" " not in self.prog)
         known = f", only {', '.join(tree)}" if not meant and " " in self.prog else ""
         self._refuse(f"there is no command {words[0]!r}{known}", [f"`{self.prog} {each}`" for each in meant])
@@ -85,9 +90,11 @@ class Parser(argparse.ArgumentParser):
         groups = [each.choices for each in self._actions if isinstance(each, argparse._SubParsersAction)]
         return groups[0] if groups else {}
 
-    def _tree(self) -> Tree:
-        return {word: command._tree() for word, command in self._commands().items()}
+    def _command_tree(self) -> CommandTree:
+        return {word: command._command_tree() for word, command in self._commands().items()}
 
-    def _has_below(self, option: str) -> bool:
+    def _subcommand_has_option(self, option: str) -> bool:
         below = self._commands().values()
-        return any(option in each._option_string_actions or each._has_below(option) for each in below)
+        return any(
+            option in each._option_string_actions or each._subcommand_has_option(option) for each in below
+        )

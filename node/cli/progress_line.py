@@ -17,7 +17,7 @@ class ProgressLine:
         self._is_terminal = sys.stderr.isatty()
         self._interval_s = TERMINAL_INTERVAL_S if self._is_terminal else LOG_INTERVAL_S
         self._shown_at = self._begun_at = time.monotonic()
-        self._step = self._text = ""
+        self._step_name = self._text = ""
         self._total = self._done = 0
 
     def __enter__(self) -> "ProgressLine":
@@ -27,7 +27,7 @@ class ProgressLine:
         self._erase()
 
     def begin(self, step: str, total: int) -> None:
-        self._step, self._total, self._done, self._begun_at = step, total, 0, time.monotonic()
+        self._step_name, self._total, self._done, self._begun_at = step, total, 0, time.monotonic()
 
     def advance(self, done: int) -> None:
         self._done += done
@@ -36,7 +36,7 @@ class ProgressLine:
             return
         self._shown_at = now
         left_s = (now - self._begun_at) * (self._total - self._done) / self._done
-        self.show(f"{self._step}: {100 * self._done // self._total}%, about {left_s:.0f} s left")
+        self.show(f"{self._step_name}: {100 * self._done // self._total}%, about {left_s:.0f} s left")
 
     def update(self, text: str) -> None:
         """Like `show`, for a caller that polls. A text that would wrap could not be erased, so it stays."""

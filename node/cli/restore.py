@@ -10,14 +10,14 @@ from node.backup.errors import BackupError, DamagedBackup
 from node.backup.keys import Identities
 from node.backup.manifest import Group, Manifest
 from node.backup.parts import PartReader, live_entries
-from node.backup.verify import Contents, verify
+from node.backup.verify import BackupCounts, verify
 from node.cli.backup_keys import read_identities
 from node.cli.backups import (
     describe_ambiguous_latest,
     describe_damage,
     describe_decryption,
-    open_noting,
-    warn_of_lost,
+    open_target_with_notes,
+    warn_of_lost_entries,
     warn_of_unfinished,
 )
 from node.cli.output import print_line
@@ -30,7 +30,7 @@ from node.storage.data_directory import has_data
 class VerifiedBackup(NamedTuple):
     catalog: Catalog
     manifest: Manifest
-    contents: Contents
+    contents: BackupCounts
     identities: Identities
 
 
@@ -44,7 +44,7 @@ def run_restore(config: Config, address: str, wanted: str | None, identity_files
             f"nothing to restore on {config.name}: restore on {founder}, from which this node will copy"
         )
     else:
-        _load(config, _verify(address, wanted, identity_files))
+        _restore_verified(config, _verify(address, wanted, identity_files))
     return 0
 
 
@@ -59,13 +59,15 @@ def restore_for_dev(data: Path, address: str, wanted: str | None, identity_files
         "data": str(data / "n1"),
         "cluster_name": Config.model_fields["cluster_name"].default,
     }
-    _load(load(None, flags | {"peers": "", "seeds": ""}), _verify(address, wanted, identity_files))
+    _restore_verified(
+        load(None, flags | {"peers": "", "seeds": ""}), _verify(address, wanted, identity_files)
+    )
 
 
 def _verify(address: str, wanted: str | None, identity_files: Sequence[str]) -> VerifiedBackup:
     """Writes nothing. Raises BackupError or ConfigError."""
     identities = read_identities(identity_files)
-    catalog = Catalog(open_noting(address))
+    catalog = Catalog(open_target_with_notes(address))
     backup_id = catalog.choose(wanted or LATEST)
     warn_of_unfinished(catalog)
     try:
@@ -80,7 +82,7 @@ def _verify(address: str, wanted: str | None, identity_files: Sequence[str]) -> 
         raise BackupError(describe_damage(catalog, backup_id, error) + advice) from error
 
 
-def _load(config: Config, backup: VerifiedBackup) -> None:
+def _restore_verified(config: Config, backup: VerifiedBackup) -> None:
     """The checksums are compared again, so a file that has changed meanwhile leaves the directory without data."""
     catalog, manifest, contents, identities = backup
     with ProgressLine() as progress:
@@ -94,7 +96,7 @@ def _load(config: Config, backup: VerifiedBackup) -> None:
             raise BackupError(str(error)) from error
         except DamagedBackup as error:
             raise BackupError(describe_damage(catalog, manifest.id, error)) from error
-    warn_of_lost(manifest)
+    warn_of_lost_entries(manifest)
     decryption = describe_decryption(manifest, identities)
     print_line(f"restored backup {manifest.id} into {config.data}: {contents}{decryption}")
 

@@ -10,12 +10,12 @@ UNSPLIT_VALUES_MAX: Final = 1_000_000
 PART_BYTES_MAX: Final = 16 << 20
 PART_VALUES_MAX: Final = 250_000
 """An import of so many values takes about 100 MB of the node's memory."""
-ORDER: Final = (
+SECTION_ORDER: Final = (
     "vhosts", "users", "permissions", "topic_permissions", "policies",
     "exchanges", "queues", "bindings", "parameters", "global_parameters",
 )  # fmt: skip
 """The sections in the order in which a node imports them: each entity comes after those that it needs."""
-LOGINS: Final = ORDER[1:4]
+USER_SECTIONS: Final = SECTION_ORDER[1:4]
 """The sections that can change the password or the tags of whoever imports. No other section needs them."""
 
 
@@ -24,8 +24,8 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
 
     Users and their permissions go together in the last part, because no request may be possible after it.
     """
-    sections = {name: definitions.get(name) or [] for name in ORDER}
-    size_bytes, values = _measure(definitions)
+    sections = {name: definitions.get(name) or [] for name in SECTION_ORDER}
+    size_bytes, values = _bytes_and_value_count(definitions)
     fits = size_bytes <= UNSPLIT_BYTES_MAX and values <= UNSPLIT_VALUES_MAX
     if fits or not all(isinstance(entities, list) for entities in sections.values()):
         yield definitions
@@ -40,7 +40,7 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
         if isinstance(value, list)
         else value
         for name, value in definitions.items()
-        if name not in ORDER
+        if name not in SECTION_ORDER
     }
     source: dict[str, Any] = {
         name: definitions[name]
@@ -48,9 +48,9 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
         if name in definitions
     }
     part_bytes = part_values = 0
-    for name in [name for name in ORDER if name not in LOGINS]:
+    for name in [name for name in SECTION_ORDER if name not in USER_SECTIONS]:
         for entity in sections[name]:
-            size_bytes, values = _measure(entity)
+            size_bytes, values = _bytes_and_value_count(entity)
             if part_values and (
                 part_bytes + size_bytes > PART_BYTES_MAX or part_values + values > PART_VALUES_MAX
             ):
@@ -60,10 +60,10 @@ def split_definitions(definitions: dict[str, Any]) -> Iterator[dict[str, Any]]:
             part_bytes += size_bytes
             part_values += values
     yield part
-    yield {name: sections[name] for name in LOGINS}
+    yield {name: sections[name] for name in USER_SECTIONS}
 
 
-def _measure(value: Any) -> tuple[int, int]:
+def _bytes_and_value_count(value: Any) -> tuple[int, int]:
     """The bytes of a value in a request, and an upper bound for the number of values in it."""
     text = json.dumps(value)
     return len(text), 1 + text.count(",") + text.count("[") + text.count("{")

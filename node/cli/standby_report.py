@@ -21,7 +21,7 @@ def describe_copy(following: Item) -> str:
     if following["state"] == "unknown":
         return f"whose node {following['node']} does not answer"
     if following["instant_ms"] is not None:
-        return f"with a copy of {format_instant(following)}"
+        return f"with a copy of {format_copy_time(following)}"
     if following["copied_bytes"]:
         return f"with {format_size(following['copied_bytes'])} of its first copy"
     return "without a copy yet"
@@ -66,7 +66,7 @@ def advice_for_retired(retirement: Item) -> str:
     )
 
 
-def format_instant(copy: Item) -> str:
+def format_copy_time(copy: Item) -> str:
     return f"{format_local_time(copy['instant_ms'])} ({format_age(copy['age_ms'])} old)"
 
 

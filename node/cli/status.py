@@ -16,10 +16,10 @@ from node.management.alarm_table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50
-HOLDERS_SHOWN_MAX = 5
+MEMORY_HOLDERS_SHOWN_MAX = 5
 HOLDER_BYTES_MIN = 1 << 20
 AGE_SHOWN_S_MIN = 10
-COUNTS = ("ready", "unacked", "delayed", "letters", "consumers")
+QUEUE_COUNT_FIELDS = ("ready", "unacked", "delayed", "letters", "consumers")
 
 Json = Mapping[str, "str | int | float | bool | list[Json] | None"]
 
@@ -66,31 +66,31 @@ def render(status: Json) -> str:
     """Format the answer of `/status` as tables."""
     state = "ready" if status["is_ready"] else "not ready"
     here = f"cluster {status['cluster']}, seen by {status['node']} ({state})"
-    if (site := _site(status)) and site["role"] == "standby":  # it has no members, shards or queues
+    if (site := _standby_status(status)) and site["role"] == "standby":  # it has no members, shards or queues
         return "\n".join(
             [
                 f"{here}, version {status['version']}",
-                *_role(status),
-                *_scrub(status),
+                *_role_lines(status),
+                *_scrub_lines(status),
                 "",
-                *_warnings(status),
-                *_alarms({**status, "members": []}),
+                *_warning_lines(status),
+                *_alarm_section({**status, "members": []}),
             ]
         )
     clients = f"{status['connections']} connections, {status['channels']} channels, up {status['uptime_s']} s"
-    queues = _list(status, "queues")
+    queues = _list_field(status, "queues")
     shown = queues[:QUEUES_SHOWN_MAX]
     parts = [
         f"{here}, version {status['version']}",
         clients,
-        *_role(status),
-        *_tolerance(status),
-        *_scrub(status),
+        *_role_lines(status),
+        *_fault_tolerance_lines(status),
+        *_scrub_lines(status),
         "",
-        _table("MEMBER ID ADDRESS STATE RTT_MS", [_member(member) for member in _list(status, "members")]),
+        _table("MEMBER ID ADDRESS STATE RTT_MS", [_member_row(member) for member in _list_field(status, "members")]),
         "",
         _table("SHARD LEADER REPLICAS TERM COMMIT APPLIED LAG QUEUES LOG_BYTES",
-               [_shard(shard) for shard in _list(status, "shards")]),
+               [_shard_row(shard) for shard in _list_field(status, "shards")]),
         "",
         _table("QUEUE VHOST SHARD READY UNACKED DELAYED DEAD_LETTERS CONSUMERS",
                [_queue(queue) for queue in shown])
@@ -100,10 +100,10 @@ def render(status: Json) -> str:
         parts.append(f"... and {count - len(shown)} more queues (--json shows the first {len(queues)})")
     if any(queue["ready"] is None for queue in shown):
         parts.append("?: no replica of the shard responds")
-    return "\n".join([*parts, "", *_memory(status), *_warnings(status), *_alarms(status)])
+    return "\n".join([*parts, "", *_memory_lines(status), *_warning_lines(status), *_alarm_section(status)])
 
 
-def _scrub(status: Json) -> list[str]:
+def _scrub_lines(status: Json) -> list[str]:
     """A node of an older release reports none."""
     return [describe_scrub(cast("Item", status["scrub"]))] if status.get("scrub") else []
 
@@ -118,12 +118,14 @@ def describe_scrub(scrub: Item) -> str:
     return f"a scrub is at {percent} %, and has found {scrub['outcome']}; {last}"
 
 
-def _memory(status: Json) -> list[str]:
+def _memory_lines(status: Json) -> list[str]:
     """A node of an older release reports none."""
     lines = []
     for process in cast("list[Item]", status.get("memory", [])):
         holders = [
-            each for each in process["holders"][:HOLDERS_SHOWN_MAX] if each["bytes"] >= HOLDER_BYTES_MIN
+            each
+            for each in process["holders"][:MEMORY_HOLDERS_SHOWN_MAX]
+            if each["bytes"] >= HOLDER_BYTES_MIN
         ]
         rest_bytes = sum([each["bytes"] for each in process["holders"][len(holders) :]])
         rows = [(each["name"], each["bytes"], _largest_queue(each)) for each in holders]
@@ -152,21 +154,25 @@ def _mib(size_bytes: int) -> str:
     return f"{size_bytes / (1 << 20):.1f}"
 
 
-def _warnings(status: Json) -> list[str]:
+def _warning_lines(status: Json) -> list[str]:
     """A node of an older release reports none."""
     if not status.get("warnings"):
         return []
-    return ["warnings", *[f"  {each['name']}: {each['text']}" for each in _list(status, "warnings")], ""]
+    return [
+        "warnings",
+        *[f"  {each['name']}: {each['text']}" for each in _list_field(status, "warnings")],
+        "",
+    ]
 
 
-def _alarms(status: Json) -> list[str]:
+def _alarm_section(status: Json) -> list[str]:
     """A node that is down is an alarm only after the time of a restart, but never a reason to say that all is well."""
     down = [
         f"{member['name']} is down" + (f", and {member['note']}" if member.get("note") else "")
-        for member in _list(status, "members")
+        for member in _list_field(status, "members")
         if not member["is_up"]
     ]
-    alarms = _list(status, "alarms")
+    alarms = _list_field(status, "alarms")
     if not alarms:
         return down or ["no alarms"]
     mild = [each for each in alarms if ALARMS.get(str(each["name"]), Severity.CRITICAL) != Severity.CRITICAL]
@@ -183,30 +189,30 @@ def _alarm_lines(alarms: Sequence[Json]) -> list[str]:
     return [f"  {names}: {text}" for names, text in rows]
 
 
-def _site(status: Json) -> Item | None:
+def _standby_status(status: Json) -> Item | None:
     """A node of an older release does not report it."""
     return cast("Item | None", status.get("standby"))
 
 
-def _role(status: Json) -> list[str]:
+def _role_lines(status: Json) -> list[str]:
     """Nothing for a cluster that has never had to do with a standby."""
-    site = _site(status)
+    site = _standby_status(status)
     if not site or (site["role"] == "primary" and not site["standbys"] and not site["predecessor"]):
         return []
     return [printable(f"role: {role_line(site)}")]
 
 
-def _tolerance(status: Json) -> list[str]:
+def _fault_tolerance_lines(status: Json) -> list[str]:
     """A node of an older release does not report it."""
     count = status.get("failures_tolerated")
     return [] if count is None else [f"nodes that may still fail while all queues go on: {count}"]
 
 
-def _list(status: Json, key: str) -> list[Json]:
+def _list_field(status: Json, key: str) -> list[Json]:
     return cast("list[Json]", status[key])
 
 
-def _member(member: Json) -> list[str]:
+def _member_row(member: Json) -> list[str]:
     state = member.get("state", "active")  # an older release does not report it
     rtt = "-" if member["rtt_ms"] is None else f"{member['rtt_ms']}"
     return [
@@ -218,8 +224,8 @@ def _member(member: Json) -> list[str]:
     ]
 
 
-def _shard(shard: Json) -> list[str]:
-    replicas = _list(shard, "replicas")
+def _shard_row(shard: Json) -> list[str]:
+    replicas = _list_field(shard, "replicas")
     voters = ",".join(str(replica["node"]) for replica in replicas if replica["role"] != "learner")
     lags = [f"{replica['node']}:{replica['lag']}" for replica in replicas if replica["lag"]]
     group = "meta" if shard["group"] == 0 else f"{shard['group']}"
@@ -241,7 +247,7 @@ def _queue(queue: Json) -> list[str]:
         f"{queue['name']}",
         f"{queue['vhost']}",
         where,
-        *["?" if queue[key] is None else f"{queue[key]}" for key in COUNTS],
+        *["?" if queue[key] is None else f"{queue[key]}" for key in QUEUE_COUNT_FIELDS],
     ]
 
 

@@ -9,14 +9,14 @@ from node.cli.rabbitmq_tools.ctl import SHORT_OPTIONS
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS
 from node.cli.rabbitmq_tools.ctl_lists import LISTS
 
-Tree: TypeAlias = Mapping[str, "Tree"]
+CommandTree: TypeAlias = Mapping[str, "CommandTree"]
 """Commands, each with its subcommands."""
 
 SIMILARITY_MIN = 0.75
 FOREIGN_SIMILARITY_MIN = 0.9
 """Commands of rabbitmqctl that do quite different things share most of their letters."""
 SUGGESTIONS_MAX = 2
-QUALIFIERS = {"all", "user", "vhost", "mqtt", "web", "unresponsive"}
+NOUN_QUALIFIERS = {"all", "user", "vhost", "mqtt", "web", "unresponsive"}
 """Words that only narrow a noun, as in `set_vhost_limits`."""
 SYNONYMS = {
     **dict.fromkeys(("add", "create", "declare", "new", "set"), ("add", "create", "declare", "set")),
@@ -26,7 +26,7 @@ SYNONYMS = {
     "update": ("change", "set"),
 }
 """A verb that a group of commands lacks -> those that it may have instead, the best first."""
-IRREGULAR = {
+FOREIGN_COMMAND_MAP = {
     **dict.fromkeys(("start", "run", "start_app"), "serve"),
     **dict.fromkeys(
         ("cluster_status", "ping", "report", "node_health_check", "wait", "await_startup"), "status"
@@ -52,17 +52,17 @@ IRREGULAR = {
 """Commands of rabbitmqctl and other programs whose counterpart does not follow from a verb and a noun. Empty: none."""
 
 
-def suggest_commands(words: Sequence[str], tree: Tree, *, is_root: bool) -> list[str]:
+def suggest_commands(words: Sequence[str], tree: CommandTree, *, is_root: bool) -> list[str]:
     """The commands of `tree` that the first of `words` may stand for."""
     name = words[0].lower().replace("-", "_")
     if not is_root:
         meant = _subcommand(name, tree)
-    elif name in IRREGULAR:
-        meant = IRREGULAR[name]
+    elif name in FOREIGN_COMMAND_MAP:
+        meant = FOREIGN_COMMAND_MAP[name]
     elif not (meant := _from_other_tools(name, tree) or _from_verb_and_noun([name, *words[1:2]], tree)):
         if below := [f"{group} {name}" for group in tree if name in tree[group]]:
             return below if len(below) <= SUGGESTIONS_MAX else []
-        foreign = closest(name, [*COMMANDS, *LISTS, *IRREGULAR], FOREIGN_SIMILARITY_MIN)
+        foreign = closest(name, [*COMMANDS, *LISTS, *FOREIGN_COMMAND_MAP], FOREIGN_SIMILARITY_MIN)
         meant = closest(name, tree) or (foreign and _from_other_tools(foreign, tree))
     return [meant] if meant else []
 
@@ -88,18 +88,18 @@ def closest(word: str, known: Collection[str], similarity_min: float = SIMILARIT
     return None
 
 
-def _subcommand(verb: str, group: Tree) -> str | None:
+def _subcommand(verb: str, group: CommandTree) -> str | None:
     same = [each for each in (verb, *SYNONYMS.get(verb, ())) if each in group]
     return same[0] if same else closest(verb, group)
 
 
-def _from_other_tools(name: str, tree: Tree) -> str | None:
+def _from_other_tools(name: str, tree: CommandTree) -> str | None:
     """What only Warren's rabbitmqctl can do is left to that."""
-    meant = IRREGULAR.get(name) or _from_verb_and_noun(name.split("_"), tree)
+    meant = FOREIGN_COMMAND_MAP.get(name) or _from_verb_and_noun(name.split("_"), tree)
     return meant or (f"rabbitmqctl {name}" if name in COMMANDS or name in LISTS else None)
 
 
-def _from_verb_and_noun(words: Sequence[str], tree: Tree) -> str | None:
+def _from_verb_and_noun(words: Sequence[str], tree: CommandTree) -> str | None:
     """`add_user` is `users add`."""
     verb, *nouns = words
     groups = {_singular(group): group for group in tree}
@@ -109,7 +109,7 @@ def _from_verb_and_noun(words: Sequence[str], tree: Tree) -> str | None:
                 return group
             subcommand = _subcommand(verb, tree[group])
             return subcommand and f"{group} {subcommand}"
-        if nouns[at] not in QUALIFIERS:
+        if nouns[at] not in NOUN_QUALIFIERS:
             break
     return None
 

@@ -5,7 +5,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple, cast
 
-NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+NAME_PATTERN = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 """The name of a node or of a cluster."""
 Network = ipaddress.IPv4Network | ipaddress.IPv6Network
 
@@ -91,6 +91,6 @@ def _parse_peer(text: str) -> Member | None:
     if not text.strip():
         return None
     name, equals, address = text.partition("=")
-    if not equals or not NAME.fullmatch(name.strip()):
+    if not equals or not NAME_PATTERN.fullmatch(name.strip()):
         raise ValueError(f"{text.strip()!r} is not name=host:port")
     return Member(name.strip(), parse_address(address))

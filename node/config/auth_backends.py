@@ -17,13 +17,13 @@ class BackendPair(NamedTuple):
         return self.authn if self.authn == self.authz else f"{self.authn}+{self.authz}"
 
 
-def parse_steps(value: object) -> tuple[BackendPair, ...]:
+def parse_backend_chain(value: object) -> tuple[BackendPair, ...]:
     """Read `ldap+internal,internal`, or a list of such items. Raises ValueError with the reason."""
     items = value if isinstance(value, list | tuple) else str(value).split(",")
-    return tuple(parse_step(text) for item in items if (text := str(item).strip()))
+    return tuple(parse_backend_pair(text) for item in items if (text := str(item).strip()))
 
 
-def parse_step(text: str) -> BackendPair:
+def parse_backend_pair(text: str) -> BackendPair:
     authn, plus, authz = [part.strip() for part in text.partition("+")]
     step = BackendPair(authn, authz if plus else authn)
     if not set(step) <= set(BACKENDS):

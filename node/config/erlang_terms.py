@@ -10,12 +10,12 @@ from typing import TypeAlias
 Term: TypeAlias = "str | tuple[Term, ...] | list[Term]"
 
 DEPTH_MAX = 32
-_WORD = re.compile(
+_TOKEN_PATTERN = re.compile(
     r"""\s+|%.*|("(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|<<|>>|\#\{|=>|\d+\#\w+|\$\\?.|-?\w[\w@]*(?:\.\d+(?:[eE][-+]?\d+)?)?|\S)"""
 )
 _CLOSING_BRACKETS = {"[": "]", "{": "}", "#{": "}"}
 _ESCAPE = re.compile(r"\\([0-7]{1,3}|x[0-9A-Fa-f]{2}|.)", re.DOTALL)
-_ESCAPED = dict(zip("bdefnrstv", "\b\x7f\x1b\f\n\r \t\v", strict=True))
+_CHAR_BY_ESCAPE = dict(zip("bdefnrstv", "\b\x7f\x1b\f\n\r \t\v", strict=True))
 
 
 class Atom(str):
@@ -30,9 +30,9 @@ class Binary(str):
 
 def parse_term(text: str) -> Term:
     """Read one term, with or without the full stop behind it. Raises ValueError with the reason."""
-    words = deque(word for word in _WORD.findall(text) if word)
+    words = deque(word for word in _TOKEN_PATTERN.findall(text) if word)
     try:
-        term = _term(words, 0)
+        term = _read_term(words, 0)
     except IndexError:
         raise ValueError("it ends too early") from None
     if list(words) not in ([], ["."]):
@@ -51,12 +51,12 @@ def format_term(term: Term) -> str:
     return f'<<"{text}">>' if isinstance(term, Binary) else f'"{text}"'
 
 
-def _term(words: deque[str], depth: int) -> Term:
+def _read_term(words: deque[str], depth: int) -> Term:
     if depth > DEPTH_MAX:
         raise ValueError(f"it is nested deeper than {DEPTH_MAX} levels")
     word = words.popleft()
     if word in _CLOSING_BRACKETS:
-        items = _items(words, _CLOSING_BRACKETS[word], depth + 1)
+        items = _read_items(words, _CLOSING_BRACKETS[word], depth + 1)
         return tuple(items) if word == "{" else items
     if word == "<<":
         parts = list(iter(words.popleft, ">>"))  # such as "text"/utf8
@@ -66,15 +66,15 @@ def _term(words: deque[str], depth: int) -> Term:
     return _unquoted(word) if word[0] == '"' else Atom(_unquoted(word))
 
 
-def _items(words: deque[str], closing: str, depth: int) -> list[Term]:
+def _read_items(words: deque[str], closing: str, depth: int) -> list[Term]:
     items: list[Term] = []
     while words[0] != closing:
         if items and words.popleft() != ",":
             raise ValueError(f"a comma or {closing!r} is missing")
-        item = _term(words, depth)
+        item = _read_term(words, depth)
         if words[0] == "=>":
             words.popleft()
-            item = (item, _term(words, depth))
+            item = (item, _read_term(words, depth))
         items.append(item)
     words.popleft()
     return items
@@ -88,7 +88,7 @@ def _unescape(escape: re.Match[str]) -> str:
     code = escape[1]
     if code[0] in "01234567":
         return chr(int(code, 8))
-    return chr(int(code[1:], 16)) if len(code) > 1 else _ESCAPED.get(code, code)
+    return chr(int(code[1:], 16)) if len(code) > 1 else _CHAR_BY_ESCAPE.get(code, code)
 
 
 def _escape(special: re.Match[str]) -> str:

@@ -10,11 +10,11 @@ from node.config.addresses import Address, Network
 
 ANYWHERE: Final = "*"
 NOWHERE: Final = "none"
-_PORTS: Final = range(1, 1 << 16)
-_RULE: Final = re.compile(
+_ALL_PORTS: Final = range(1, 1 << 16)
+_RULE_PATTERN: Final = re.compile(
     r"(?P<not>!)?(?:(?P<host>\[.+\]|[^:]+)(?::(?P<low>[0-9]{1,5})(?:-(?P<high>[0-9]{1,5}))?)?|(?P<bare>.*:.*:.*))"
 )
-_NAME: Final = re.compile(r"\*|(?:[a-z0-9_*-]+\.)?(?:[a-z0-9_-]+\.)*[0-9_-]*[a-z][a-z0-9_-]*")
+_HOST_NAME_PATTERN: Final = re.compile(r"\*|(?:[a-z0-9_*-]+\.)?(?:[a-z0-9_-]+\.)*[0-9_-]*[a-z][a-z0-9_-]*")
 """Only the first of several labels may have a wildcard: `10.0.*` would match 10.0.example.com."""
 _IpAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
@@ -42,7 +42,7 @@ class LinkTargets:
         networks = [(each, is_exception) for each, _, is_exception in rules if not isinstance(each, str)]
         refusal = f"the setting link_targets does not allow {Address(resolved or host, port)}"
         if resolved is not None:
-            address = reached_address(resolved)
+            address = effective_address(resolved)
             networks = [(each, is_exception) for each, is_exception in networks if address in each]
             if any(is_exception for _, is_exception in networks):
                 return refusal
@@ -68,14 +68,14 @@ def parse_link_targets(value: object) -> tuple[str, ...]:
 
 def _parse_rule(text: str) -> _Rule:
     invalid = ValueError(f"{text!r} is not a target such as mq.example.com, *.example.com:5671 or 10.0.0.0/8")
-    match = _RULE.fullmatch(text)
+    match = _RULE_PATTERN.fullmatch(text)
     if match is None:
         raise invalid
-    ports = range(int(match["low"]), int(match["high"] or match["low"]) + 1) if match["low"] else _PORTS
-    if not ports or ports[0] not in _PORTS or ports[-1] not in _PORTS:
+    ports = range(int(match["low"]), int(match["high"] or match["low"]) + 1) if match["low"] else _ALL_PORTS
+    if not ports or ports[0] not in _ALL_PORTS or ports[-1] not in _ALL_PORTS:
         raise ValueError(f"{text!r} needs a port from 1 to 65535, or a range such as 5671-5672")
     host = match["host"] or match["bare"]
-    if _NAME.fullmatch(name := host.removesuffix(".")):
+    if _HOST_NAME_PATTERN.fullmatch(name := host.removesuffix(".")):
         if match["not"]:
             raise ValueError(
                 f"{text!r}: an exception must be an address or a network, as a host can have any name"
@@ -90,7 +90,7 @@ def _parse_rule(text: str) -> _Rule:
     return _Rule(network, ports, bool(match["not"]))
 
 
-def reached_address(text: str) -> _IpAddress:
+def effective_address(text: str) -> _IpAddress:
     """Where the kernel takes a connection to this address."""
     address = ipaddress.ip_address(text.partition("%")[0])
     address = getattr(address, "ipv4_mapped", None) or address

@@ -15,7 +15,7 @@ from pydantic_settings import BaseSettings, NoDecode, PydanticBaseSettingsSource
 
 from cluster.timeouts import ELECTION_TIMEOUT_MS, SESSION_GRACE_MS, SESSION_GRACE_MS_MIN
 from node.config.addresses import (
-    NAME,
+    NAME_PATTERN,
     Address,
     Member,
     Network,
@@ -24,10 +24,10 @@ from node.config.addresses import (
     parse_networks,
     parse_peers,
 )
-from node.config.auth_backends import BackendPair, check_url, parse_steps
+from node.config.auth_backends import BackendPair, check_url, parse_backend_chain
 from node.config.link_targets import ANYWHERE, parse_link_targets
 from node.config.origins import parse_origins
-from node.config.primary_urls import PrimaryAccount, account_in, parse_primary_urls
+from node.config.primary_urls import PrimaryAccount, credentials_in, parse_primary_urls
 from node.config.sizes import parse_loose_size
 from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX
 
@@ -37,14 +37,14 @@ SECRET_CHARACTERS_MIN = 16
 """One observed handshake allows an offline dictionary attack on the cluster secret, so it must not be a word."""
 
 
-def _split(value: object) -> object:
+def _split_commas(value: object) -> object:
     """Read a list from `a,b` as variables and flags write it; leave a list of the file as it is."""
     if isinstance(value, str):
         return tuple(part.strip() for part in value.split(",") if part.strip())
     return value
 
 
-def _parse_optional(value: object) -> Address | None:
+def _parse_optional_address(value: object) -> Address | None:
     return None if value in (None, "") else parse_address(value)
 
 
@@ -59,16 +59,16 @@ def _parse_table(value: object) -> object:
 
 
 AddressField = Annotated[Address, NoDecode, BeforeValidator(parse_address)]
-OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_parse_optional)]
+OptionalAddressField = Annotated[Address | None, NoDecode, BeforeValidator(_parse_optional_address)]
 AddressesField = Annotated[tuple[Address, ...], NoDecode, BeforeValidator(parse_addresses)]
 FileField = Annotated[Path | None, BeforeValidator(lambda value: value or None)]
 PeersField = Annotated[tuple[Member, ...], NoDecode, BeforeValidator(parse_peers)]
-NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split)]
+NamesField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(_split_commas)]
 NetworksField = Annotated[tuple[Network, ...], NoDecode, BeforeValidator(parse_networks)]
 OriginsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_origins)]
-TargetsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_link_targets)]
-PrimaryField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_primary_urls)]
-StepsField = Annotated[tuple[BackendPair, ...], NoDecode, BeforeValidator(parse_steps)]
+LinkTargetsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_link_targets)]
+PrimaryUrlsField = Annotated[tuple[str, ...], NoDecode, BeforeValidator(parse_primary_urls)]
+AuthBackendsField = Annotated[tuple[BackendPair, ...], NoDecode, BeforeValidator(parse_backend_chain)]
 TableField = Annotated[dict[str, str], NoDecode, BeforeValidator(_parse_table)]
 SizeField = Annotated[int, BeforeValidator(parse_loose_size)]
 
@@ -181,7 +181,7 @@ class Config(BaseSettings):
         description="addresses or networks of proxies whose AMQP, MQTT, STOMP and stream connections begin with "
         "a PROXY protocol header: 10.0.0.0/24,...",
     )
-    link_targets: TargetsField = Field(
+    link_targets: LinkTargetsField = Field(
         (ANYWHERE,),
         description="where shovels, federation and MQTT bridges may connect: mq.example.com:5671,*.example.com,"
         "10.0.0.0/8,!10.0.0.1,...; *: anywhere but to link-local addresses; none: only within this cluster",
@@ -256,7 +256,7 @@ class Config(BaseSettings):
         description="move queues between shards automatically, to even out disks and load or to pack a small cluster",
     )
 
-    standby_of: PrimaryField = Field(
+    standby_of: PrimaryUrlsField = Field(
         (),
         repr=False,
         description="makes a new cluster the standby of another one, whose nodes or balancer these URLs name: "
@@ -401,7 +401,7 @@ class Config(BaseSettings):
         description="type of the entries for this cluster in the claim authorization_details; empty: none count",
     )
 
-    auth_backends: StepsField = Field(
+    auth_backends: AuthBackendsField = Field(
         (),
         description="who decides logins, tried in this order: internal, oauth2, ldap, http, or pairs such as "
         "ldap+internal (the login, the permissions); empty: the stored users, and tokens if they are set up",
@@ -691,7 +691,7 @@ class Config(BaseSettings):
     @field_validator("name", "cluster_name")
     @classmethod
     def _check_name(cls, value: str) -> str:
-        if not NAME.fullmatch(value):
+        if not NAME_PATTERN.fullmatch(value):
             raise ValueError(f"{value!r} is not a name of up to 63 letters, digits, '-', '_' and '.'")
         return value
 
@@ -702,7 +702,7 @@ class Config(BaseSettings):
 
     @field_validator("host", "zone")
     @classmethod
-    def _check_label(cls, value: str) -> str:
+    def _check_host_or_zone(cls, value: str) -> str:
         if not value.isprintable():
             raise ValueError(f"{value!r} has a control character")
         return value.strip()
@@ -744,7 +744,7 @@ class Config(BaseSettings):
         return value
 
     @model_validator(mode="after")
-    def _check_together(self) -> "Config":
+    def _check_combinations(self) -> "Config":
         if self.peers and not self.seeds and self.name not in [peer.name for peer in self.peers]:
             raise ValueError(
                 f"peers: the name of this node, {self.name!r}, is missing: add it, or correct the setting name"
@@ -827,7 +827,7 @@ class Config(BaseSettings):
     def _check_standby(self) -> None:
         if not self.standby_of:
             return
-        if account_in(self.standby_of).password and self.standby_password:
+        if credentials_in(self.standby_of).password and self.standby_password:
             raise ValueError(
                 "standby_password: is set, but standby_of has a password too: remove one of them"
             )
@@ -841,7 +841,7 @@ class Config(BaseSettings):
     @property
     def standby_account(self) -> PrimaryAccount:
         """Only if `standby_of` is set."""
-        user, password = account_in(self.standby_of)
+        user, password = credentials_in(self.standby_of)
         return PrimaryAccount(user, password or self.standby_password)
 
     @property

@@ -9,7 +9,7 @@ from typing import Final
 
 from node.config.textfile import TextError, decode, encoding_of, read_bytes
 
-_DER: Final = (b"\x30\x81", b"\x30\x82")
+_DER_PREFIXES: Final = (b"\x30\x81", b"\x30\x82")
 """How a certificate, a key or a PKCS #12 archive begins: an ASN.1 sequence of more than 127 bytes."""
 _MFD_CLOEXEC: Final = 1
 
@@ -21,7 +21,7 @@ def read_pem(path: Path) -> bytes:
 
 def clean_pem(raw: bytes, name: str) -> bytes:
     """The text in UTF-8, without byte order marks and CR. `name` is the subject of a TextError."""
-    if raw.startswith(_DER):
+    if raw.startswith(_DER_PREFIXES):
         raise TextError(f"{name} is in DER or PKCS #12: convert it to PEM")
     if encoding_of(raw) == "UTF-8" and b"-----BEGIN" in raw:
         raw = raw.decode(errors="replace").encode()  # comments between the blocks may have any encoding
@@ -29,15 +29,15 @@ def clean_pem(raw: bytes, name: str) -> bytes:
 
 
 @contextmanager
-def as_file(content: bytes) -> Iterator[str]:
+def as_memory_file(content: bytes) -> Iterator[str]:
     """A path with this content, for the functions of `ssl` that take no bytes. A private key never reaches a disk."""
-    with open(_create_in_memory(), "wb") as stream:
+    with open(_memfd_create(), "wb") as stream:
         stream.write(content)
         stream.flush()
         yield f"/proc/self/fd/{stream.fileno()}"
 
 
-def _create_in_memory() -> int:
+def _memfd_create() -> int:
     """`os.memfd_create` is missing in a Python that was built for an old glibc, as that of conda-forge is."""
     descriptor: int = ctypes.CDLL(None, use_errno=True).memfd_create(b"pem", _MFD_CLOEXEC)
     if descriptor < 0:

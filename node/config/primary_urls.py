@@ -17,21 +17,21 @@ def parse_primary_urls(value: object) -> tuple[str, ...]:
     """Read `https://user:password@host:15671,https://other:15671`, or a list of such items. Raises ValueError."""
     items = value if isinstance(value, list | tuple) else str(value).split(",")
     urls = tuple(dict.fromkeys(_validate_url(text) for item in items if (text := str(item).strip())))
-    if len(set(_accounts_in(urls))) > 1:
+    if len(set(_all_credentials_in(urls))) > 1:
         raise ValueError(
             "names different accounts: its URLs are those of one primary, so one account will do"
         )
-    if urls and not _accounts_in(urls):
+    if urls and not _all_credentials_in(urls):
         raise ValueError("needs the user who follows the primary, as in https://standby@mq.example.com:15671")
     return urls
 
 
-def account_in(urls: Sequence[str]) -> PrimaryAccount:
+def credentials_in(urls: Sequence[str]) -> PrimaryAccount:
     """The password is empty if the URLs have none."""
-    return _accounts_in(urls)[0]
+    return _all_credentials_in(urls)[0]
 
 
-def without_account(url: str) -> str:
+def without_credentials(url: str) -> str:
     """What may be shown of a URL. The paths of the API follow it."""
     parts = urlsplit(url)
     return f"{parts.scheme}://{parts.netloc.rpartition('@')[2]}{parts.path.rstrip('/')}"
@@ -53,7 +53,7 @@ def _validate_url(text: str) -> str:
     return text
 
 
-def _accounts_in(urls: Sequence[str]) -> list[PrimaryAccount]:
+def _all_credentials_in(urls: Sequence[str]) -> list[PrimaryAccount]:
     return [
         PrimaryAccount(unquote(url.username), unquote(url.password or ""))
         for url in map(urlsplit, urls)

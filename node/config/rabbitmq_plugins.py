@@ -16,13 +16,13 @@ PLUGIN_PORTS: Final = {"mqtt": 1883, "stomp": 61613, "stream": 5552}
 """RabbitMQ's usual ports. Plugins, keys and settings have these names."""
 WEB_PLUGIN_PORTS: Final = {"web_mqtt": (15675, 15676), "web_stomp": (15674, 15673)}
 """The same for WebSocket, without TLS and with it."""
-PLUGINS_OF: Final = {
+PLUGINS_BY_PROTOCOL: Final = {
     "mqtt": ("rabbitmq_mqtt", "rabbitmq_web_mqtt"),
     "stomp": ("rabbitmq_stomp", "rabbitmq_web_stomp"),
     "stream": ("rabbitmq_stream", "rabbitmq_stream_management"),
 }
 """By protocol. The second plugin enables the first one, too."""
-PLUGINS_WITH_PORTS: Final = frozenset(name for names in PLUGINS_OF.values() for name in names)
+PLUGINS_WITH_PORTS: Final = frozenset(name for names in PLUGINS_BY_PROTOCOL.values() for name in names)
 """Built in too, but each opens a port."""
 
 
@@ -30,5 +30,5 @@ def running_plugins(open_ports: Iterable[str]) -> frozenset[str]:
     """Those of a node whose ports have these settings. A plugin is named as the setting of its port without TLS."""
     named = {f"rabbitmq_{setting.removesuffix('s')}" for setting in open_ports}
     if "rabbitmq_stream" in named:
-        named.update(PLUGINS_OF["stream"])
+        named.update(PLUGINS_BY_PROTOCOL["stream"])
     return PLUGINS_BUILT_IN | (PLUGINS_WITH_PORTS & named)

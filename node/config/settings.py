@@ -24,14 +24,14 @@ __all__ = ["ALIASES", "ENV_PREFIX", "RETIRED", "SECRETS", "Config", "ConfigError
 
 # Kubernetes sets these in every pod beside a service whose name begins with "warren": WARREN_PORT_5672_TCP_ADDR
 # and, as a URL, WARREN_PORT.
-_SERVICE_LINK = re.compile(
+_K8S_SERVICE_VARIABLE = re.compile(
     r"\w+_(SERVICE_HOST=.*|SERVICE_PORT(_\w+)?=.*|PORT_\d+_(TCP|UDP|SCTP)(_\w+)?=.*|PORT=\w+://.*)", re.DOTALL
 )
 # With another value, such as WARREN_PORT=5672, the name of a service link may have been meant as a setting.
-_LIKE_SERVICE_LINK = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT_\d+_TCP(_\w+)?)")
+_K8S_LIKE_VARIABLE_NAME = re.compile(r".*_(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT|PORT_\d+_TCP(_\w+)?)")
 # These are read by the files in deploy/compose and by commands such as `warren queues`, and stand in the same
 # shell as `warren serve`.
-_FOR_OTHERS = re.compile(
+_OTHER_TOOLS_VARIABLES = re.compile(
     r"WARREN_(URL|FROM_PASSWORD|BACKUP_(RECIPIENTS|IDENTITY(_FILE)?)|IMAGE"
     r"|PORT_(AMQP|HTTP|STREAM|(WEB_)?(MQTT|STOMP))_\d)"
 )
@@ -49,7 +49,7 @@ SECRETS = (
     "standby_password",
 )
 """Settings that no error text repeats. Each can also be read from a file: `cluster_secret_file` names it."""
-_FORMER_NOTES = {
+_FORMER_SECRET_WARNINGS = {
     "cluster_secret": "nodes of earlier releases count them, and are still recognised",
     "default_password": "if an earlier release bootstrapped the cluster, the stored password has them: "
     "set reset_default_user to store it without",
@@ -96,7 +96,7 @@ def load(file: Path | None, flags: Mapping[str, str]) -> Config:
         )
     notes += [
         f"{name}{_FILE}: a byte order mark, blank lines and the zero bytes of UTF-16 are no part of the value; {advice}"
-        for name, advice in _FORMER_NOTES.items()
+        for name, advice in _FORMER_SECRET_WARNINGS.items()
         if (name, getattr(config, name)) in former
     ]
     notes += [
@@ -115,12 +115,12 @@ def _build(
     def in_file(name: str) -> str:
         return f"{file}: {name}"
 
-    from_file = _with_secrets(_without_retired(from_file), in_file, former)
-    flags = _with_secrets(_without_retired(flags), _flag, former)
-    overrides = _secrets_of_variables(former) | _aliases_of_variables() | _without_aliases(flags, _flag)
-    values = _without_aliases(from_file, in_file) | overrides
+    from_file = _resolve_secret_files(_without_retired(from_file), in_file, former)
+    flags = _resolve_secret_files(_without_retired(flags), _flag_name, former)
+    overrides = _secrets_of_variables(former) | _aliases_of_variables() | _resolve_aliases(flags, _flag_name)
+    values = _resolve_aliases(from_file, in_file) | overrides
     # pydantic lets the environment win over its arguments, so the overridden variables are hidden from it.
-    hidden = {key: os.environ.pop(key) for key in map(_variable, overrides) if key in os.environ}
+    hidden = {key: os.environ.pop(key) for key in map(_variable_name, overrides) if key in os.environ}
     try:
         return Config(**values)  # type: ignore[arg-type]  # texts; pydantic converts them
     except ValidationError as error:
@@ -131,26 +131,28 @@ def _build(
         os.environ.update(hidden)
 
 
-def _variable(name: str) -> str:
+def _variable_name(name: str) -> str:
     return f"{ENV_PREFIX}{name.upper()}"
 
 
-def _flag(name: str) -> str:
+def _flag_name(name: str) -> str:
     return f"--{name.replace('_', '-')}"
 
 
-def _origin(name: str, file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]) -> str:
+def _setting_source(
+    name: str, file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
+) -> str:
     """A setting as it is written in the place that counts."""
     names = [name, *(alias for alias, setting in ALIASES.items() if setting == name)]
     origins = [
-        *(_flag(each) for each in names if each in flags),
-        *(_variable(each) for each in names if _variable(each) in os.environ),
+        *(_flag_name(each) for each in names if each in flags),
+        *(_variable_name(each) for each in names if _variable_name(each) in os.environ),
         *(f"{file}: {each}" for each in names if each in from_file),
     ]
     return origins[0] if origins else name
 
 
-def _without_aliases(given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value]:
+def _resolve_aliases(given: Mapping[str, _Value], spell: Callable[[str], str]) -> dict[str, _Value]:
     """The settings of one source under their present names. An empty value does not conflict with another."""
     settings = {name: value for name, value in given.items() if name not in ALIASES}
     for alias, name in ALIASES.items():
@@ -167,8 +169,10 @@ def _without_aliases(given: Mapping[str, _Value], spell: Callable[[str], str]) -
 def _aliases_of_variables() -> dict[str, str]:
     """The settings that a variable sets under an old name. Case is ignored, as pydantic does for the others."""
     environment = {key.upper(): value for key, value in os.environ.items()}
-    names = [each for pair in ALIASES.items() if _variable(pair[0]) in environment for each in pair]
-    return _without_aliases({name: environment.get(_variable(name), "") for name in names}, _variable)
+    names = [each for pair in ALIASES.items() if _variable_name(pair[0]) in environment for each in pair]
+    return _resolve_aliases(
+        {name: environment.get(_variable_name(name), "") for name in names}, _variable_name
+    )
 
 
 def _without_retired(given: Mapping[str, _Value]) -> dict[str, _Value]:
@@ -179,10 +183,12 @@ def _notes_on_values(
     file: Path | None, from_file: Mapping[str, object], flags: Mapping[str, str]
 ) -> Iterator[str]:
     variables = {
-        name: os.environ[_variable(name)] for name in setting_names() if _variable(name) in os.environ
+        name: os.environ[_variable_name(name)]
+        for name in setting_names()
+        if _variable_name(name) in os.environ
     }
     for name, value in {**from_file, **variables, **flags}.items():
-        origin = _origin(name, file, from_file, flags)
+        origin = _setting_source(name, file, from_file, flags)
         if name in RETIRED:
             yield f"{origin} has no effect any more, and can be removed: {RETIRED[name]}"
         elif "_bytes_" in name and value is not False:
@@ -193,11 +199,14 @@ def _notes_on_values(
 
 
 def _notes_on_variables() -> Iterator[str]:
-    for variable in filter(_LIKE_SERVICE_LINK.fullmatch, _unknown_variables()):
-        yield f"{variable} is no setting, and has no effect: a port is part of an address, such as {_variable('amqp')}"
+    for variable in filter(_K8S_LIKE_VARIABLE_NAME.fullmatch, _unknown_variables()):
+        yield (
+            f"{variable} is no setting, and has no effect: a port is part of an address, such "
+            f"as {_variable_name('amqp')}"
+        )
 
 
-def _with_secrets(
+def _resolve_secret_files(
     given: Mapping[str, _Value], spell: Callable[[str], str], former: _FormerSecretValues
 ) -> dict[str, _Value | str]:
     """Read the secrets whose files are named.
@@ -226,9 +235,11 @@ def _with_secrets(
 
 def _secrets_of_variables(former: _FormerSecretValues) -> dict[str, str]:
     """The secrets that variables name a file for; the other variables are read by pydantic."""
-    names = [name for name in SECRETS if os.environ.get(_variable(name + _FILE))]
-    given = {each: os.environ.get(_variable(each), "") for name in names for each in (name, name + _FILE)}
-    return _with_secrets(given, _variable, former)
+    names = [name for name in SECRETS if os.environ.get(_variable_name(name + _FILE))]
+    given = {
+        each: os.environ.get(_variable_name(each), "") for name in names for each in (name, name + _FILE)
+    }
+    return _resolve_secret_files(given, _variable_name, former)
 
 
 def _reject_unknown(file: Path | None, from_file: Mapping[str, object]) -> None:
@@ -236,20 +247,20 @@ def _reject_unknown(file: Path | None, from_file: Mapping[str, object]) -> None:
         if name not in setting_names():
             raise ConfigError(f"{file}: there is no setting {name!r} (see warren serve --help)")
     for variable in _unknown_variables():
-        if not _LIKE_SERVICE_LINK.fullmatch(variable):
+        if not _K8S_LIKE_VARIABLE_NAME.fullmatch(variable):
             raise ConfigError(f"{variable}: there is no such setting (see warren serve --help)")
 
 
 def _unknown_variables() -> list[str]:
     """Those with our prefix that are neither a setting nor meant for another program."""
-    valid = [_variable(name) for name in (*setting_names(), "config", "in_image")]
+    valid = [_variable_name(name) for name in (*setting_names(), "config", "in_image")]
     return [
         variable
         for variable, value in sorted(os.environ.items())
         if variable.startswith(ENV_PREFIX)
         and variable not in valid
-        and not _FOR_OTHERS.fullmatch(variable)
-        and not _SERVICE_LINK.fullmatch(f"{variable}={value}")
+        and not _OTHER_TOOLS_VARIABLES.fullmatch(variable)
+        and not _K8S_SERVICE_VARIABLE.fullmatch(f"{variable}={value}")
     ]
 
 
@@ -270,7 +281,7 @@ def _format_error(
     if not first["loc"]:
         return reason
     name = str(first["loc"][0])
-    origin = _origin(name, file, from_file, flags)
+    origin = _setting_source(name, file, from_file, flags)
     # Our own reasons name the value where it helps. pydantic names only what should have been there.
     if name in SECRETS or first["type"] == "value_error":
         return f"{origin}: {reason}"

@@ -17,16 +17,16 @@ _BOMS: Final = (
     (codecs.BOM_UTF8, "UTF-8"),
 )
 # Without a mark, an ASCII character shows the encoding by the zero bytes around it (RFC 4627, section 3).
-_ZEROS: Final = (
+_ENCODING_BY_ZERO_BYTES: Final = (
     (re.compile(rb"(?:.{4})*?[^\0]\0\0\0", re.DOTALL), "UTF-32LE"),
     (re.compile(rb"(?:.{4})*?\0\0\0[^\0]", re.DOTALL), "UTF-32BE"),
     (re.compile(rb"(?:..)*?[\n\r -~]\0", re.DOTALL), "UTF-16LE"),
     (re.compile(rb"(?:..)*?\0[\n\r -~]", re.DOTALL), "UTF-16BE"),
 )
 _PROBE_BYTES: Final = 64
-_PACKED: Final = ((b"\x1f\x8b", "gzip"), (b"PK\x03\x04", "zip"))
+_ARCHIVE_SIGNATURES: Final = ((b"\x1f\x8b", "gzip"), (b"PK\x03\x04", "zip"))
 _BOM: Final = "\ufeff"
-_END_OF_FILE: Final = "\x1a"
+_DOS_EOF_MARK: Final = "\x1a"
 """Ctrl-Z, which `copy` of Windows appends when it joins files."""
 
 
@@ -82,7 +82,7 @@ def decode(raw: bytes | bytearray, name: str) -> str:
     Raises:
         TextError: another encoding, which cannot be guessed safely, or no text at all.
     """
-    for magic, packer in _PACKED:
+    for magic, packer in _ARCHIVE_SIGNATURES:
         if raw.startswith(magic):
             raise TextError(f"{name} is packed with {packer}: unpack it")
     encoding = encoding_of(raw)
@@ -93,7 +93,7 @@ def decode(raw: bytes | bytearray, name: str) -> str:
         raise TextError(
             f"{name} is not a text in {encoding} (byte 0x{raw[error.start]:02X} in line {line}): save it as UTF-8"
         ) from None
-    text = _with_line_feeds(text).removesuffix(_END_OF_FILE)
+    text = _with_line_feeds(text).removesuffix(_DOS_EOF_MARK)
     # Files that were joined, as the certificates of a chain are, have a mark at the start of each part.
     return text.lstrip(_BOM).replace(f"\n{_BOM}", "\n")
 
@@ -104,7 +104,9 @@ def encoding_of(raw: bytes | bytearray) -> str:
         if raw.startswith(mark):
             return encoding
     candidates = [
-        (match.end(), name) for zeros, name in _ZEROS if (match := zeros.match(raw, 0, _PROBE_BYTES))
+        (match.end(), name)
+        for zeros, name in _ENCODING_BY_ZERO_BYTES
+        if (match := zeros.match(raw, 0, _PROBE_BYTES))
     ]
     wide = [each for each in candidates if each[1].startswith("UTF-32")]
     return min(wide or candidates)[1] if candidates else "UTF-8"

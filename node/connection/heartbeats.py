@@ -13,21 +13,21 @@ class Heartbeats:
         interval_ms: of the client's heartbeats; 0: it may be silent for ever.
     """
 
-    __slots__ = ("_checked_ms", "_grace_ms", "_send_ms", "interval_ms", "received_ms", "sent_ms")
+    __slots__ = ("_checked_ms", "_grace_ms", "_send_interval_ms", "interval_ms", "received_ms", "sent_ms")
 
     def __init__(self) -> None:
         self.begin(0, 0, send_ms=0)
 
     def begin(self, interval_ms: int, now_ms: int, *, send_ms: int, grace_ms: int = 0) -> None:
         """`send_ms` is the interval of the node's heartbeats. One of the client may come `grace_ms` late."""
-        self.interval_ms, self._send_ms = interval_ms, send_ms
+        self.interval_ms, self._send_interval_ms = interval_ms, send_ms
         self._grace_ms = grace_ms or (HEARTBEATS_MISSED_MAX - 1) * interval_ms
         self.received_ms = self.sent_ms = self._checked_ms = now_ms
 
     @property
     def due_ms(self) -> int:
         """When to call `is_due` and `is_client_dead` next. A client that is on time causes one call an interval."""
-        due_ms = self.sent_ms + self._send_ms // 2 if self._send_ms else NEVER_MS
+        due_ms = self.sent_ms + self._send_interval_ms // 2 if self._send_interval_ms else NEVER_MS
         if not self.interval_ms:
             return due_ms
         expected_ms = self.received_ms + self.interval_ms
@@ -35,7 +35,7 @@ class Heartbeats:
         return min(due_ms, check_ms, expected_ms + self._grace_ms)
 
     def is_due(self, now_ms: int) -> bool:
-        return self._send_ms > 0 and now_ms - self.sent_ms >= self._send_ms // 2
+        return self._send_interval_ms > 0 and now_ms - self.sent_ms >= self._send_interval_ms // 2
 
     def is_overdue(self, now_ms: int) -> bool:
         return self.interval_ms > 0 and now_ms >= self.received_ms + self.interval_ms + self._grace_ms

@@ -22,12 +22,12 @@ from node.connection.heartbeats import Heartbeats
 from node.connection.receive_buffer import ReceiveBuffer
 from node.errors import AmqpError, ResourceError
 from node.limits import (
+    CLOSE_DRAIN_TIMEOUT_MS,
     CLOSE_TIMEOUT_MS,
+    HANDSHAKE_BUFFER_BYTES_MAX,
     HANDSHAKE_TIMEOUT_MS,
-    LEAVING_TIMEOUT_MS,
     LOGIN_TIMEOUT_MS,
     NEVER_MS,
-    UNREAD_BYTES_MAX,
 )
 
 
@@ -47,7 +47,7 @@ ENDING_STATES: Final = (LEAVING, *ENDED_STATES)
 """The states in which no request of the client counts."""
 
 
-class Rule(NamedTuple):
+class StateRule(NamedTuple):
     """What may follow a state, how long it may last, and what the log says if it has lasted for so long."""
 
     successors: tuple[State, ...]
@@ -55,15 +55,17 @@ class Rule(NamedTuple):
     timeout_reason: str = ""
 
 
-RULES: Final = {
-    HANDSHAKE: Rule((HANDSHAKE, LOGGING_IN, *ENDING_STATES), HANDSHAKE_TIMEOUT_MS, "handshake_timeout"),
-    LOGGING_IN: Rule(
+STATE_RULES: Final = {
+    HANDSHAKE: StateRule((HANDSHAKE, LOGGING_IN, *ENDING_STATES), HANDSHAKE_TIMEOUT_MS, "handshake_timeout"),
+    LOGGING_IN: StateRule(
         (HANDSHAKE, OPEN, *ENDING_STATES), LOGIN_TIMEOUT_MS, "the login could not be checked in time"
     ),
-    OPEN: Rule(ENDING_STATES),
-    LEAVING: Rule(ENDED_STATES, LEAVING_TIMEOUT_MS, "the last frames could not be completed in time"),
-    CLOSING: Rule(ENDED_STATES, CLOSE_TIMEOUT_MS),
-    CLOSED: Rule((CLOSED,)),
+    OPEN: StateRule(ENDING_STATES),
+    LEAVING: StateRule(
+        ENDED_STATES, CLOSE_DRAIN_TIMEOUT_MS, "the last frames could not be completed in time"
+    ),
+    CLOSING: StateRule(ENDED_STATES, CLOSE_TIMEOUT_MS),
+    CLOSED: StateRule((CLOSED,)),
 }
 
 
@@ -98,7 +100,7 @@ Event = TypeVar("Event")
 EventsOf = list[Event | ConnectionClosing | ConnectionClosed]
 
 
-def _always(_size_bytes: int) -> bool:
+def _always_allow_expansion(_size_bytes: int) -> bool:
     return True
 
 
@@ -124,14 +126,14 @@ class ProtocolConnection(ABC, Generic[Event]):
     )  # fmt: skip
 
     heartbeat_frame: ClassVar = b""
-    early_bytes_max: ClassVar = UNREAD_BYTES_MAX
+    early_bytes_max: ClassVar = HANDSHAKE_BUFFER_BYTES_MAX
     """How much input may wait while the connection is LOGGING_IN."""
 
     def __init__(self, now_ms: int) -> None:
         self.state = HANDSHAKE
         self.now_ms = now_ms
         self.reading_paused = self.client_closes_first = self.has_backlog = self._discards_input = False
-        self.may_expand: Callable[[int], bool] = _always
+        self.may_expand: Callable[[int], bool] = _always_allow_expansion
         self.wanted_bytes = self.expanded_bytes = 0
         self._deadline_ms = now_ms + HANDSHAKE_TIMEOUT_MS  # of the present state
         self._heartbeats = Heartbeats()
@@ -212,13 +214,13 @@ class ProtocolConnection(ABC, Generic[Event]):
             if self.state is OPEN:
                 self._read(self._buffer.take(data) if self._buffer.size_bytes else data, events)
             else:
-                self._receive_unopened(data, events)
+                self._receive_before_open(data, events)
         except AmqpError as error:
             error.drop_traceback()
             self._abort(error, events)
         return events
 
-    def _receive_unopened(self, data: bytes, events: EventsOf[Event]) -> None:
+    def _receive_before_open(self, data: bytes, events: EventsOf[Event]) -> None:
         if self.state is LOGGING_IN:
             self._buffer.add(data)
             if self._buffer.size_bytes > self.early_bytes_max:
@@ -285,21 +287,22 @@ class ProtocolConnection(ABC, Generic[Event]):
         elif now_ms >= self._deadline_ms and self.state is CLOSING:
             self.lose()
         elif now_ms >= self._deadline_ms:
-            self._time_out(RULES[self.state].timeout_reason, events)
+            self._time_out(STATE_RULES[self.state].timeout_reason, events)
         elif heartbeats.is_due(now_ms):
             heartbeats.sent_ms = now_ms
             self._chunks.append(self.heartbeat_frame)
         return events
 
     def _enter(self, state: State, timeout_ms: int = 0) -> None:
-        """`timeout_ms` takes the place of that in `RULES`."""
-        assert state in RULES[self.state].successors, (self.state, state)
+        """`timeout_ms` takes the place of that in `STATE_RULES`."""
+        assert state in STATE_RULES[self.state].successors, (self.state, state)
         self.state = state
-        self._deadline_ms = min(self.now_ms + (timeout_ms or RULES[state].timeout_ms), NEVER_MS)
+        self._deadline_ms = min(self.now_ms + (timeout_ms or STATE_RULES[state].timeout_ms), NEVER_MS)
         if state in ENDED_STATES:
             self._heartbeats.begin(0, self.now_ms, send_ms=0)
             self._release()
-            self.may_expand = _always  # otherwise it and its session keep each other in memory for a while
+            # Otherwise it and its session keep each other in memory for a while.
+            self.may_expand = _always_allow_expansion
 
     # The end
 

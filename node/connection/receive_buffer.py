@@ -2,7 +2,7 @@
 
 from typing import Final
 
-GROWING_BYTES_MAX: Final = 1 << 20
+GRADUAL_RESERVE_BYTES_MAX: Final = 1 << 20
 """A frame of unknown length reserves memory as it grows, and from here on for the largest one. Otherwise many of them
 could fill the input budget, and none could end."""
 
@@ -27,7 +27,7 @@ class ReceiveBuffer:
         self._data: bytes | bytearray = data
         self._needed_bytes, self._ends = needed_bytes, ends
         self.size_bytes = size_bytes = len(data)
-        is_growing = ends and size_bytes <= GROWING_BYTES_MAX
+        is_growing = ends and size_bytes <= GRADUAL_RESERVE_BYTES_MAX
         self.reserved_bytes = size_bytes if is_growing or size_bytes > needed_bytes else needed_bytes
 
     def add(self, data: bytes) -> None:

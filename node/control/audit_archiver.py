@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import encode_table
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.sections import MIXED_STREAMS, Owner, Shares
+from node.broker.metadata.audit.sections import LEGACY_SHARED_STREAMS, ByteQuotas, Owner
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
@@ -24,9 +24,9 @@ from node.session.pending_requests import Script, Task
 
 AUDIT_SHARD: Final = 1
 PAGE_BYTES: Final = 128 << 10
-PAGE_MS: Final = 3_600_000
+PAGE_FLUSH_AGE_MS: Final = 3_600_000
 """Records go into their stream as a page, one compressed message, when they have this size or the oldest this age."""
-PAGES_MIN: Final = 32
+TRAIL_PAGES_MIN: Final = 32
 """A small trail has smaller pages, because it can only drop whole ones."""
 WAITING_PAGES_MAX: Final = 8
 """While all outboxes together have more, the largest is due."""
@@ -38,12 +38,12 @@ PAGE_HEAD: Final = struct.Struct(">QQQ")
 
 A line of JSON for each record follows, in zlib.
 """
-DROPS_MAX: Final = 64
+DROPS_PER_STEP_MAX: Final = 64
 """Runs of pages that are dropped in one step."""
 MAINTENANCE_MS: Final = 60_000
 
 
-class _Cut(NamedTuple):
+class _Truncation(NamedTuple):
     """The pages of a stream before an offset, and the time of the last."""
 
     offset: int
@@ -63,18 +63,18 @@ class Archiver:
         self._shards = shards
         self._log = log
         self._is_running = False
-        self._maintenance_ms = 0
+        self._maintenance_due_ms = 0
 
     def start_pass(self) -> None:
         node = self._node
         if self._is_running or not self._is_in_charge():
             return
-        is_upkeep_due = self._has_sections() and node.now_ms() >= self._maintenance_ms
-        if is_upkeep_due or self._due_stream() is not None:
+        is_upkeep_due = self._supports_sections() and node.now_ms() >= self._maintenance_due_ms
+        if is_upkeep_due or self._next_stream_to_archive() is not None:
             self._is_running = True
             self._requests.run(self._run, is_upkeep_due)
 
-    def _has_sections(self) -> bool:
+    def _supports_sections(self) -> bool:
         return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
 
     def _is_in_charge(self) -> bool:
@@ -82,7 +82,7 @@ class Archiver:
         node = self._node
         if not (node.has_group(AUDIT_SHARD) and node.has_version(AUDIT_SHARD, Behaviour.RELEASE_1_0)):
             return False
-        if not self._has_sections():
+        if not self._supports_sections():
             return node.leads(METADATA_GROUP)
         return AUDIT_SHARD in self._shards and node.leads(AUDIT_SHARD)
 
@@ -90,10 +90,10 @@ class Archiver:
         """Invariant: a record leaves its outbox only when its stream has it."""
         try:
             if is_upkeep_due:
-                self._maintenance_ms = self._node.now_ms() + MAINTENANCE_MS
-                yield from self._follow_settings(task)
-            while self._is_in_charge() and (stream := self._due_stream()) is not None:
-                last_id, page = self._page(stream)
+                self._maintenance_due_ms = self._node.now_ms() + MAINTENANCE_MS
+                yield from self._apply_retention(task)
+            while self._is_in_charge() and (stream := self._next_stream_to_archive()) is not None:
+                last_id, page = self._build_page(stream)
                 if page and (yield from task.ask(AUDIT_SHARD, self._append, stream, last_id, page)) != 0:
                     return
                 yield from task.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
@@ -105,10 +105,13 @@ class Archiver:
 
     # -- from the outboxes to the streams
 
-    def _due_stream(self) -> int | None:
+    def _next_stream_to_archive(self) -> int | None:
         """The one that has waited longest, so that a flood holds up no other."""
         now_ms, trail = self._node.cluster_ms(), self._node.metadata.audit
-        due_ms, sizes = now_ms - min(PAGE_MS, self._options.audit_age_s_max * 1000), trail.outboxes.sizes
+        due_ms, sizes = (
+            now_ms - min(PAGE_FLUSH_AGE_MS, self._options.audit_age_s_max * 1000),
+            trail.outboxes.sizes,
+        )
         page_bytes, due = self._page_bytes(), []
         for stream, outbox in trail.outboxes.by_stream.items():
             uid, oldest = next(iter(outbox.items()))
@@ -118,12 +121,12 @@ class Archiver:
             return min(due)[1]
         if sum(sizes.values()) > WAITING_PAGES_MAX * PAGE_BYTES:
             return max(sizes, key=lambda stream: (sizes[stream], stream))
-        return MIXED_STREAMS[0] if trail.has_summary_due(now_ms) else None
+        return LEGACY_SHARED_STREAMS[0] if trail.has_summary_due(now_ms) else None
 
     def _page_bytes(self) -> int:
-        return min(PAGE_BYTES, self._options.audit_bytes_max // PAGES_MIN)
+        return min(PAGE_BYTES, self._options.audit_bytes_max // TRAIL_PAGES_MIN)
 
-    def _page(self, stream: int) -> tuple[int, bytes]:
+    def _build_page(self, stream: int) -> tuple[int, bytes]:
         """The oldest records of an outbox, and the id of the last."""
         ids, lines, left_bytes = [], [], self._page_bytes()
         for uid, row in self._node.metadata.audit.outboxes.by_stream.get(stream, {}).items():
@@ -134,7 +137,7 @@ class Archiver:
         if not ids:
             return 0, b""
         head = PAGE_HEAD.pack(ids[0], row.at_ms, ids[-1])
-        head = head[: MIXED_PAGE_HEAD.size] if stream in MIXED_STREAMS else head
+        head = head[: MIXED_PAGE_HEAD.size] if stream in LEGACY_SHARED_STREAMS else head
         return ids[-1], head + zlib.compress("\n".join(lines).encode())
 
     def _append(self, request_id: int, stream: int, last_id: int, page: bytes) -> commands.Parts:
@@ -148,23 +151,23 @@ class Archiver:
         return (
             *commands.create_queue(0, uid, commands.QueueConfig(arguments=arguments).encode()),
             *commands.change_queue(0, uid, last_id, arguments),
-            *commands.enqueue_with(request_id, commands.targets([uid]), 1, (packed,), numbers),
+            *commands.enqueue_with(request_id, commands.pack_targets([uid]), 1, (packed,), numbers),
         )
 
     def _arguments(self, stream: int) -> bytes:
         """A section never reaches its limit of bytes, which only keeps its merged runs short."""
         bytes_max, age_s = self._options.audit_bytes_max, self._options.audit_age_s_max
-        bytes_max //= len(MIXED_STREAMS) if stream in MIXED_STREAMS else 1
+        bytes_max //= len(LEGACY_SHARED_STREAMS) if stream in LEGACY_SHARED_STREAMS else 1
         return encode_table(
             {"x-queue-type": "stream", "x-max-length-bytes": bytes_max, "x-max-age": f"{age_s}s"}
         )
 
     # -- the bounds
 
-    def _follow_settings(self, task: Task) -> Script:
+    def _apply_retention(self, task: Task) -> Script:
         """Apply the size and the age also to streams that get no new page, and free the sections that have ended."""
         outboxes = self._node.metadata.audit.outboxes
-        for stream in (*MIXED_STREAMS, *sorted(outboxes.sections)):
+        for stream in (*LEGACY_SHARED_STREAMS, *sorted(outboxes.sections)):
             if not self._is_in_charge():
                 return
             uid = AUDIT_STREAMS[stream]
@@ -178,7 +181,7 @@ class Archiver:
 
     def _make_room(self, task: Task, adder: Owner | None, owed_bytes: int) -> Script:
         """Invariant: the metadata says that records were displaced before their stream drops them."""
-        while self._is_in_charge() and (cuts := self._cuts(adder, owed_bytes)):
+        while self._is_in_charge() and (cuts := self._plan_truncations(adder, owed_bytes)):
             for stream, (offset, until_ms, size_bytes) in cuts.items():
                 owed_bytes -= size_bytes
                 yield from task.ask(METADATA_GROUP, audit.note_displaced, stream, until_ms)
@@ -189,22 +192,22 @@ class Archiver:
                     whose = f"user {section.user!r}" if section.user else "the broker"
                     self._log(f"the audit trail has dropped old records of {whose}: see audit_bytes_max")
 
-    def _cuts(self, adder: Owner | None, owed_bytes: int) -> dict[int, _Cut]:
+    def _plan_truncations(self, adder: Owner | None, owed_bytes: int) -> dict[int, _Truncation]:
         """By stream. The adder owes no more than it has added: a lowered setting is not its fault."""
         machine, sections = self._shards[AUDIT_SHARD], self._node.metadata.audit.outboxes.sections
-        shares, extents = Shares(self._options.audit_bytes_max), {}
+        shares, extents = ByteQuotas(self._options.audit_bytes_max), {}
         for stream, section in sections.items():
             if (history := machine.history(AUDIT_STREAMS[stream])) is not None and history.count:
                 shares.add(section, history.size_bytes + history.count * PAGE_OVERHEAD_BYTES)
                 extents[stream] = history.extents(history.start)
-        cuts: dict[int, _Cut] = {}
-        for _ in range(DROPS_MAX):
-            if (shortened := shares.to_shorten(adder if owed_bytes > 0 else None)) is None:
+        cuts: dict[int, _Truncation] = {}
+        for _ in range(DROPS_PER_STEP_MAX):
+            if (shortened := shares.stream_to_trim(adder if owed_bytes > 0 else None)) is None:
                 break
             extent = next(extents[shortened])
             size_bytes = extent.size_bytes + (extent.end - extent.start) * PAGE_OVERHEAD_BYTES
             shares.add(sections[shortened], -size_bytes)
             owed_bytes -= size_bytes
             before_bytes = cuts[shortened].size_bytes if shortened in cuts else 0
-            cuts[shortened] = _Cut(extent.end, extent.ts, before_bytes + size_bytes)
+            cuts[shortened] = _Truncation(extent.end, extent.ts, before_bytes + size_bytes)
         return cuts

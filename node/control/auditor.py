@@ -7,7 +7,7 @@ from typing import Final
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.commands import ADMINISTRATOR, PREFIXES, Actor, Detail
+from node.broker.metadata.audit.commands import ADMINISTRATOR, PREFIX_COMMAND_KINDS, Actor, Detail
 from node.broker.metadata.audit.facts import Fact
 from node.broker.metadata.audit.trail import AuditLogEffect, Record, stored_fields
 from node.broker.metadata.audit.wording import log_line
@@ -47,19 +47,19 @@ class Auditor:
         self._node = context.node
         self._requests = context.requests
         self._archiver = Archiver(context, shards, lambda line: self.write(line, False))
-        self._roster: Roster | None = None
+        self._last_roster: Roster | None = None
         self.write: Callable[[str, bool], None] = lambda _line, _is_minor: None
 
     @property
     def is_recording(self) -> bool:
         return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
 
-    def attribute(self, parts: Parts) -> Parts:
+    def prefix_with_actor(self, parts: Parts) -> Parts:
         """Prefix a command of the metadata with its actor: the client that waits for its reply, or else the broker."""
         if not parts or parts[-1][0] in UNAUDITED_COMMANDS:
             return parts
         if not self.is_recording:
-            return self._only_log(parts)
+            return self._log_and_strip_prefixes(parts)
         return parts if parts[0][0] == ChangeKind.ACTOR else audit.actor_prefix(self._actor_of(parts)) + parts
 
     def _actor_of(self, parts: Parts) -> Actor:
@@ -77,9 +77,11 @@ class Auditor:
             ADMINISTRATOR if has_tag(session, ADMINISTRATOR) else "",
         )
 
-    def _only_log(self, parts: Parts) -> Parts:
+    def _log_and_strip_prefixes(self, parts: Parts) -> Parts:
         """Older releases know no prefix. A change that has a detail still gets its line, before it is made."""
-        prefixes = dict(decode_commands(b"".join([part for part in parts if part[0] in PREFIXES]), 0))
+        prefixes = dict(
+            decode_commands(b"".join([part for part in parts if part[0] in PREFIX_COMMAND_KINDS]), 0)
+        )
         detail = (
             audit.read_detail(*prefixes[ChangeKind.DETAIL][1:]) if ChangeKind.DETAIL in prefixes else Detail()
         )
@@ -87,7 +89,7 @@ class Auditor:
             given = prefixes.get(ChangeKind.ACTOR)
             actor = audit.read_actor(given[1]) if given else self._actor_of(parts)
             self._log(stored_fields(Fact(*detail[:4]), actor, detail), detail.text)
-        return tuple([part for part in parts if part[0] not in PREFIXES])
+        return tuple([part for part in parts if part[0] not in PREFIX_COMMAND_KINDS])
 
     def on_audited(self, audited: AuditLogEffect) -> None:
         self._log(audited.record, audited.text)
@@ -96,7 +98,7 @@ class Auditor:
         is_minor = "is_temporary" in record and not (record.get("messages") or "until_ms" in record)
         self.write(log_line(record, request), is_minor)
 
-    def note_eventually(self, actor: Actor, detail: Detail) -> None:
+    def record_in_background(self, actor: Actor, detail: Detail) -> None:
         """Record a change that must not wait for the metadata. It is lost if this process ends first."""
         self._requests.run(self._submit_record, actor, detail)
 
@@ -104,21 +106,22 @@ class Auditor:
         while True:
             with suppress(NoReply):
                 yield from task.ask(
-                    METADATA_GROUP, lambda number: audit.actor_prefix(actor) + audit.note(number, detail)
+                    METADATA_GROUP,
+                    lambda number: audit.actor_prefix(actor) + audit.record_external_change(number, detail),
                 )
                 return
             yield from task.sleep(RETRY_MS)
 
     def start_pass(self, roster: Roster) -> None:
         """Call this about once a second. Only leaders act."""
-        before, self._roster = self._roster, roster
+        before, self._last_roster = self._last_roster, roster
         if self.is_recording:
             self._archiver.start_pass()
         if not (self._node.leads(METADATA_GROUP) and self.is_recording):
             return
         self._record_founding()
         if before is not None and before.revision != roster.revision:
-            self._note_members(before, roster)
+            self._record_member_changes(before, roster)
 
     def _record_founding(self) -> None:
         """Each pass tries it until the row is gone. A repetition changes no row, and so leaves no record."""
@@ -131,11 +134,13 @@ class Auditor:
         prefixes = audit.actor_prefix(Actor(self._node.node_name)) + audit.detail_prefix(Detail(cause=cause))
         self._node.submit(METADATA_GROUP, prefixes + clear_parameter(0, *FOUNDING_PARAMETER))
 
-    def _note_members(self, before: Roster, roster: Roster) -> None:
+    def _record_member_changes(self, before: Roster, roster: Roster) -> None:
         actor, causes = Actor(self._node.node_name), {each.name: each.departure for each in roster.tombstones}
         for name in before.node_names:
             if name not in roster.node_names:
-                self.note_eventually(actor, Detail("node", "removed", name=name, cause=causes.get(name, "")))
+                self.record_in_background(
+                    actor, Detail("node", "removed", name=name, cause=causes.get(name, ""))
+                )
         for name in roster.node_names:
             if name not in before.node_names:
-                self.note_eventually(actor, Detail("node", "added", name=name))
+                self.record_in_background(actor, Detail("node", "added", name=name))

@@ -13,11 +13,11 @@ from node.session.pending_requests import Script
 
 ENTRIES_MAX = 16_384
 """Entries that one command covers."""
-QUEUE_COST = 32
+COMMAND_COST_IN_RUNS = 32
 """A command for one more queue is as much work as so many runs."""
 RESUBMIT_MS = 10_000
 """A command that has had no effect after so long is made again: a former leader's late one may have undone it."""
-_SIZES_PER_COST = 16
+_SIZES_PER_RUN_COST = 16
 
 
 def backfill_range(job: Job, pending: tuple[int, tuple[int, int]]) -> Script:
@@ -28,11 +28,14 @@ def backfill_range(job: Job, pending: tuple[int, tuple[int, int]]) -> Script:
 
 def _submit(job: Job, uid: int) -> Script:
     request = job.machine.to_backfill(uid, ENTRIES_MAX)
-    job.owed = _share_of(request.run_count)
+    job.owed = _tick_budget_share(request.run_count)
     entry_traits: list[EntryTraits] = []
     last, part_count = request.last, 0  # about how many runs the traits can cut the messages into
     for index, command_offset in request.commands:
-        if part_count >= max(reconfigure.RUNS_MAX, request.run_count) and index != entry_traits[-1].index:
+        if (
+            part_count >= max(reconfigure.BACKFILL_RUNS_MAX, request.run_count)
+            and index != entry_traits[-1].index
+        ):
             last = entry_traits[-1].index
             break
         try:
@@ -40,25 +43,25 @@ def _submit(job: Job, uid: int) -> Script:
         except KeyError:
             continue  # nobody will get these messages
         entry_traits.append(request.read(entry.data, index, command_offset, entry.ts))
-        part_count += _part_count(entry_traits[-1])
+        part_count += _estimated_run_count(entry_traits[-1])
         del entry  # very many jobs may wait for the disk
     command = commands.backfill(uid, request.revision, last, entry_traits)
-    job.submit(command, _share_of(max(request.run_count, part_count)))
+    job.submit(command, _tick_budget_share(max(request.run_count, part_count)))
 
 
-def _share_of(run_count: int) -> float:
-    """A tick submits about `reconfigure.RUNS_MAX` runs, for all queues together, so that no replica pauses."""
-    return (QUEUE_COST + run_count) / reconfigure.RUNS_MAX
+def _tick_budget_share(run_count: int) -> float:
+    """A tick submits about `reconfigure.BACKFILL_RUNS_MAX` runs, for all queues together, so that no replica pauses."""
+    return (COMMAND_COST_IN_RUNS + run_count) / reconfigure.BACKFILL_RUNS_MAX
 
 
-def _part_count(traits: EntryTraits) -> int:
+def _estimated_run_count(traits: EntryTraits) -> int:
     """Each key or time may make a run of its own, and so does each size that differs from the one before.
 
     A unique id is about as much work.
     """
     sizes = traits.sizes
-    by_size: int = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_COST)
+    by_size: int = max(sum(map(ne, sizes, sizes[1:])), len(sizes) // _SIZES_PER_RUN_COST)
     return max(len(traits.keys), len(traits.unique_ids), len(traits.times[0]) if traits.times else 0, by_size)
 
 
-BACKFILLS = JobKind(lambda machine: machine.backfill_pending.items(), backfill_range)
+BACKFILL_JOB_KIND = JobKind(lambda machine: machine.backfill_pending.items(), backfill_range)

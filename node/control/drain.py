@@ -7,11 +7,11 @@ from cluster.membership.manager import MembershipManager
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.raft.membership import is_voter
 from cluster.replication.group import Handle
-from cluster.roster import Departure
+from cluster.roster import LeaveReason
 from node.session.frontend import Frontend
 
 DRAINED_CLOSE_REASON = "the node leaves its cluster; connect to another node"
-CLOSES_MAX = 50
+CLOSES_PER_TICK_MAX = 50
 """Connections that one tick closes, so that the other nodes get a thousand logins a second at most."""
 
 
@@ -23,7 +23,7 @@ def drain_clients(
     The node reports itself drained when the groups have applied the last acks of these clients.
     """
     member = membership.member
-    is_closing = (member is None or member.departure is Departure.DRAINED) and not any(
+    is_closing = (member is None or member.departure is LeaveReason.DRAINED) and not any(
         is_voter(group.configuration, membership.node) for group in handles.values()
     )
     frontend.is_draining = is_closing
@@ -31,7 +31,7 @@ def drain_clients(
         health.set_drained(is_drained=False)
         return
     clients = [session for session in frontend.sessions() if not session.is_internal]
-    for session in islice((each for each in clients if not each.ended), CLOSES_MAX):
+    for session in islice((each for each in clients if not each.ended), CLOSES_PER_TICK_MAX):
         frontend.close(session.conn, DRAINED_CLOSE_REASON)
     pipelines = [group.pipeline for group in handles.values()]
     is_idle = not clients and all(pipeline.applied == pipeline.submitted for pipeline in pipelines)

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.timeouts import SESSION_GRACE_MS
-from cluster.types import METADATA_GROUP, owner_of
+from cluster.types import METADATA_GROUP, transient_owner_of
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
@@ -49,26 +49,29 @@ class EndedQueues:
         self._queues = queues
         self._passes = 0
         self._barriers: dict[int, _Barrier] = {}  # by group
-        self._gone_ms: dict[int, dict[int, int]] = {}  # by group and source: since when it is seen to be gone
+        # By group and source: since when it is seen to be gone.
+        self._source_gone_since_ms: dict[int, dict[int, int]] = {}
 
     def start_pass(self) -> None:
         """Call this about once a second."""
         self._passes += 1
         directory, metadata = self._directory, self._metadata
-        gone_ms, self._gone_ms = self._gone_ms, {}
+        gone_ms, self._source_gone_since_ms = self._source_gone_since_ms, {}
         for group, machine in self._queues.items():
             if directory[group].leads:
                 self._drop_outboxes(group, machine)
                 self._drop_sent_tombstones(group, machine)
-                self._gone_ms[group] = self._drop_sources(group, machine, gone_ms.get(group, {}))
+                self._source_gone_since_ms[group] = self._forget_deleted_sources(
+                    group, machine, gone_ms.get(group, {})
+                )
         if directory[METADATA_GROUP].leads:
             for group in metadata.tombstones.groups:
-                if self._is_ownerless(group):
+                if self._has_group_owner_left(group):
                     self._drop_tombstones(metadata.tombstones.uids_in(group, metadata.revision))
 
-    def _is_ownerless(self, group: int) -> bool:
+    def _has_group_owner_left(self, group: int) -> bool:
         """Whether it is the transient group of a node that has left. The directory keeps those that it has known."""
-        roster, owner = self._directory.groups[METADATA_GROUP].register.roster, owner_of(group)
+        roster, owner = self._directory.groups[METADATA_GROUP].register.roster, transient_owner_of(group)
         return group not in self._directory or bool(owner and roster and owner not in roster.members)
 
     def _drop_outboxes(self, group: int, machine: QueueMachine) -> None:
@@ -104,14 +107,16 @@ class EndedQueues:
         if chosen := list(islice(uids, TOMBSTONES_MAX)):
             self._directory[METADATA_GROUP].submit(changes.drop_tombstones(chosen))
 
-    def _drop_sources(self, group: int, machine: QueueMachine, before: dict[int, int]) -> dict[int, int]:
+    def _forget_deleted_sources(
+        self, group: int, machine: QueueMachine, before: dict[int, int]
+    ) -> dict[int, int]:
         """Forget the numbers of the sources that send nothing more. Returns since when the next ones are gone."""
         metadata, now_ms = self._metadata, self._directory.clock.now_ms
         sources = machine.source_uids()
         gone_ms = {source: before[source] for source in sources if source in before} if before else {}
         start = self._passes * COMMANDS_MAX % len(sources) if len(sources) > COMMANDS_MAX else 0
         for source in sources[start : start + COMMANDS_MAX]:
-            uid = source & ~commands.NUMBERED
+            uid = source & ~commands.NUMBERED_SOURCE_BIT
             if not self._is_deleted(uid) or metadata.tombstones.get(source) or uid in metadata.uid_gaps:
                 continue
             if source != uid or now_ms >= gone_ms.setdefault(source, now_ms) + SOURCE_LINGER_MS:

@@ -18,15 +18,15 @@ from node.broker.effects import QueueFlow
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
-from node.session.flow_control.consumer_lag import FAST_PER_S, IDLE_MS, WATCHED_MAX, LagControl
+from node.session.flow_control.consumer_lag import FAST_ACKS_PER_S, IDLE_MS, WATCHED_QUEUES_MAX, LagControl
 
-BACKLOG_MS = 2 * IDLE_MS
+BACKLOG_LINGER_MS = 2 * IDLE_MS
 """A queue is reported for so long after messages have last waited in it. By then no gateway watches it any more."""
-FAST_COUNT = FAST_PER_S * TICK_MS // 1000
-"""Beyond `WATCHED_MAX` backlogs, a queue is reported only from so many acks in one flow on."""
-RENEW_MS = 250
-SUBSCRIPTION_MS = 3 * RENEW_MS
-PAUSE_MS = 4
+FAST_ACKS_PER_TICK = FAST_ACKS_PER_S * TICK_MS // 1000
+"""Beyond `WATCHED_QUEUES_MAX` backlogs, a queue is reported only from so many acks in one flow on."""
+RESUBSCRIBE_MS = 250
+SUBSCRIPTION_MS = 3 * RESUBSCRIBE_MS
+SEND_INTERVAL_MS = 4
 """Between two envelopes that are sent only for flows. It is short beside the least target delay."""
 
 
@@ -44,7 +44,7 @@ class QueueFlows:
         changed: Iterable[int],
     ) -> None:
         """`changed`: the groups that have had a turn since the last `tick`."""
-        self._changed = changed
+        self._changed_groups = changed
         self._directory = directory
         self._messenger = messenger
         self._metadata = metadata
@@ -54,9 +54,11 @@ class QueueFlows:
         self.is_urgent = False
         self._has_told_unread = False  # so the peers must also learn that nothing is left
         # As a leader.
-        self._backlogs: dict[int, int] = {}  # by uid: until when it is reported
-        self._positions: dict[int, dict[int, tuple[int, int]]] = {}  # by shard and gateway: of its stream
-        self._writers: dict[int, list[int]] = {}  # by shard with a backlog: the gateways that wrote lately
+        self._report_until_ms: dict[int, int] = {}  # by uid: until when it is reported
+        # By shard and gateway: of its stream.
+        self._gateway_positions: dict[int, dict[int, tuple[int, int]]] = {}
+        # By shard with a backlog: the gateways that wrote lately.
+        self._writing_gateways: dict[int, list[int]] = {}
         self._subscribers: dict[int, dict[int, int]] = {}  # by uid and gateway: until when
         # Subscribers for which flows wait for an envelope.
         self._subscribers_with_unsent: dict[int, None] = {}
@@ -71,37 +73,37 @@ class QueueFlows:
     def tick(self) -> None:
         """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
         now_ms, lag_control = self._directory.clock.now_ms, self._lag_control
-        if self._backlogs or self._subscribers or self._writers:
+        if self._report_until_ms or self._subscribers or self._writing_gateways:
             self._expire(now_ms)
         if lag_control.unread.by_uid or self._has_told_unread:
             self._report_unread_counts()
         if lag_control.unread.elsewhere:
             lag_control.unread.expire_reports(now_ms)
         self.report()
-        was_controlling = bool(lag_control.controlled_uids)
+        was_controlling = bool(lag_control.throttled_uids)
         lag_control.tick(now_ms)
-        controlled = lag_control.controlled_uids
+        controlled = lag_control.throttled_uids
         for machine in self._queues.values() if controlled or was_controlling else ():
             machine.has_throttled_publishers = any(map(machine.has_queue, controlled))
         if controlled and (
-            controlled != self._last_subscription[0] or now_ms - self._last_subscription[1] >= RENEW_MS
+            controlled != self._last_subscription[0] or now_ms - self._last_subscription[1] >= RESUBSCRIBE_MS
         ):
             self._subscribe(controlled, now_ms)
         self.is_urgent = bool(controlled or self._subscribers)
 
     def report(self) -> None:
         """Pass on which queues have had acks, and how deep they are now."""
-        for shard in self._changed:
+        for shard in self._changed_groups:
             if shard in self._queues and (flows := self._queues[shard].take_flows()):
                 self._lag_control.observe(flows)
                 group = self._directory.groups.get(shard)
                 if group is not None and group.outboxes and group.leads:
-                    self._post(shard, flows)
+                    self._send_flows(shard, flows)
         # Only now, after this turn's confirms: a flow has counted their messages already.
         arrived, self.arrived = self.arrived, []
         for flows in arrived:
             self._lag_control.observe(flows)
-        if self._subscribers_with_unsent and self._directory.clock.now_ms - self._sent_ms >= PAUSE_MS:
+        if self._subscribers_with_unsent and self._directory.clock.now_ms - self._sent_ms >= SEND_INTERVAL_MS:
             self._messenger.release(self._subscribers_with_unsent)
             self._subscribers_with_unsent, self._sent_ms = {}, self._directory.clock.now_ms
 
@@ -129,22 +131,24 @@ class QueueFlows:
             self._subscribers.setdefault(uid, {})[node] = self._directory.clock.now_ms + SUBSCRIPTION_MS
         self.is_urgent = True
 
-    def _post(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
+    def _send_flows(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
         by_node: dict[int, list[tuple[int, ...]]] = {}
         for uid, flow in flows.items():
             has_room = (
-                len(self._backlogs) < WATCHED_MAX or uid in self._backlogs or flow.settled >= FAST_COUNT
+                len(self._report_until_ms) < WATCHED_QUEUES_MAX
+                or uid in self._report_until_ms
+                or flow.settled >= FAST_ACKS_PER_TICK
             )
             if has_room and (flow.waiting or self._lag_control.has_unread(uid)):
-                self._backlogs[uid] = self._directory.clock.now_ms + BACKLOG_MS
-            elif uid not in self._backlogs and uid not in self._subscribers:
+                self._report_until_ms[uid] = self._directory.clock.now_ms + BACKLOG_LINGER_MS
+            elif uid not in self._report_until_ms and uid not in self._subscribers:
                 continue
             receivers = dict.fromkeys(self._subscribers.get(uid, ()))
             self._subscribers_with_unsent |= receivers
-            if uid in self._backlogs:
-                if shard not in self._writers:
-                    self._writers[shard] = self._find_writers(self._directory.groups[shard])
-                receivers |= dict.fromkeys(self._writers[shard])
+            if uid in self._report_until_ms:
+                if shard not in self._writing_gateways:
+                    self._writing_gateways[shard] = self._find_writers(self._directory.groups[shard])
+                receivers |= dict.fromkeys(self._writing_gateways[shard])
             for node in receivers:
                 by_node.setdefault(node, []).append((uid, *flow))
         for node, wanted in by_node.items():
@@ -154,12 +158,15 @@ class QueueFlows:
         """The gateways whose streams have advanced since the last call."""
         nodes = [node for node in self._messenger.peers if not is_voter(group.configuration, node)]
         positions = {node: group.origins.get(node) for node in nodes}
-        previous, self._positions[group.id] = self._positions.get(group.id, positions), positions
+        previous, self._gateway_positions[group.id] = (
+            self._gateway_positions.get(group.id, positions),
+            positions,
+        )
         return [node for node in nodes if positions[node] != previous.get(node)]
 
     def _expire(self, now_ms: int) -> None:
-        self._writers.clear()
-        self._backlogs = _unexpired(self._backlogs, now_ms)
+        self._writing_gateways.clear()
+        self._report_until_ms = _unexpired(self._report_until_ms, now_ms)
         self._subscribers = {
             uid: left for uid, nodes in self._subscribers.items() if (left := _unexpired(nodes, now_ms))
         }

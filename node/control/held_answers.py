@@ -8,7 +8,7 @@ from cluster.membership.invalidations import Invalidations
 from node.broker.effects import Reply
 from node.broker.metadata.machine import MetadataMachine
 
-RELEASED_MAX = 256
+RELEASE_BATCH_MAX = 256
 """Replies that go on at a time. Each resumes a client's script."""
 
 
@@ -20,7 +20,7 @@ class HeldAnswers:
         self._invalidations = invalidations
         self._held_replies: list[tuple[int, Reply]] = []
         self._released_replies: list[Reply] = []
-        self._wanted_index = 0  # the highest index of those that are new
+        self._highest_held_index = 0  # the highest index of those that are new
         self.is_due = self._has_backlog = False
 
     def hold_replies(self, effects: list[object]) -> list[object]:
@@ -44,7 +44,7 @@ class HeldAnswers:
         if self._invalidations.is_settled(index) and not (index and self._has_backlog):
             return False
         self._held_replies.append((index, reply))
-        self._wanted_index, self.is_due = max(self._wanted_index, index), True
+        self._highest_held_index, self.is_due = max(self._highest_held_index, index), True
         return True
 
     def take_settled(self, applied: int) -> list[Reply]:
@@ -52,14 +52,14 @@ class HeldAnswers:
 
         That waits until this node has `applied` all of their entry.
         """
-        if not self._invalidations.is_settled(index := min(self._wanted_index, applied)):
+        if not self._invalidations.is_settled(index := min(self._highest_held_index, applied)):
             self._invalidations.request(index)
         settled = self._invalidations.settled
         replies = self._released_replies + [reply for index, reply in self._held_replies if index <= settled]
         self._held_replies = [each for each in self._held_replies if each[0] > settled]
-        self._released_replies = replies[RELEASED_MAX:]
+        self._released_replies = replies[RELEASE_BATCH_MAX:]
         self._has_backlog = bool(self._released_replies)
-        if self._wanted_index <= applied:
-            self._wanted_index = 0
-        self.is_due = self._has_backlog or self._wanted_index > 0
-        return replies[:RELEASED_MAX]
+        if self._highest_held_index <= applied:
+            self._highest_held_index = 0
+        self.is_due = self._has_backlog or self._highest_held_index > 0
+        return replies[:RELEASE_BATCH_MAX]

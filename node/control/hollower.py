@@ -28,7 +28,7 @@ from node.control.vacated_space import FullScan, VacatedSpace
 KEPT_PERCENT_MAX = 50
 FREED_BYTES_MIN = 256
 """An entry is replaced if it shrinks to that share, and by so much. So all its copies together are smaller than it."""
-ROUND_MS = 1_000
+ROUND_INTERVAL_MS = 1_000
 """How often a shard may begin a round."""
 PAUSE_MS_PER_QUEUE = 20
 """A census looks at every queue of its shard. So a shard with many waits for longer: about a thousand times as long."""
@@ -38,16 +38,16 @@ ROUND_MS_MAX = 10_000
 """A round ends when it has read for so long."""
 UNWRITTEN_BYTES_MAX = 16 << 20
 """After so many new bytes, a round waits for a checkpoint, and so for the disk."""
-TRIM_MS = 3_000
+TRIM_DELAY_MS = 3_000
 """A dead entry waits so long for a checkpoint, at least. Acks may be too small ever to bring one."""
-ALLOWANCE_BYTES = (1 << 20) * TICK_MS // 1000
+READ_BYTES_PER_TICK = (1 << 20) * TICK_MS // 1000
 """What a node may read in a tick without freeing anything."""
 CREDIT_PER_REPLACED_BYTE = 2
 """What an entry earns that is just dead enough to be replaced. One with more dead bytes earns more."""
-CREDIT_BYTES_MAX = 256 << 20
+READ_CREDIT_BYTES_MAX = 256 << 20
 ENTRY_COST_BYTES = 512
 """Charged for each entry, beside its size."""
-GAP_ENTRIES_MAX = 4
+READ_AHEAD_GAP_MAX = 4
 READ_AHEAD_MS_MAX = 300
 """An entry so near behind a pending one is left to the read-ahead for so long. Its own request would cut that short."""
 STEP_BYTES_MAX = 8 << 20
@@ -59,7 +59,7 @@ STEP_RUNS_MAX = 16_384
 
 @dataclass(slots=True)
 class _CompactionRound:
-    """`census` has what was live after the entry `as_of`. `made` waits for a checkpoint from then on."""
+    """`census` has what was live after the entry `as_of`. `hollowed_entries` waits for a checkpoint from then on."""
 
     as_of: int
     uses: dict[int, int]
@@ -68,13 +68,17 @@ class _CompactionRound:
     thorough: set[int]  # the entries that the thorough pass has yet to examine
     ends_ms: int = 0
     awaited: tuple[int, int] = (0, 0)  # the first unread entry, and since when
-    made: list[tuple[Entry, int]] = field(default_factory=list)  # each with the bytes that it frees
-    made_bytes: int = 0
+    # Each with the bytes that it frees.
+    hollowed_entries: list[tuple[Entry, int]] = field(default_factory=list)
+    unwritten_bytes: int = 0
 
 
 @dataclass(slots=True)
 class _Replica:
-    """`stop`: where the log began `ROUND_MS` ago, at most. What was compacted since then mostly dies by itself."""
+    """`stop`: where the log began `ROUND_INTERVAL_MS` ago, at most.
+
+    What was compacted since then mostly dies by itself.
+    """
 
     group: Group
     machine: QueueMachine
@@ -86,11 +90,11 @@ class _Replica:
     stop: int = 0
     credit_bytes: int = 0
     paused_until_ms: int = 0
-    checkpoint: int = 0  # its index at `checked_ms`
-    checked_ms: int = 0
+    checkpoint: int = 0  # its index at `trim_checked_ms`
+    trim_checked_ms: int = 0
 
     def add_credit(self, size_bytes: int) -> None:
-        self.credit_bytes += max(0, min(size_bytes, CREDIT_BYTES_MAX - self.credit_bytes))
+        self.credit_bytes += max(0, min(size_bytes, READ_CREDIT_BYTES_MAX - self.credit_bytes))
 
 
 class Hollower:
@@ -113,38 +117,38 @@ class Hollower:
         self._clock = clock
         self._write = write
         self._replicas: dict[int, _Replica] = {}
-        self._active: deque[_Replica] = deque()
-        self._listed_ms = 0
+        self._replicas_with_work: deque[_Replica] = deque()
+        self._replicas_refreshed_ms = 0
         self.read_bytes = self.freed_bytes = 0
 
     def tick(self) -> bool:
         """Returns whether the node should stay awake for this work."""
-        if self._clock.now_ms - self._listed_ms >= ROUND_MS:
-            self._list_replicas()
-        if not self._active or self._store.is_full:
+        if self._clock.now_ms - self._replicas_refreshed_ms >= ROUND_INTERVAL_MS:
+            self._refresh_replicas()
+        if not self._replicas_with_work or self._store.is_full:
             return False
-        replica = self._active.popleft()
+        replica = self._replicas_with_work.popleft()
         if not self._is_current(replica):
             return False
         if replica.group.is_mid_apply:
-            self._active.append(replica)
+            self._replicas_with_work.append(replica)
             return False
         if replica.round is None:
-            replica.round = self._begin(replica)
+            replica.round = self._begin_round(replica)
         read_bytes, freed_bytes = self.read_bytes, self.freed_bytes
         if replica.round is None or not self._step(replica, replica.round):
             replica.round = None
-        elif self.read_bytes > read_bytes and replica.round.made:
-            self._active.appendleft(replica)  # or its pace would fall with the number of shards
+        elif self.read_bytes > read_bytes and replica.round.hollowed_entries:
+            self._replicas_with_work.appendleft(replica)  # or its pace would fall with the number of shards
         else:
-            self._active.append(replica)
+            self._replicas_with_work.append(replica)
         is_thorough = replica.round is not None and bool(replica.round.thorough)
         return self.freed_bytes > freed_bytes or (is_thorough and replica.credit_bytes > STEP_BYTES_MAX)
 
-    def _list_replicas(self) -> None:
-        self._listed_ms = self._clock.now_ms
+    def _refresh_replicas(self) -> None:
+        self._replicas_refreshed_ms = self._clock.now_ms
         self._replicas = {gid: each for gid, each in self._replicas.items() if self._is_current(each)}
-        active = {each.group for each in self._active}
+        active = {each.group for each in self._replicas_with_work}
         sources = {plan.source for plan in self._metadata.moves.plans.values()}
         for gid, group in self._groups.items():
             machine = group.machine
@@ -154,15 +158,15 @@ class Hollower:
                     self._replicas[gid] = _Replica(group, machine, group.installs, vacated)
                 replica = self._replicas[gid]
                 if not group.installing:
-                    self._follow_moves(replica, is_source=gid in sources)
-                    self._trim_dead(replica)
+                    self._scan_if_vacated(replica, is_source=gid in sources)
+                    self._request_trim_checkpoint(replica)
                 stop, replica.stop = replica.stop, group.raft.log.first_index
                 if replica.candidates.advance(applied=group.applied, stop=stop) and group not in active:
-                    self._active.append(replica)
+                    self._replicas_with_work.append(replica)
 
-    def _follow_moves(self, replica: _Replica, *, is_source: bool) -> None:
+    def _scan_if_vacated(self, replica: _Replica, *, is_source: bool) -> None:
         log = range(replica.group.raft.log.first_index, replica.group.applied + 1)
-        due = replica.vacated.take_pass(
+        due = replica.vacated.take_due_scan(
             self._clock.now_ms, log=log, is_source=is_source, free_bytes=self._free_bytes()
         )
         if due is not None:
@@ -172,14 +176,14 @@ class Hollower:
         if log.start < replica.thorough.stop:
             replica.group.compact_soon()
 
-    def _trim_dead(self, replica: _Replica) -> None:
-        if self._clock.now_ms - replica.checked_ms < TRIM_MS:
+    def _request_trim_checkpoint(self, replica: _Replica) -> None:
+        if self._clock.now_ms - replica.trim_checked_ms < TRIM_DELAY_MS:
             return
         compactor, dead = replica.group.compactor, replica.machine.live().dead
         is_overdue = replica.checkpoint == compactor.checkpoint.index
         if is_overdue and dead and min(dead) < replica.group.raft.log.first_index:
             compactor.request_checkpoint()
-        replica.checkpoint, replica.checked_ms = compactor.checkpoint.index, self._clock.now_ms
+        replica.checkpoint, replica.trim_checked_ms = compactor.checkpoint.index, self._clock.now_ms
 
     def _is_current(self, replica: _Replica) -> bool:
         group = replica.group
@@ -189,7 +193,7 @@ class Hollower:
             and not group.installing
         )
 
-    def _begin(self, replica: _Replica) -> _CompactionRound | None:
+    def _begin_round(self, replica: _Replica) -> _CompactionRound | None:
         if self._clock.now_ms < replica.paused_until_ms or replica.machine.is_counting:
             return None
         uses = replica.candidates.choose(replica.machine.live())
@@ -200,7 +204,7 @@ class Hollower:
         census = Census(replica.machine.stored_queues(), uses)
         thorough = replica.candidates.never_examined([each for each in uses if each < replica.thorough.stop])
         if not thorough:
-            replica.credit_bytes = min(replica.credit_bytes, CREDIT_BYTES_MAX)
+            replica.credit_bytes = min(replica.credit_bytes, READ_CREDIT_BYTES_MAX)
         return _CompactionRound(replica.group.applied, uses, census, deque(uses), thorough)
 
     def _step(self, replica: _Replica, work: _CompactionRound) -> bool:
@@ -208,21 +212,23 @@ class Hollower:
         if work.census.unvisited:
             work.census.visit(replica.machine.stored_queues(), STEP_RUNS_MAX)
             work.as_of = replica.group.applied
-            replica.paused_until_ms = self._clock.now_ms + PAUSE_MS_PER_QUEUE * work.census.cost - ROUND_MS
+            replica.paused_until_ms = (
+                self._clock.now_ms + PAUSE_MS_PER_QUEUE * work.census.cost - ROUND_INTERVAL_MS
+            )
         if work.census.unvisited or not work.census.scan(STEP_RUNS_MAX):
             return True
-        if work.made:
+        if work.hollowed_entries:
             if not replica.group.compactor.may_hollow(work.as_of):
                 return True
             self._replace(replica, work)
         work.ends_ms = work.ends_ms or self._clock.now_ms + ROUND_MS_MAX
         if self._clock.now_ms >= work.ends_ms:
             return False
-        if work.made_bytes >= UNWRITTEN_BYTES_MAX:
-            work.made_bytes = 0
-        replica.add_credit(ALLOWANCE_BYTES)
+        if work.unwritten_bytes >= UNWRITTEN_BYTES_MAX:
+            work.unwritten_bytes = 0
+        replica.add_credit(READ_BYTES_PER_TICK)
         self._read_more(replica, work)
-        return bool(work.unread or work.made)
+        return bool(work.unread or work.hollowed_entries)
 
     def _read_more(self, replica: _Replica, work: _CompactionRound) -> None:
         live, until_bytes = replica.machine.live(), self.read_bytes + STEP_BYTES_MAX
@@ -237,7 +243,7 @@ class Hollower:
             if pending_bytes >= min(replica.credit_bytes, STEP_BYTES_MAX) or self.read_bytes >= until_bytes:
                 break
             index = work.unread.popleft()
-            if pending and is_patient and 0 < index - pending[-1] <= GAP_ENTRIES_MAX:
+            if pending and is_patient and 0 < index - pending[-1] <= READ_AHEAD_GAP_MAX:
                 pending.append(index)
                 continue
             try:
@@ -248,14 +254,14 @@ class Hollower:
             except (KeyError, DamagedRow):
                 entry = None  # whoever needs its messages has it repaired
             if entry is not None:
-                spans_left -= self._examine(replica, work, entry)
+                spans_left -= self._try_hollow_entry(replica, work, entry)
             examined[index] = work.uses[index]
             if spans_left <= 0:
                 break
         work.unread.extendleft(reversed(pending))
         replica.candidates.mark_examined(examined)
 
-    def _examine(self, replica: _Replica, work: _CompactionRound, entry: Entry) -> int:
+    def _try_hollow_entry(self, replica: _Replica, work: _CompactionRound, entry: Entry) -> int:
         """Returns how many spans it has handled."""
         size_bytes = len(entry.data)
         self.read_bytes += size_bytes
@@ -266,22 +272,24 @@ class Hollower:
         percent = replica.thorough.kept_percent_max if entry.index in work.thorough else KEPT_PERCENT_MAX
         bytes_max = min(size_bytes * percent // 100, size_bytes - FREED_BYTES_MIN)
         if (data := hollowed(entry.data, spans, as_of=work.as_of, bytes_max=bytes_max)) is not None:
-            if not work.made_bytes:
+            if not work.unwritten_bytes:
                 replica.group.compactor.request_checkpoint()
-            work.made.append((entry._replace(kind=EntryKind.HOLLOW, data=data), size_bytes - len(data)))
-            work.made_bytes += len(data)
+            work.hollowed_entries.append(
+                (entry._replace(kind=EntryKind.HOLLOW, data=data), size_bytes - len(data))
+            )
+            work.unwritten_bytes += len(data)
             replica.add_credit(_credit_for(size_bytes - len(data), percent))
         return len(spans)
 
     def _replace(self, replica: _Replica, work: _CompactionRound) -> None:
         live, write = replica.machine.live(), GroupWrite(replica.group.id)
-        for entry, freed_bytes in work.made:
+        for entry, freed_bytes in work.hollowed_entries:
             if entry.index in live:  # otherwise it may be trimmed already, and the row would stay
                 write.live_rows.append(entry)
                 write.replaced += (entry.index,)
                 self.freed_bytes += freed_bytes
                 replica.paused_until_ms -= freed_bytes // FREED_BYTES_PER_PAUSE_MS
-        work.made = []
+        work.hollowed_entries = []
         if write.live_rows:
             replica.group.compactor.cut_changes.note_entries(hollowed=write.replaced)
             self._write(replica.group, GroupOutput(write=write))

@@ -26,11 +26,11 @@ from node.session.worker import RETRY_MS_MAX, RETRY_MS_MIN
 
 READ_BYTES_MAX: Final = 4 << 20
 """Bytes of entries that use up the budget of a step. One more entry is always read."""
-ENTRY_BYTES: Final = 400
+ENTRY_OVERHEAD_BYTES: Final = 400
 """The memory of a cached entry beside its data."""
-SCAN_WAIT_MS: Final = 2_000
+SCAN_STALL_MS: Final = 2_000
 """A scan that has read nothing for so long is left behind by the others."""
-STARTED_MAX: Final = 128
+STARTS_PER_STEP_MAX: Final = 128
 """Jobs that one step starts. One message may give work to any number of queues, with a single entry to read."""
 
 
@@ -48,7 +48,7 @@ class JobKind(NamedTuple):
 
 
 @dataclass(slots=True)
-class _Group:
+class _GroupJobs:
     machine: QueueMachine
     due: Collection[Hashable] = ()
     running: "dict[Hashable, Job]" = field(default_factory=dict)
@@ -62,31 +62,31 @@ class Jobs:
     Attributes:
         groups: those that had work in the last step.
         budget: the share of it that is left.
-        stepped: resumes the jobs that have paused.
+        step_signal: resumes the jobs that have paused.
         cached: by group and index, the entries that were read last.
-        scans: the key in `cached` that each scan has reached, and when.
+        scan_positions: the key in `cached` that each scan has reached, and when.
     """
 
     def __init__(self, kind: JobKind, requests: PendingRequests, directory: GroupDirectory) -> None:
         self._kind = kind
         self.requests = requests
         self.directory = directory
-        self.groups: dict[int, _Group] = {}
+        self.groups: dict[int, _GroupJobs] = {}
         self.budget = 0.0
         self._starts_left = 0
-        self.stepped = Signal()
+        self.step_signal = Signal()
         self.cached: OrderedDict[tuple[int, int], Entry] = OrderedDict()
         self._cached_bytes = 0
-        self.scans: dict[Job, tuple[tuple[int, int], int]] = {}
+        self.scan_positions: dict[Job, tuple[tuple[int, int], int]] = {}
 
     def step(self, machines: Mapping[int, QueueMachine]) -> None:
         """Close, resume and start jobs. `machines`: of the groups that this node leads, at least those with work."""
         for gid in machines:
             if gid not in self.groups and self._kind.due(machines[gid]):
-                self.groups[gid] = _Group(machines[gid])
+                self.groups[gid] = _GroupJobs(machines[gid])
         if not self.groups:
             return
-        self.budget, self._starts_left = 1.0, STARTED_MAX
+        self.budget, self._starts_left = 1.0, STARTS_PER_STEP_MAX
         for gid in list(self.groups):
             group = self.groups[gid]
             is_led = gid in machines and machines[gid] is group.machine
@@ -98,7 +98,7 @@ class Jobs:
                     group.running[key].close()
             if not group.due:
                 del self.groups[gid]
-        for wait in list(self.stepped.waits):
+        for wait in list(self.step_signal.waits):
             if self.budget > 0:
                 wait.fire()
         for gid in list(self.groups):
@@ -109,28 +109,30 @@ class Jobs:
             ):
                 self.groups[gid] = self.groups.pop(gid)  # if it takes the rest, the others go first next time
                 self._start(gid, self.groups[gid])
-        if self.cached and not self.scans:
+        if self.cached and not self.scan_positions:
             self.evict(self._kind.cached_bytes if self.groups else 0)
 
     def cache(self, group: int, entry: Entry) -> None:
         if self.cached:
             self.evict(self._kind.cached_bytes)
         self.cached[group, entry.index] = entry
-        self._cached_bytes += len(entry.data) + ENTRY_BYTES
+        self._cached_bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
 
     def evict(self, bytes_max: int) -> None:
         while self._cached_bytes > bytes_max:
-            self._cached_bytes -= len(self.cached.popitem(last=False)[1].data) + ENTRY_BYTES
+            self._cached_bytes -= len(self.cached.popitem(last=False)[1].data) + ENTRY_OVERHEAD_BYTES
 
-    def is_ahead(self, key: tuple[int, int]) -> bool:
+    def outruns_other_scans(self, key: tuple[int, int]) -> bool:
         """Whether a scan behind this entry is about to fall out of the cache, or has just done so."""
         if key in self.cached or self._cached_bytes <= self._kind.cached_bytes:
             return False
-        (group, oldest), since_ms = next(iter(self.cached)), self.requests.node.now_ms() - SCAN_WAIT_MS
+        (group, oldest), since_ms = next(iter(self.cached)), self.requests.node.now_ms() - SCAN_STALL_MS
         low, high = (group, oldest - len(self.cached)), min((group, oldest + len(self.cached) // 2), key)
-        return any(low <= reached < high and read_ms > since_ms for reached, read_ms in self.scans.values())
+        return any(
+            low <= reached < high and read_ms > since_ms for reached, read_ms in self.scan_positions.values()
+        )
 
-    def _start(self, gid: int, group: _Group) -> None:
+    def _start(self, gid: int, group: _GroupJobs) -> None:
         def run(job: Job, key: Hashable) -> Script:
             group.running[key] = job
             backoff = group.failed.pop(key, None)
@@ -142,7 +144,7 @@ class Jobs:
                 raise
             finally:
                 del group.running[key]
-                self.scans.pop(job, None)
+                self.scan_positions.pop(job, None)
 
         if not group.waiting:
             group.waiting += [key for key in group.due if key not in group.running]
@@ -178,7 +180,7 @@ class Job(Task):
         """Wait for the next step that has some budget left."""
         self._jobs.budget -= self.owed
         self.owed = 0.0
-        return self.wait(self._jobs.stepped)
+        return self.wait(self._jobs.step_signal)
 
     def spend(self, share: float) -> Script:
         """Pay for work that is done, and pause if that uses up the budget."""
@@ -207,8 +209,8 @@ class Job(Task):
         """
         jobs, key = self._jobs, (self.group, index)
         while True:
-            jobs.scans[self] = (key, jobs.requests.node.now_ms())
-            if not jobs.is_ahead(key):
+            jobs.scan_positions[self] = (key, jobs.requests.node.now_ms())
+            if not jobs.outruns_other_scans(key):
                 return (yield from self.read(index))
             yield from self.pause()
 

@@ -7,7 +7,7 @@ from cluster.multiraft.directory import GroupDirectory
 from cluster.multiraft.rest import IDLE_AFTER_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.control.backfill import BACKFILLS
+from node.control.backfill import BACKFILL_JOB_KIND
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
@@ -42,10 +42,10 @@ class LeaderTaskRunner:
         self._queues = queues
         self._reconciler = reconciler
         self._requests = context.requests
-        self._active, self._changed = active, changed
-        self._due_ts: dict[int, int] = {}  # `QueueMachine.due_ts` of the groups that have a timer
+        self._active_groups, self._changed_groups = active, changed
+        self._timer_due_ts: dict[int, int] = {}  # `QueueMachine.due_ts` of the groups that have a timer
         self._backfilling_groups: dict[int, None] = {}  # the groups with a `backfill_pending`
-        self._backfills = Jobs(BACKFILLS, context.requests, directory)
+        self._backfills = Jobs(BACKFILL_JOB_KIND, context.requests, directory)
         self._jobs: list[Jobs] = []
         # The groups that had tasks when they were last active.
         self._groups_with_tasks: dict[int, QueueMachine] = {}
@@ -58,7 +58,7 @@ class LeaderTaskRunner:
 
     def run(self) -> None:
         """Run the tasks that applied entries have left. Called in every turn."""
-        for group in self._active:
+        for group in self._active_groups:
             if group in self._queues and self._queues[group].has_leader_tasks:
                 self._groups_with_tasks[group] = self._queues[group]
         if not self._groups_with_tasks:
@@ -84,9 +84,9 @@ class LeaderTaskRunner:
         if self._groups_with_tasks:
             self.run()
             has_jobs = any(jobs.groups for jobs in self._jobs)
-        for group in self._changed:
+        for group in self._changed_groups:
             self._refresh_tasks(group)
-        is_due_soon = self._fire_queue_timers() if self._due_ts else False
+        is_due_soon = self._fire_queue_timers() if self._timer_due_ts else False
         if self._backfilling_groups or self._backfills.groups:
             backfilled = {
                 group: self._queues[group] for group in self._backfilling_groups if self._leads(group)
@@ -97,11 +97,11 @@ class LeaderTaskRunner:
 
     def _refresh_tasks(self, group: int) -> None:
         """Timers and backfills change only with the entries that a group applies."""
-        self._due_ts.pop(group, None)
+        self._timer_due_ts.pop(group, None)
         self._backfilling_groups.pop(group, None)
         if (machine := self._queues.get(group)) is not None:
             if due_ts := machine.due_ts:
-                self._due_ts[group] = due_ts
+                self._timer_due_ts[group] = due_ts
             if machine.backfill_pending:
                 self._backfilling_groups[group] = None
 
@@ -114,7 +114,7 @@ class LeaderTaskRunner:
         Returns whether one is due soon.
         """
         is_due_soon = False
-        for group, due_ts in self._due_ts.items():
+        for group, due_ts in self._timer_due_ts.items():
             if self._leads(group):
                 left_ms = due_ts - self._directory.log_time(group)
                 is_due_soon = is_due_soon or left_ms <= IDLE_AFTER_MS

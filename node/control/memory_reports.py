@@ -6,7 +6,7 @@ from cluster.replication import version
 from cluster.replication.envelope import MemoryReport
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
-from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.frontend import Frontend
 
 
@@ -53,7 +53,7 @@ class MemoryReports:
     def room_of(self, node: int) -> Room:
         if node == self._detector.node:
             return self._frontend.context.memory.own_room
-        return self._headroom_by_node.get(node, UNMEASURED)
+        return self._headroom_by_node.get(node, UNMEASURED_ROOM)
 
     def _receive(self, node: int, report: MemoryReport) -> None:
         self._headroom_by_node[node] = Room(*report)

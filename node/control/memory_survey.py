@@ -19,20 +19,20 @@ from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import ClientConsumer
-from node.sizes import HOLDERS, CountedByOwner, Holder, SelfSizing, Sizes
+from node.sizes import HOLDER_BY_MODULE, CountedByOwner, Holder, SelfSizing, Sizes
 
 STEP_ITEMS: Final = 16
 """Objects that one step weighs, or items that it counts."""
 SAMPLE_MAX: Final = 512
-HALVING_OBJECTS: Final = 10_000
+OBJECTS_PER_SAMPLE_HALVING: Final = 10_000
 """Samples become half as large whenever so many objects were met, since tables can be nested without bound."""
 CONNECTIONS_SAMPLE: Final = 32
 """Of the connections of one protocol and about one size."""
 
-_TABLES: Final = (dict, list, tuple, set, frozenset, deque)
+_CONTAINER_TYPES: Final = (dict, list, tuple, set, frozenset, deque)
 _SHARED_TYPES: Final = (type, ModuleType, CodeType, FrameType, TracebackType, Enum, bool, type(None))
-_PLAIN_MODULES: Final = ("builtins", "collections", "functools", "itertools")
-_OF_CONNECTIONS: Final = (ClientSession, ClientChannel, ClientConsumer)
+_TRAVERSED_STDLIB_MODULES: Final = ("builtins", "collections", "functools", "itertools")
+_CONNECTION_TYPES: Final = (ClientSession, ClientChannel, ClientConsumer)
 
 
 class _SizingMethod(Enum):
@@ -53,15 +53,15 @@ class Survey:
         self._root, self._sessions = root, sessions
         self._seen: set[int] = {id(self)}
         self._object_count = 0  # by the present walk
-        self._exact_queue: deque[tuple[Any, Holder, float]] = deque()
-        self._sampled_queue: deque[tuple[Any, Holder, float]] = deque()  # each stands for so many others
+        self._exact_worklist: deque[tuple[Any, Holder, float]] = deque()
+        self._sampled_worklist: deque[tuple[Any, Holder, float]] = deque()  # each stands for so many others
 
     def steps(self) -> Iterator[None]:
         """`sizes` is complete after the last one."""
         strata = yield from _group_for_sampling(self._sessions)
         is_sampled = any(len(each) > CONNECTIONS_SAMPLE for each in strata)
-        self._exact_queue.append((self._root, Holder.OTHER, 1))
-        yield from self._walk(skipped=_OF_CONNECTIONS if is_sampled else ())
+        self._exact_worklist.append((self._root, Holder.OTHER, 1))
+        yield from self._walk(skipped=_CONNECTION_TYPES if is_sampled else ())
         for stratum in strata if is_sampled else ():
             self._object_count = 0
             sample, share = _sample(stratum, len(stratum), CONNECTIONS_SAMPLE)
@@ -78,7 +78,7 @@ class Survey:
 
     def _walk(self, skipped: tuple[type, ...]) -> Iterator[None]:
         """What is reached without a sample comes first, so that a sampled item does not multiply what all share."""
-        sizes, seen, exact, sampled = self.sizes, self._seen, self._exact_queue, self._sampled_queue
+        sizes, seen, exact, sampled = self.sizes, self._seen, self._exact_worklist, self._sampled_worklist
         while exact or sampled or sizes.to_count or sizes.to_measure:
             exact += [(each, holder, 1) for each, holder in sizes.to_measure]
             sizes.to_measure.clear()
@@ -107,9 +107,11 @@ class Survey:
         if way is _SizingMethod.OBJECT:
             self._enqueue_unseen(get_referents(each), holder, share)
         elif way is _SizingMethod.FUNCTION:
-            self._enqueue_unseen(each.__closure__ or () if _is_own(each.__module__) else (), holder, share)
+            self._enqueue_unseen(
+                each.__closure__ or () if _is_warren_module(each.__module__) else (), holder, share
+            )
         elif way is _SizingMethod.TABLE:
-            size_max = max(SAMPLE_MAX >> self._object_count // HALVING_OBJECTS, 1)
+            size_max = max(SAMPLE_MAX >> self._object_count // OBJECTS_PER_SAMPLE_HALVING, 1)
             if isinstance(each, tuple):
                 size_max = SAMPLE_MAX  # mostly a record, whose fields are unlike
             for items in (each, each.values()) if isinstance(each, dict) else (each,):
@@ -119,7 +121,7 @@ class Survey:
                 self._enqueue_unseen([getattr(each, name, None) for name in slots], holder, share)
 
     def _enqueue_unseen(self, objects: Iterable[object], holder: Holder, share: float) -> None:
-        seen, waiting = self._seen, self._exact_queue if share == 1 else self._sampled_queue
+        seen, waiting = self._seen, self._exact_worklist if share == 1 else self._sampled_worklist
         new = [(each, holder, share) for each in objects if id(each) not in seen and each is not None]
         waiting += new
         self._object_count += len(new)
@@ -167,10 +169,12 @@ def _sizing_method_of(kind: type) -> tuple[_SizingMethod, Holder | None, tuple[s
         return _SizingMethod.ASK, None, ()
     if kind is FunctionType:
         return _SizingMethod.FUNCTION, None, ()
-    own = next((base.__module__ for base in kind.__mro__ if _is_own(base.__module__)), "")
-    if issubclass(kind, (str, bytes, int, float)) or not (own or kind.__module__ in _PLAIN_MODULES):
+    own = next((base.__module__ for base in kind.__mro__ if _is_warren_module(base.__module__)), "")
+    if issubclass(kind, (str, bytes, int, float)) or not (
+        own or kind.__module__ in _TRAVERSED_STDLIB_MODULES
+    ):
         return _SizingMethod.LEAF, None, ()
-    if issubclass(kind, _TABLES):
+    if issubclass(kind, _CONTAINER_TYPES):
         slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ())]
         return (
             _SizingMethod.TABLE,
@@ -180,11 +184,11 @@ def _sizing_method_of(kind: type) -> tuple[_SizingMethod, Holder | None, tuple[s
     return _SizingMethod.OBJECT, _holder_of(own), ()
 
 
-def _is_own(module: str | None) -> bool:
+def _is_warren_module(module: str | None) -> bool:
     return (module or "").startswith(("node.", "cluster."))
 
 
 def _holder_of(module: str) -> Holder | None:
-    while module and module not in HOLDERS:
+    while module and module not in HOLDER_BY_MODULE:
         module = module.rpartition(".")[0]
-    return HOLDERS.get(module)
+    return HOLDER_BY_MODULE.get(module)

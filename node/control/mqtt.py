@@ -21,7 +21,7 @@ from node.session.pending_requests import Script, Task
 from node.session.service import Service
 from node.session.worker import Worker
 
-SWEPT_MAX = 250
+QUEUES_PER_TICK_MAX = 250
 """Queues that one tick looks at."""
 
 
@@ -47,7 +47,7 @@ class MqttLeader(Service):
         self._shards = shards
         self._service = service
         self._sweep_worker = Worker(service.context.requests, repeats=False)
-        self._swept: tuple[int, dict[int, int]] | None = None  # see `_sweep`
+        self._swept_revision: tuple[int, dict[int, int]] | None = None  # see `_sweep`
         self._watched_queues: list[int] = []
         self._passes_until_sweep = 0  # in which it looks only at the watched queues
         self._unused_shares: dict[int, None] = {}  # the shared subscriptions without a consumer in this sweep
@@ -73,8 +73,8 @@ class MqttLeader(Service):
         is_whole, watched = not metadata.moves.active, []
         if self._passes_until_sweep:
             self._passes_until_sweep -= 1
-            is_whole &= edition == self._swept
-        elif edition != self._swept:
+            is_whole &= edition == self._swept_revision
+        elif edition != self._swept_revision:
             uids = list(chain.from_iterable(map(metadata.topology.uids_in, led)))
             self._passes_until_sweep = len(uids) // SWEPT_PER_PASS
         for number, uid in enumerate(uids, 1):
@@ -82,27 +82,27 @@ class MqttLeader(Service):
             if queue is not None and record is not None and not self._ends_with_session(queue, record.group):
                 watched.append(uid)
                 if record.group in self._shards and handles[record.group].leads:
-                    self._check(queue, record.group)
-            if number % SWEPT_MAX == 0:
+                    self._expire_if_orphaned(queue, record.group)
+            if number % QUEUES_PER_TICK_MAX == 0:
                 yield from task.next_tick()
-        self._swept, self._watched_queues = edition if is_whole else None, watched
+        self._swept_revision, self._watched_queues = edition if is_whole else None, watched
 
     def _ends_with_session(self, queue: SubscriberQueue, gid: int) -> bool:
         """Whether its shard will end it by itself, so that nobody need watch it."""
         machine = self._shards.get(gid)
         return machine is not None and machine.state_of(MqttState).queue_of(queue.session) == queue.uid
 
-    def _check(self, queue: SubscriberQueue, gid: int) -> None:
+    def _expire_if_orphaned(self, queue: SubscriberQueue, gid: int) -> None:
         """A session that this replica has not applied yet has a higher uid than all that it has."""
         machine = self._shards[gid]
         if not machine.has_queue(queue.uid) or machine.counts(queue.uid)[2]:
             return
         if queue.session:
             state = machine.state_of(MqttState)
-            if queue.session <= state.last_session and not state.has_session(queue.session):
+            if queue.session <= state.last_session_uid and not state.has_session(queue.session):
                 self._directory[gid].submit(mqtt_commands.expire_queue(queue.uid))
         elif not any(
-            self._metadata.subscribers.persistent_members(queue.vhost, share) for share in queue.filters
+            self._metadata.subscribers.share_member_count(queue.vhost, share) for share in queue.filters
         ):
             self._unused_shares[queue.uid] = None
             if queue.uid in self._previously_unused_shares:

@@ -6,7 +6,7 @@ from cluster.interfaces import DamagedRow, LogStore, ReadPending
 from cluster.multiraft.directory import GroupDirectory
 from cluster.token_bucket import TokenBucket
 from node.broker.queues import commands
-from node.broker.queues.commands.hollow import Found
+from node.broker.queues.commands.hollow import FoundSpan
 from node.broker.queues.observer import LostMessages, Observations, TraceStep
 from node.message.ids import read_ids
 from node.session.tracing.notes import NO_DETAILS, Details, TraceNote, span_of
@@ -18,7 +18,7 @@ READS_PER_TURN_MAX: Final = 200
 """Lost messages, or steps. A large message or entry counts for several."""
 WAIT_MS_MAX: Final = 5_000
 """So long an observation waits for its entry to come from the disk, or for the metadata to have its queue."""
-_FORWARDED_DETAILS: Final[Details] = {"dead_lettered": True}
+_DEAD_LETTERED_DETAILS: Final[Details] = {"dead_lettered": True}
 
 
 class ObservationReader:
@@ -32,9 +32,9 @@ class ObservationReader:
         self._store = store
         self._tracer = tracer
         self._bucket = TokenBucket(READS_PER_S_MAX, 1000)
-        self._later_losses: list[LostMessages] = []  # until the next tick
-        self._later_steps: list[TraceStep] = []
-        self._entry = (0, 0, b"")
+        self._deferred_losses: list[LostMessages] = []  # until the next tick
+        self._deferred_steps: list[TraceStep] = []
+        self._cached_entry = (0, 0, b"")
 
     @property
     def is_busy(self) -> bool:
@@ -44,16 +44,16 @@ class ObservationReader:
             observations.losses
             or observations.steps
             or observations.skipped
-            or self._later_losses
-            or self._later_steps
+            or self._deferred_losses
+            or self._deferred_steps
         )
 
     def tick(self) -> None:
         observations = self._observations
-        if self._later_losses or self._later_steps:
-            observations.losses.extendleft(reversed(self._later_losses))
-            observations.steps.extendleft(reversed(self._later_steps))
-            self._later_losses, self._later_steps = [], []
+        if self._deferred_losses or self._deferred_steps:
+            observations.losses.extendleft(reversed(self._deferred_losses))
+            observations.steps.extendleft(reversed(self._deferred_steps))
+            self._deferred_losses, self._deferred_steps = [], []
         self.read()
         self.count_skipped()
 
@@ -70,7 +70,7 @@ class ObservationReader:
         while losses and cost < READS_PER_TURN_MAX and self._bucket.has_refilled(1, now_ms):
             cost += self._note_losses(losses.popleft(), READS_PER_TURN_MAX - cost)
         self._bucket.take(cost, now_ms)
-        self._entry = (0, 0, b"")
+        self._cached_entry = (0, 0, b"")
         return bool(cost or step_count)
 
     def count_skipped(self) -> None:
@@ -83,7 +83,7 @@ class ObservationReader:
         source, trace_flag = self._tracer.source_of(step.name[0]), step.trace_flag
         if source is None:
             if self._may_wait(step, step.name[0]):
-                self._later_steps.append(step)
+                self._deferred_steps.append(step)
             return
         order, span = trace_flag.order(step.name[0], step.name[1:], step.number), None
         # A process that starts applies again what an earlier one has exported.
@@ -105,19 +105,19 @@ class ObservationReader:
         try:
             if source is None:
                 raise ReadPending
-            if self._entry[:2] != (lost.group, index):
-                self._entry = (lost.group, index, self._entry_data(lost.group, index))
-                cost += len(self._entry[2]) >> 15
-            found = commands.find(self._entry[2], command_offset, first, count)
+            if self._cached_entry[:2] != (lost.group, index):
+                self._cached_entry = (lost.group, index, self._entry_data(lost.group, index))
+                cost += len(self._cached_entry[2]) >> 15
+            found = commands.find(self._cached_entry[2], command_offset, first, count)
         except ReadPending:
             if self._may_wait(lost, lost.uid):
-                self._later_losses.append(lost)
+                self._deferred_losses.append(lost)
                 return cost
-            found = Found(b"", 0, 0, count)
+            found = FoundSpan(b"", 0, 0, count)
         except (KeyError, DamagedRow):
-            found = Found(b"", 0, 0, count)
+            found = FoundSpan(b"", 0, 0, count)
         if source is not None and found.data:
-            done, spent = self._note_each(lost, source, found, budget - cost)
+            done, spent = self._note_lost_messages(lost, source, found, budget - cost)
             cost += spent
         else:
             done = found.messages
@@ -129,11 +129,13 @@ class ObservationReader:
             )
         return cost
 
-    def _note_each(self, lost: LostMessages, source: Source, found: Found, budget: int) -> tuple[int, int]:
+    def _note_lost_messages(
+        self, lost: LostMessages, source: Source, found: FoundSpan, budget: int
+    ) -> tuple[int, int]:
         """Returns how many it has noted, at least one, and their cost."""
         index, command_offset, first, _ = lost.span
         details, offset, done, cost = (
-            _FORWARDED_DETAILS if lost.is_forwarded else NO_DETAILS,
+            _DEAD_LETTERED_DETAILS if lost.is_forwarded else NO_DETAILS,
             found.offset,
             0,
             0,
@@ -156,4 +158,4 @@ class ObservationReader:
 
     def _may_wait(self, observation: LostMessages | TraceStep, uid: int) -> bool:
         """The metadata never learns of a queue whose uid has a special bit."""
-        return uid < commands.INBOX and self._directory.clock.ts < observation.at_ms + WAIT_MS_MAX
+        return uid < commands.INBOX_TARGET_BIT and self._directory.clock.ts < observation.at_ms + WAIT_MS_MAX

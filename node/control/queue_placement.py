@@ -16,21 +16,21 @@ from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 
-LOCAL_QUEUES = 3
+LOCAL_QUEUE_QUOTA = 3
 """So many queues a member may lead for its own clients, however few the others have."""
-LOCAL_QUEUES_UNRELAYED = 64
+LOCAL_QUEUE_QUOTA_UNRELAYED = 64
 """The same where each member has every shard. There, another leader saves little work, and costs a hop."""
-SHARE_MAX = 1.25
+RATIO_TO_MEAN_MAX = 1.25
 """Beyond these, it may lead so many times the mean. And a shard may have so many times the mean of the shards."""
-SHARE_MIN = 2 - SHARE_MAX
+RATIO_TO_MEAN_MIN = 2 - RATIO_TO_MEAN_MAX
 """A shard with less gets queues from any that is above the mean."""
 PACKED_QUEUES_MAX = 500
 PACKED_BYTES_MAX = 1 << 30
 """A shard is full with so many queues or stored bytes. Once the cluster grows, it is copied and placed as a whole."""
 PACKED_QUEUES_MAX_RELAYED = 4
 """The same where members have different shards. Beyond it, the numbers of queues are evened out."""
-QUEUES_PER_REPEAT = 500
-REPEATS_MAX = 32
+QUEUES_PER_SHARD_REUSE = 500
+SHARD_REUSES_MAX = 32
 """Among many queues, a few more in one shard do not matter. So a burst repeats a choice, once for each so many."""
 MOVES_MAX = 8
 """Queues that move at once."""
@@ -45,7 +45,7 @@ class QueuePlacement:
         self._handles = handles
         self._membership = membership
         self._topology = metadata.topology
-        self._last = self._repeats = 0
+        self._last_shard = self._shard_reuses_left = 0
         self.recount()
 
     def choose_shard(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
@@ -54,10 +54,10 @@ class QueuePlacement:
         record = self._topology.queue(vhost, name)
         if record is not None and record.group in counts:
             return record.group
-        if self._repeats and not is_stream and handles[self._last].leader:
-            self._repeats -= 1
-            counts[self._last] += 1
-            return self._last
+        if self._shard_reuses_left and not is_stream and handles[self._last_shard].leader:
+            self._shard_reuses_left -= 1
+            counts[self._last_shard] += 1
+            return self._last_shard
         led = [shard for shard in counts if handles[shard].leader]
         current = [shard for shard in led if handles[shard].version >= handles[METADATA_GROUP].version]
         membership = self._membership
@@ -67,8 +67,8 @@ class QueuePlacement:
             usable = [shard for shard in usable if stored.get(shard, 0) < least + PACKED_BYTES_MAX]
         chosen = choose(membership.roster, membership.node, counts, usable, large_shards(stored))
         counts[chosen] += 1
-        repeats = min(self._topology.queue_count // QUEUES_PER_REPEAT, REPEATS_MAX)
-        self._last, self._repeats = (
+        repeats = min(self._topology.queue_count // QUEUES_PER_SHARD_REUSE, SHARD_REUSES_MAX)
+        self._last_shard, self._shard_reuses_left = (
             chosen,
             repeats
             if counts[chosen] > PACKED_QUEUES_MAX
@@ -77,7 +77,7 @@ class QueuePlacement:
         return chosen
 
     def recount(self) -> None:
-        self._repeats = 0
+        self._shard_reuses_left = 0
         self._queue_counts = {shard: len(self._topology.uids_in(shard)) for shard in self._handles if shard}
 
 
@@ -89,7 +89,7 @@ def choose(
     `counts` are the queues of each shard, and the `large` shards store `PACKED_BYTES_MAX`. It goes by the wanted
     leaders, because a queue stays for longer than a leader that stands in for another.
     """
-    placements, led = roster.placements, _by_leader(roster, counts)
+    placements, led = roster.placements, _queue_counts_by_leader(roster, counts)
     stored: Counter[int] = Counter()
     for shard, count in counts.items():
         for node in placements[shard].voters:
@@ -124,10 +124,11 @@ def choose_moves(
         emptier = [
             shard
             for shard, count in counts.items()
-            if own >= count + 2 and (own > SHARE_MAX * mean or (count < SHARE_MIN * mean and own - 1 >= mean))
+            if own >= count + 2
+            and (own > RATIO_TO_MEAN_MAX * mean or (count < RATIO_TO_MEAN_MIN * mean and own - 1 >= mean))
         ]
         if own <= PACKED_QUEUES_MAX_RELAYED:
-            placements, led = roster.placements, _by_leader(roster, counts)
+            placements, led = roster.placements, _queue_counts_by_leader(roster, counts)
             led_max = led[placements[source].leader] - 2
             emptier = [shard for shard in emptier if led[placements[shard].leader] <= led_max]
         if not emptier or (uid := next(movable, None)) is None:
@@ -160,7 +161,7 @@ def large_shards(stored: Mapping[int, int]) -> set[int]:
     return {shard for shard, size in stored.items() if size >= PACKED_BYTES_MAX}
 
 
-def _by_leader(roster: Roster, counts: dict[int, int]) -> Counter[int]:
+def _queue_counts_by_leader(roster: Roster, counts: dict[int, int]) -> Counter[int]:
     led: Counter[int] = Counter()
     for shard, count in counts.items():
         led[roster.placements[shard].leader] += count
@@ -170,8 +171,8 @@ def _by_leader(roster: Roster, counts: dict[int, int]) -> Counter[int]:
 def local_queues_max(roster: Roster, queue_count: int) -> float:
     """From so many queues on, a member leads clearly more than its share of `queue_count`."""
     members = max(len(roster.ids(State.ACTIVE)), 1)
-    least = LOCAL_QUEUES_UNRELAYED if is_fully_replicated(roster) else LOCAL_QUEUES
-    return max(least, SHARE_MAX * queue_count / members)
+    least = LOCAL_QUEUE_QUOTA_UNRELAYED if is_fully_replicated(roster) else LOCAL_QUEUE_QUOTA
+    return max(least, RATIO_TO_MEAN_MAX * queue_count / members)
 
 
 def is_fully_replicated(roster: Roster) -> bool:

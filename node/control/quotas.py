@@ -16,9 +16,9 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
 from node.broker.queues.machine import QueueMachine
 
-COUNTED_MAX = 4096
+QUEUES_PER_CHECK_MAX = 4096
 """A check begins no further group after so many queues with messages. The others keep their counts until their turn."""
-EMPTY_PER_COUNTED = 8
+EMPTY_QUEUE_COST_DIVISOR = 8
 """So many empty queues cost as much as one of those."""
 SETTLING_CHECKS = 4
 """For so long, the counts of two shards may have a queue that has moved between them twice, or not at all."""
@@ -41,19 +41,19 @@ class StorageQuotas:
         self._counted_by_group: dict[int, tuple[object, Counter[str]]] = {}
         self._recent_checks: deque[dict[str, int]] = deque(maxlen=SETTLING_CHECKS)  # by the last checks
         self._full_vhosts: dict[str, int] = {}
-        self._unsettled_checks = 0
+        self._settling_checks_left = 0
         messenger.on(StoredBytes, self._receive)
 
     def watch_moves(self) -> None:
         """Call this in each turn with a cutover."""
         if self._metadata.moves.active:
-            self._unsettled_checks = SETTLING_CHECKS
+            self._settling_checks_left = SETTLING_CHECKS
 
     def check(self) -> dict[str, int]:
         """The vhosts that are full, with their quotas. As a leader, tell the gateways what is stored here."""
         self._recent_checks.append(full := self._find_full())
-        if self._unsettled_checks:  # only what all recent checks have found changes a verdict
-            self._unsettled_checks -= 1
+        if self._settling_checks_left:  # only what all recent checks have found changes a verdict
+            self._settling_checks_left -= 1
             full = {
                 vhost: quota
                 for vhost, quota in (self._full_vhosts | full).items()
@@ -86,7 +86,7 @@ class StorageQuotas:
 
     def _recount(self, limited: Container[str]) -> None:
         """Count the groups that have changed."""
-        metadata, left = self._metadata, COUNTED_MAX
+        metadata, left = self._metadata, QUEUES_PER_CHECK_MAX
         counted = self._counted_by_group = {
             gid: each for gid, each in self._counted_by_group.items() if gid in self._queues
         }
@@ -95,12 +95,12 @@ class StorageQuotas:
             state = (id(machine), machine.changes, metadata.revision, queue_count)
             if left <= 0 or (gid in counted and counted[gid][0] == state):
                 continue
-            by_uid, by_vhost = machine.stored_by_uid(), Counter[str]()
+            by_uid, by_vhost = machine.stored_bytes_by_uid(), Counter[str]()
             for uid, size_bytes in by_uid.items():
                 record = metadata.topology.queue_by_uid(uid) or metadata.tombstones.get(uid)
                 if record is not None and record.group == gid and record.vhost in limited and size_bytes > 0:
                     by_vhost[record.vhost] += size_bytes
-            left -= len(by_uid) + queue_count // EMPTY_PER_COUNTED
+            left -= len(by_uid) + queue_count // EMPTY_QUEUE_COST_DIVISOR
             counted.pop(gid, None)
             counted[gid] = (state, by_vhost)
 
@@ -111,7 +111,7 @@ class StorageQuotas:
 
     def _report(self) -> None:
         for shard, group in self._directory.groups.items():
-            if group.is_relayed and group.leads and shard in self._counted_by_group:
+            if group.supports_gateways and group.leads and shard in self._counted_by_group:
                 for node in self._messenger.peers:
                     if not is_voter(group.configuration, node):
                         self._messenger.send(node, StoredBytes(shard, self._counted_by_group[shard][1]))

@@ -10,28 +10,28 @@ from collections.abc import Mapping
 
 from cluster.multiraft.directory import GroupDirectory
 from cluster.types import METADATA_GROUP
-from node.broker.metadata.audit.commands import delete_ended
+from node.broker.metadata.audit.commands import delete_ended_queue
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import OUTSIDE_METADATA, QueueRecord
+from node.broker.metadata.records import DIRECT_REPLY_UID_BIT, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.moves.commands import trim_state
+from node.broker.queues.moves.commands import trim_to_tombstone
 from node.broker.queues.moves.states import MoveStates
 from node.control.auditor import Auditor
 from node.control.ended_queues import EndedQueues
-from node.control.recovery import adopt_command
+from node.control.recovery import adopt_queue_command
 from node.session.topology.queue_creation import arguments_command, create_command
 
 DELETIONS_MAX = 200
 """Queues that one pass deletes, in all groups together: some milliseconds of work."""
 EXAMINED_MAX = 500
-SYNCED_MAX = 200
+SYNCS_PER_TICK_MAX = 200
 """Queues whose existence and arguments one tick checks, and those of them that it creates or changes."""
 EXPIRED_MAX = 200
 """Expired queues of a group that are being deleted at a time."""
 SWEPT_PER_PASS = 500
 """A sweep is followed by one pass of rest for so many queues. Else a cluster that grows would sweep all the time."""
-UNCHANGED_PASSES = 60
+FULL_SWEEP_EVERY_PASSES = 60
 """A group is checked in one of so many passes while no queue comes, goes or changes, in it or in the metadata."""
 
 
@@ -61,7 +61,7 @@ class Reconciler:
         self._passes_to_skip = 0
         self._to_sync: deque[int] = deque()  # uids that `sync_queues` has yet to check
         # By group: its `_queue_set_version` when its last sweep began, unless that has found something to do.
-        self._swept: dict[int, tuple[int, int, int]] = {}
+        self._swept_versions: dict[int, tuple[int, int, int]] = {}
         self._deleting_uids: set[int] = set()  # uids of expired queues whose deletion is submitted
         # By group: (epoch, position) in the command pipeline.
         self._last_submitted: dict[int, tuple[int, int]] = {}
@@ -75,19 +75,19 @@ class Reconciler:
             return
         self._passes += 1
         budget = DELETIONS_MAX
-        is_sweep_done, is_due = not self._to_sync, self._passes % UNCHANGED_PASSES == 0
+        is_sweep_done, is_due = not self._to_sync, self._passes % FULL_SWEEP_EVERY_PASSES == 0
         for group, machine in self._queues.items():
             if is_due or not self._directory[group].leads:
-                self._swept.pop(group, None)
+                self._swept_versions.pop(group, None)
             if self._directory[group].leads and self._is_caught_up(group):
                 edition = self._queue_set_version(group, machine)
-                if self._swept.get(group) != edition:
+                if self._swept_versions.get(group) != edition:
                     deleted = self._delete_orphans(group, machine, budget)
                     budget -= deleted
                     if is_sweep_done:
                         self._to_sync.extend(self._topology.uids_in(group))
                         if budget and not (deleted or self._metadata.moves.active):
-                            self._swept[group] = edition
+                            self._swept_versions[group] = edition
         if budget == DELETIONS_MAX:
             self._passes_to_skip = len(self._to_sync) // SWEPT_PER_PASS
 
@@ -103,10 +103,10 @@ class Reconciler:
         for _ in range(min(EXAMINED_MAX, len(self._to_sync))):
             record = self._topology.queue_by_uid(self._to_sync.popleft())
             if record is not None and (command := self._sync_command(record)):
-                self._swept.pop(record.group, None)
+                self._swept_versions.pop(record.group, None)
                 if self._directory[record.group].leads and record.uid not in self._metadata.moves.active:
                     self._submit(record.group, command)
-                if (synced := synced + 1) == SYNCED_MAX:
+                if (synced := synced + 1) == SYNCS_PER_TICK_MAX:
                     break
         return bool(self._to_sync)
 
@@ -141,7 +141,9 @@ class Reconciler:
             if not left:
                 break
             left -= uid in self._deleting_uids
-            if uid in self._deleting_uids or not (uid & OUTSIDE_METADATA or self._is_creation_applied(uid)):
+            if uid in self._deleting_uids or not (
+                uid & DIRECT_REPLY_UID_BIT or self._is_creation_applied(uid)
+            ):
                 continue
             record = self._topology.queue_by_uid(uid)
             if record is not None and record.group != group:
@@ -153,7 +155,9 @@ class Reconciler:
             self._deleting_uids.add(uid)
             left -= 1
             if record is not None:
-                self._change(delete_ended(0, record, self._queues[group].messages_at_expiry(uid)))
+                self._submit_to_metadata(
+                    delete_ended_queue(0, record, self._queues[group].messages_at_expiry(uid))
+                )
             else:
                 self._directory[group].submit(_delete_command(uid))
 
@@ -163,12 +167,12 @@ class Reconciler:
         if desired == actual:
             return 0
         extra = sorted([uid for uid in actual - desired if self._topology.queue_by_uid(uid) is None])
-        orphans = [uid for uid in extra if not uid & OUTSIDE_METADATA and self._is_creation_applied(uid)][
+        orphans = [uid for uid in extra if not uid & DIRECT_REPLY_UID_BIT and self._is_creation_applied(uid)][
             :limit
         ]
         for uid in orphans:
             if uid in self._metadata.uid_gaps and (current := machine.arguments_of(uid)) is not None:
-                self._change(adopt_command(uid, group, current[0]))
+                self._submit_to_metadata(adopt_queue_command(uid, group, current[0]))
             else:
                 self._submit(group, _delete_command(uid))
         strays = sorted((actual - desired) - set(extra))[: limit - len(orphans)]
@@ -180,7 +184,7 @@ class Reconciler:
         if not (move := moves.last(uid).id) or move < state.move:
             return False
         if uid not in moves.active and uid not in moves.unsettled:
-            self._submit(group, trim_state(0, uid, move))
+            self._submit(group, trim_to_tombstone(0, uid, move))
         return True
 
     def _is_creation_applied(self, uid: int) -> bool:
@@ -191,8 +195,8 @@ class Reconciler:
         pipeline = self._directory[group].pipeline
         return (pipeline.epoch, pipeline.applied) >= self._last_submitted.get(group, (0, 0))
 
-    def _change(self, command: commands.Parts) -> None:
-        self._directory[METADATA_GROUP].submit(self._auditor.attribute(command))
+    def _submit_to_metadata(self, command: commands.Parts) -> None:
+        self._directory[METADATA_GROUP].submit(self._auditor.prefix_with_actor(command))
 
     def _submit(self, group: int, command: commands.Parts) -> None:
         self._directory[group].submit(command)

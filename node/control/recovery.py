@@ -8,7 +8,7 @@ from node.broker.queues import commands
 
 
 def repairs(group: int) -> bytes:
-    """See `cluster.recovery.participant.Repairs`.
+    """See `cluster.recovery.participant.RepairCommands`.
 
     The metadata must not give out a uid again. And a shard that went back uses the numbers of its dead letters again,
     which their targets would drop as duplicates.
@@ -16,7 +16,7 @@ def repairs(group: int) -> bytes:
     return b"".join(changes.skip_uids() if group == METADATA_GROUP else commands.drop_all_sources())
 
 
-def adopt_command(uid: int, group: int, arguments: bytes) -> changes.Parts:
+def adopt_queue_command(uid: int, group: int, arguments: bytes) -> changes.Parts:
     """Enter a queue whose declaration is lost. It loses its limits and times to live, so its messages wait."""
     limits = {name for name, argument in QUEUE_ARGUMENTS.items() if argument.online}
     kept = {name: value for name, value in decode_table(arguments).items() if name not in limits}

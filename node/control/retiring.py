@@ -21,9 +21,9 @@ from node.session.interfaces import LINK
 from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
-ACKS_MS_MIN: Final = 200
+ACK_WAIT_MS_MIN: Final = 200
 """Clients stay for so long even if no consumer holds a message: other answers, such as PUBREL, may be on their way."""
-ACKS_MS_MAX: Final = 2_000
+ACK_WAIT_MS_MAX: Final = 2_000
 """A consumer that needs longer gets its messages again from the successor."""
 CHECK_MS: Final = 50
 """Between two looks at the clients. A signal would cost every ack a call, for something that happens once."""
@@ -39,7 +39,8 @@ class RetirementController:
         self._context = frontend.context
         self._handles = handles
         self._current_retirement: Retirement | None = None
-        self._sent_to_shards = (0, True)  # the shards: the id of a retirement, and whether it is cleared
+        # The shards: the id of a retirement, and whether it is cleared.
+        self._announced_retirement = (0, True)
         self.on_change: Callable[[], None] = lambda: None
         self.follow()
 
@@ -73,22 +74,22 @@ class RetirementController:
         """Each process repeats it, because the last one may have ended too early."""
         standbys = self._context.node.metadata.standbys
         fence = standbys.retirement if standbys.is_fenced else None
-        news = (standbys.cleared_id, True) if fence is None else (fence.id, False)
-        if news != self._sent_to_shards:
-            self._sent_to_shards = news
+        news = (standbys.cleared_retirement_id, True) if fence is None else (fence.id, False)
+        if news != self._announced_retirement:
+            self._announced_retirement = news
             for shard in [group for group in self._handles if group != METADATA_GROUP]:
                 Worker(self._context.requests).run(self._tell_shard, shard)
 
     def _tell_shard(self, task: Task, shard: int) -> Script:
         while not self._context.node.has_version(shard, Behaviour.RELEASE_1_1):
             yield from task.sleep(UPGRADE_CHECK_MS)
-        retirement_id, is_cleared = self._sent_to_shards
+        retirement_id, is_cleared = self._announced_retirement
         yield from task.ask(shard, note_retirement, retirement_id, is_cleared=is_cleared)
 
     def _close_clients(self, task: Task, retirement: Retirement, text: str) -> Script:
         node = self._context.node
-        ends_ms = node.now_ms() + ACKS_MS_MAX
-        yield from task.sleep(ACKS_MS_MIN)
+        ends_ms = node.now_ms() + ACK_WAIT_MS_MAX
+        yield from task.sleep(ACK_WAIT_MS_MIN)
         while node.now_ms() < ends_ms and self._awaits_clients():
             yield from task.sleep(CHECK_MS)
         if self._current_retirement is retirement:

@@ -14,7 +14,7 @@ from node.session.context import SessionContext
 from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
-SILENCE_MS: Final = 15_000
+SAVE_DEBOUNCE_MS: Final = 15_000
 UNSAVED_MS_MAX: Final = 300_000
 
 
@@ -52,7 +52,7 @@ class StandbyReports:
     def _save_when_due(self, task: Task) -> Script:
         while self._unsaved_standbys():
             before = dict(self._instants)
-            yield from task.sleep(SILENCE_MS)
+            yield from task.sleep(SAVE_DEBOUNCE_MS)
             for saved in self._unsaved_standbys() if self._node.leads(METADATA_GROUP) else ():
                 instant_ms = self._instants[saved.uid]
                 if instant_ms == before.get(saved.uid) or instant_ms - saved.instant_ms >= UNSAVED_MS_MAX:
@@ -63,4 +63,4 @@ class StandbyReports:
         return [each for each in records if self._instants.get(each.uid, 0) > each.instant_ms]
 
     def _save(self, saved: Standby) -> None:
-        self._node.submit(METADATA_GROUP, changes.save_standby(saved.uid, self._instants[saved.uid]))
+        self._node.submit(METADATA_GROUP, changes.save_standby_instant(saved.uid, self._instants[saved.uid]))

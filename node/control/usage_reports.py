@@ -4,8 +4,8 @@ from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
 from cluster.membership.failure_detector import FailureDetector
-from cluster.membership.lifecycle import REVIEW_MS
-from cluster.membership.swaps import DELAY_MS
+from cluster.membership.lifecycle import BALANCE_CHECK_MS
+from cluster.membership.swaps import IMBALANCE_MS_MIN
 from cluster.membership.usage import Disk, Usage
 from cluster.multiraft.directory import GroupDirectory
 from cluster.replication import version
@@ -17,9 +17,9 @@ from node.broker.queues.machine import QueueMachine
 
 ENTRY_WEIGHT = 10
 """A round of consensus counts as so many messages."""
-SMOOTHING_MS = DELAY_MS // 3
+SMOOTHING_MS = IMBALANCE_MS_MIN // 3
 """So a burst has faded from the load before a swap for it is due."""
-SIZES_MS = REVIEW_MS
+SIZE_INTERVAL_MS = BALANCE_CHECK_MS
 """Between two measurements of the sizes, which cost more than those of the load."""
 
 
@@ -65,7 +65,7 @@ class UsageReports:
         self._measure_load()
         is_due = now_ms >= self._sizes_due_ms
         if is_due:
-            self._sizes_due_ms = now_ms + SIZES_MS
+            self._sizes_due_ms = now_ms + SIZE_INTERVAL_MS
         for shard in self._shards:
             if is_due or shard not in usage.stored:
                 usage.stored[shard] = self._disk.stored_bytes(shard)
@@ -116,7 +116,7 @@ class UsageReports:
             self._applied_at_last_report,
             {shard: groups[shard].applied for shard in self._shards},
         )
-        enqueued = {shard: machine.take_enqueued() for shard, machine in self._shards.items()}
+        enqueued = {shard: machine.take_enqueued_count() for shard, machine in self._shards.items()}
         self._usage.own_messages_per_s = 1000 * sum(enqueued.values()) // max(passed_ms, 1)
         for shard, work in enqueued.items():
             if groups[shard].leads and shard in previous:

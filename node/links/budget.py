@@ -14,7 +14,7 @@ from typing import Final
 from node.links.slots import Slots
 
 LARGE_BYTES: Final = 64 << 10
-BEGUN_BYTES: Final = 256 << 10
+FIRST_READ_BYTES: Final = 256 << 10
 """So much of a message may have come with its size: one read of a socket."""
 
 
@@ -50,13 +50,15 @@ class Budget:
         """Call this when messages have come or gone."""
         while self.waiting:
             intake = next(iter(self.waiting))
-            if self.held_bytes and not self._covers(self.held_bytes + intake.expected_bytes, self.bytes_max):
+            if self.held_bytes and not self._fits_or_borrows(
+                self.held_bytes + intake.expected_bytes, self.bytes_max
+            ):
                 break
             del self.waiting[intake]
             self.held_bytes += intake.expected_bytes
             intake.has_room = True
             intake.follow()
-        is_full = not self._covers(self._taken_bytes, self.bytes_max + self.bytes_max // 2)
+        is_full = not self._fits_or_borrows(self._taken_bytes, self.bytes_max + self.bytes_max // 2)
         if is_full != self.is_full:
             self.is_full = is_full
             for intake in list(self.intakes):
@@ -64,9 +66,9 @@ class Budget:
 
     @property
     def _taken_bytes(self) -> int:
-        return self.held_bytes + len(self.waiting) * BEGUN_BYTES
+        return self.held_bytes + len(self.waiting) * FIRST_READ_BYTES
 
-    def _covers(self, size_bytes: int, bytes_max: int) -> bool:
+    def _fits_or_borrows(self, size_bytes: int, bytes_max: int) -> bool:
         lacking_bytes = size_bytes - bytes_max - self._borrowed_bytes
         if lacking_bytes > 0 and not self._borrow(lacking_bytes):
             return False
@@ -79,9 +81,9 @@ class Intake:
 
     __slots__ = (
         "_budget",
-        "_is_wanted",
         "_needs_answers",
         "_on_change",
+        "_wants_to_read",
         "expected_bytes",
         "has_room",
         "is_reading",
@@ -90,15 +92,15 @@ class Intake:
     def __init__(self, budget: Budget, on_change: Callable[[], None]) -> None:
         self._budget = budget
         self._on_change = on_change
-        self._is_wanted = self._needs_answers = self.is_reading = True
+        self._wants_to_read = self._needs_answers = self.is_reading = True
         self.expected_bytes = 0  # of the large message that is under way
         self.has_room = False  # for that
         budget.intakes[self] = None
 
-    def want(self, *, is_reading: bool, needs_answers: bool) -> None:
+    def request_reading(self, *, is_reading: bool, needs_answers: bool) -> None:
         """With `needs_answers`, it is read although the budget `is_full`. The caller then keeps hardly any message."""
-        if is_reading != self._is_wanted or needs_answers != self._needs_answers:
-            self._is_wanted, self._needs_answers = is_reading, needs_answers
+        if is_reading != self._wants_to_read or needs_answers != self._needs_answers:
+            self._wants_to_read, self._needs_answers = is_reading, needs_answers
             self.after_read()
 
     def expect(self, size_bytes: int) -> None:
@@ -109,7 +111,7 @@ class Intake:
         self.expected_bytes, self.has_room = size_bytes if size_bytes > LARGE_BYTES else 0, False
 
     def after_read(self) -> None:
-        if self.expected_bytes and self._is_wanted and not self.has_room:
+        if self.expected_bytes and self._wants_to_read and not self.has_room:
             self._budget.waiting[self] = None
         else:
             self._budget.waiting.pop(self, None)
@@ -118,7 +120,7 @@ class Intake:
 
     def follow(self) -> None:
         """A message that has its room is read to its end: others may wait for that room."""
-        may_read = self._is_wanted and (self._needs_answers or not self._budget.is_full)
+        may_read = self._wants_to_read and (self._needs_answers or not self._budget.is_full)
         is_reading = self.has_room if self.expected_bytes else may_read
         if is_reading != self.is_reading and self in self._budget.intakes:
             self.is_reading = is_reading

@@ -6,15 +6,15 @@ from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.policies.parameter import Names, Parameter
+from node.broker.metadata.policies.parameter import Parameter, ParameterKey
 from node.broker.metadata.records import LinkRecord
 from node.links.kinds import KINDS
 from node.links.spec import LinkParameter, LinkSpec
 from node.links.uri import Uri
 
-STEPS_MAX: Final = 2_000
+SEARCH_STEPS_MAX: Final = 2_000
 """Of all searches in one tick. A miss is one step."""
-LINK_STEPS: Final = 20
+SEARCH_STEPS_PER_LINK: Final = 20
 
 
 class LinkId(NamedTuple):
@@ -25,7 +25,7 @@ class LinkId(NamedTuple):
     name: str
 
     @property
-    def within_parameter(self) -> str:
+    def type_and_name(self) -> str:
         return f"{self.type} {self.name}"
 
     def __str__(self) -> str:
@@ -52,7 +52,7 @@ Change = tuple[DesiredLink | None, DesiredLink | None]
 
 
 @dataclass(slots=True, eq=False)
-class _Entry:
+class _ParameterLinks:
     """`search` yields the steps that it has taken. `topology`: the version at which it began.
 
     `index`: the entry of the metadata by which `links` were found.
@@ -70,29 +70,31 @@ class Catalog:
     def __init__(self, metadata: MetadataMachine) -> None:
         self.links: dict[LinkId, DesiredLink] = {}
         self._metadata = metadata
-        self._entries: dict[Names, _Entry] = {}
-        self._searching_entries: deque[_Entry] = deque()
+        self._entries: dict[ParameterKey, _ParameterLinks] = {}
+        self._searching_entries: deque[_ParameterLinks] = deque()
         self._changes: list[Change] = []
-        self._parameters: Hashable = None
-        self._topology: Hashable = None
-        self._applied = 0
+        self._parameters_version: Hashable = None
+        self._topology_version: Hashable = None
+        self._applied_index = 0
 
     def has_reached(self, index: int) -> bool:
         """Whether the changes that `step` has returned cover this entry of the metadata."""
-        return index <= min([self._applied, *[each.index for each in self._searching_entries if each.search]])
+        return index <= min(
+            [self._applied_index, *[each.index for each in self._searching_entries if each.search]]
+        )
 
     def step(self, applied: int) -> list[Change]:
         """Follow the metadata, which is applied up to this entry, for a bounded time."""
-        self._applied = applied
-        if (version := self._metadata.parameters_version) != self._parameters:
-            self._parameters = version
+        self._applied_index = applied
+        if (version := self._metadata.parameters_version) != self._parameters_version:
+            self._parameters_version = version
             self._read_parameters()
-        if self._entries and (version := self._metadata.declarations_version) != self._topology:
-            self._topology = version
+        if self._entries and (version := self._metadata.declarations_version) != self._topology_version:
+            self._topology_version = version
             for entry in self._entries.values():
                 self._follow_topology(entry)
         steps = 0
-        while self._searching_entries and steps < STEPS_MAX:
+        while self._searching_entries and steps < SEARCH_STEPS_MAX:
             search = self._searching_entries[0].search
             if search is not None and (taken := next(search, 0)):
                 steps += taken
@@ -112,26 +114,26 @@ class Catalog:
             if entry is None or (entry.parameter, entry.record) != (parameter, record):
                 if entry is not None:
                     entry.search = None
-                entry = _Entry(parameter, record, [] if entry is None else entry.links)
-                entry.search = self._search(entry)
+                entry = _ParameterLinks(parameter, record, [] if entry is None else entry.links)
+                entry.search = self._discover_links(entry)
                 self._searching_entries.appendleft(entry)  # an operator waits for it
             self._entries[names] = entry
         for entry in old.values():
             entry.search = None
             self._replace(entry, {})
 
-    def _follow_topology(self, entry: _Entry) -> None:
-        is_behind = entry.search is None and entry.topology != self._topology
+    def _follow_topology(self, entry: _ParameterLinks) -> None:
+        is_behind = entry.search is None and entry.topology != self._topology_version
         if is_behind and KINDS[entry.parameter.component].follows_topology:
-            entry.search = self._search(entry)
+            entry.search = self._discover_links(entry)
             self._searching_entries.append(entry)
 
-    def _search(self, entry: _Entry) -> Iterator[int]:
+    def _discover_links(self, entry: _ParameterLinks) -> Iterator[int]:
         _, vhost, component, name, _ = entry.parameter
-        kind, record, entry.topology = KINDS[component], entry.record, self._topology
+        kind, record, entry.topology = KINDS[component], entry.record, self._topology_version
         found: dict[LinkId, DesiredLink] = {}
-        index = self._applied
-        yield LINK_STEPS
+        index = self._applied_index
+        yield SEARCH_STEPS_PER_LINK
         try:
             settings = kind.parse(vhost, entry.parameter.value)
             key = 0 if record is None else record.key
@@ -139,7 +141,7 @@ class Catalog:
                 if spec is not None:
                     link = LinkId(vhost, component, name, spec.type, spec.name)
                     found[link] = DesiredLink(link, record, spec, settings.uris)
-                yield 1 if spec is None else LINK_STEPS
+                yield 1 if spec is None else SEARCH_STEPS_PER_LINK
         except Exception as error:  # noqa: BLE001 - a stored value must not end every node, at every start
             cause = str(error) if isinstance(error, ValueError) else f"unexpected {type(error).__name__}"
             # Its links stay listed, or they would count as deleted.
@@ -150,7 +152,7 @@ class Catalog:
         entry.index = index
         self._replace(entry, found)
 
-    def _replace(self, entry: _Entry, found: dict[LinkId, DesiredLink]) -> None:
+    def _replace(self, entry: _ParameterLinks, found: dict[LinkId, DesiredLink]) -> None:
         self._changes += [(self.links.pop(link), None) for link in entry.links if link not in found]
         for link, desired in found.items():
             if (old := self.links.get(link)) != desired:

@@ -14,10 +14,10 @@ from node.links.ends import Message
 from node.links.interfaces import State, Status
 from node.links.spec import LinkStart
 
-AHEAD_MIN: Final = 2_000
-AHEAD_MS: Final = 3_000
+SEND_AHEAD_OFFSETS_MIN: Final = 2_000
+SEND_AHEAD_MS: Final = 3_000
 """The bound lies so many offsets ahead of what was read, and as many more as the link reads in this time."""
-RATE_MS: Final = 1_000
+RATE_WINDOW_MS: Final = 1_000
 
 
 class ResumePoint(NamedTuple):
@@ -63,17 +63,17 @@ class Checkpointer:
         self._start = start
         self.place: ResumePoint | None = None
         self._read_end = 0  # the offset behind the last that any connection has got
-        self._inherited_end = 0  # earlier owners may have sent the offsets before this one
+        self._inherited_send_limit = 0  # earlier owners may have sent the offsets before this one
         self._send_limit = self._saved_send_limit = (
             0  # `ResumePoint.sent_end` as it is reported, and as the next owner would find it
         )
         self._is_held_back = False
-        self._rate = self._rate_end = self._rate_ms = (
+        self._offsets_per_s = self._rate_sample_offset = self._rate_sample_ms = (
             0  # offsets a second, up to this `_read_end` at this time
         )
-        self._has_agreed = False
+        self._is_start_saved = False
         self._missed_count = 0
-        self._last_miss = (0, "")  # when, and in words
+        self._last_loss = (0, "")  # when, and in words
 
     @property
     def is_upgraded(self) -> bool:
@@ -82,29 +82,29 @@ class Checkpointer:
 
     def find(self, origin: str) -> ResumePoint | None:
         if self.place is None and (saved := self._saved_point(origin)):
-            self.place, self._has_agreed = saved, True
-            self._inherited_end = self._send_limit = saved.sent_end or 0
+            self.place, self._is_start_saved = saved, True
+            self._inherited_send_limit = self._send_limit = saved.sent_end or 0
         return self.place
 
-    def agree(self) -> bool:
+    def adopt_saved_start(self) -> bool:
         """Whether the next owner would know the sequence. Of two owners that begin at once, the saved one wins."""
         assert self.place is not None
-        if not self._has_agreed and (saved := self._saved_point(self.place.origin)):
-            self.place, self._has_agreed = saved, True
-        return self._has_agreed
+        if not self._is_start_saved and (saved := self._saved_point(self.place.origin)):
+            self.place, self._is_start_saved = saved, True
+        return self._is_start_saved
 
-    def note_end(self, end: int) -> None:
+    def note_stream_end(self, end: int) -> None:
         """The stream has ended here since this owner began, so no earlier one has read further."""
-        self._inherited_end = min(self._inherited_end, end)
+        self._inherited_send_limit = min(self._inherited_send_limit, end)
 
     def note_read(self, offset: int) -> bool:
         """Returns whether the message may have been sent before."""
         if offset < self._read_end:
             return True
         if not self._read_end:
-            self._rate_end = offset
+            self._rate_sample_offset = offset
         self._read_end = offset + 1
-        return offset < self._inherited_end
+        return offset < self._inherited_send_limit
 
     def note_missed(self, offsets: range, now_ms: int) -> None:
         self._missed_count += len(offsets)
@@ -114,7 +114,7 @@ class Checkpointer:
 
     def note_loss(self, text: str, now_ms: int) -> None:
         """It becomes the link's last error, although the link goes on."""
-        self._last_miss = (now_ms, f"source: {text}")
+        self._last_loss = (now_ms, f"source: {text}")
 
     def may_send(self, message: Message) -> bool:
         """Whether the next owner would count this message as a possible duplicate. If not, it awaits the next save."""
@@ -127,24 +127,28 @@ class Checkpointer:
 
     def complete(self, status: Status) -> Status:
         """Add what the engine does not know."""
-        if self._last_miss > (status.last_error_ms, status.last_error):
-            status = replace(status, last_error_ms=self._last_miss[0], last_error=self._last_miss[1])
+        if self._last_loss > (status.last_error_ms, status.last_error):
+            status = replace(status, last_error_ms=self._last_loss[0], last_error=self._last_loss[1])
         if (place := self.place) is None:
             return status
         if status.state is State.STOPPED:
-            self._send_limit = max(self._read_end, self._inherited_end)
+            self._send_limit = max(self._read_end, self._inherited_send_limit)
         else:
-            self._raise_bound(place)
+            self._raise_send_limit(place)
         checkpoint = _checkpoint_of(place._replace(sent_end=self._send_limit if self.is_upgraded else None))
         return replace(status, checkpoint=checkpoint, dropped=self._missed_count)
 
-    def _raise_bound(self, place: ResumePoint) -> None:
+    def _raise_send_limit(self, place: ResumePoint) -> None:
         """It also rises while a message waits for it: a deposed owner may have overwritten the last checkpoint."""
         now_ms = self._start.context.now_ms()
-        if now_ms >= self._rate_ms + RATE_MS:
-            self._rate = (self._read_end - self._rate_end) * RATE_MS // (now_ms - self._rate_ms)
-            self._rate_end, self._rate_ms = self._read_end, now_ms
-        ahead = AHEAD_MIN + self._rate * AHEAD_MS // RATE_MS
+        if now_ms >= self._rate_sample_ms + RATE_WINDOW_MS:
+            self._offsets_per_s = (
+                (self._read_end - self._rate_sample_offset)
+                * RATE_WINDOW_MS
+                // (now_ms - self._rate_sample_ms)
+            )
+            self._rate_sample_offset, self._rate_sample_ms = self._read_end, now_ms
+        ahead = SEND_AHEAD_OFFSETS_MIN + self._offsets_per_s * SEND_AHEAD_MS // RATE_WINDOW_MS
         self._send_limit = max(
             self._send_limit + self._is_held_back, max(self._read_end, place.offset) + ahead
         )

@@ -7,8 +7,8 @@ from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 
 HEARTBEAT_S: Final = 10
-LOGIN_MS: Final = 15_000
-REQUEST_MS: Final = 60_000
+LOGIN_TIMEOUT_MS: Final = 15_000
+REQUEST_TIMEOUT_MS: Final = 60_000
 
 
 class LinkConnection:
@@ -27,7 +27,9 @@ class LinkConnection:
         self.is_numbered = self.is_closed = self._is_logged_in = False
         self._write_idle_ms = self._read_idle_ms = 0  # until it sends a heartbeat, and until it fails
         self._read_ms = self._written_ms = context.now_ms()
-        self._deadline_ms = context.now_ms() + (int(uri.options.get("connection_timeout", 0)) or LOGIN_MS)
+        self._deadline_ms = context.now_ms() + (
+            int(uri.options.get("connection_timeout", 0)) or LOGIN_TIMEOUT_MS
+        )
         self._socket = context.dialer.dial(uri, self)
         self.intake = Intake(context.budget, self._follow_intake)
 
@@ -54,7 +56,7 @@ class LinkConnection:
             self._socket.write(data)
 
     def _renew_deadline(self) -> None:
-        self._deadline_ms = self.context.now_ms() + REQUEST_MS
+        self._deadline_ms = self.context.now_ms() + REQUEST_TIMEOUT_MS
 
     def _follow_intake(self) -> None:
         self._read_ms = self.context.now_ms()
@@ -72,7 +74,7 @@ class LinkConnection:
         elif now_ms > self._deadline_ms and not self._is_logged_in:
             self.fail(f"no login in time: is the broker up, and is this its port for {self.protocol}?")
         elif now_ms > self._deadline_ms and self._awaits_answer:
-            self.fail(f"a request has had no answer for {REQUEST_MS // 1000} s")
+            self.fail(f"a request has had no answer for {REQUEST_TIMEOUT_MS // 1000} s")
 
     def close(self) -> None:
         if not self.is_closed:

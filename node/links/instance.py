@@ -16,18 +16,18 @@ from node.links import permissions
 from node.links.budget import Budget
 from node.links.catalog import DesiredLink
 from node.links.guard import Guard
-from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, Stop
+from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, StopReason
 from node.links.spec import LinkStart
 from node.session.faults import LINK
 from node.session.pending_requests import NoReply, Script, Signal, Task
 
 SAMPLE_MS: Final = 1_000
-SAVE_MS: Final = 5 * SAMPLE_MS
+SAVE_INTERVAL_MS: Final = 5 * SAMPLE_MS
 """A crash loses the counts of so long. Links save at multiples of it, in one entry; one that counts down, each tick."""
 RATE_SAMPLES: Final = 6
-LAST_SAVE_MS: Final = 2_000
+FINAL_SAVE_TIMEOUT_MS: Final = 2_000
 """How long a successor, or the node's shutdown, waits for the last progress to be saved."""
-FAULT_MS: Final = 10_000
+FAULT_RESTART_MS: Final = 10_000
 """A link is built again so long after a bug has ended it."""
 REPORT_BACKOFF_MS: Final = (1_000, 60_000)
 TICKET_USER: Final = "link"
@@ -66,7 +66,7 @@ class Instance:
         self._node, self._core = node, node.core
         self.permissions = permissions.local_permissions(node.core.metadata, desired.record, desired.uris)
         self.status = Status(since_ms=node.core.now_ms())
-        self.stop_reason: Stop | None = None
+        self.stop_reason: StopReason | None = None
         is_outsider = not permissions.is_by_administrator(node.core.metadata, desired.record)
         self._guard = Guard(node.dialer, node.check_lease, is_outsider=is_outsider)
         self._link: RunningLink | None = None
@@ -76,11 +76,11 @@ class Instance:
         self._ticked_ms = node.core.now_ms()
         # Times, with the messages forwarded by then.
         self._samples = deque([(self._ticked_ms, 0)], RATE_SAMPLES)
-        self._reported = (State.STARTING, "")
-        self._reports = Backoff(*REPORT_BACKOFF_MS)
+        self._logged_state = (State.STARTING, "")
+        self._log_backoff = Backoff(*REPORT_BACKOFF_MS)
         self._guard.call(partial(self._build, is_cleanup=is_cleanup))
         if is_cleanup:
-            self.stop(Stop.DELETED)
+            self.stop(StopReason.DELETED)
 
     def tick(self, now_ms: int) -> None:
         last_ms, self._ticked_ms = self._ticked_ms, now_ms
@@ -103,12 +103,12 @@ class Instance:
             self._saved_progress.checkpoint,
         )
         is_urgent = is_changed or self._link is None or status.remaining is not None
-        if is_urgent or now_ms // SAVE_MS != last_ms // SAVE_MS:
+        if is_urgent or now_ms // SAVE_INTERVAL_MS != last_ms // SAVE_INTERVAL_MS:
             progress = self._progress
             if not self._is_saving and (progress != self._saved_progress or self._is_finished):
                 self._core.frontend.context.requests.run(self._save, progress, owner=self)
 
-    def stop(self, reason: Stop) -> None:
+    def stop(self, reason: StopReason) -> None:
         if self.stop_reason is None:
             self.stop_reason = reason
             if self._link is not None and self._guard.fault is None:
@@ -134,7 +134,7 @@ class Instance:
         """Whether another may take its place."""
         if self._ended_ms is None or self._is_finished:
             return False
-        wait_ms = FAULT_MS if self.stop_reason is None else LAST_SAVE_MS * self._is_saving
+        wait_ms = FAULT_RESTART_MS if self.stop_reason is None else FINAL_SAVE_TIMEOUT_MS * self._is_saving
         return self._ticked_ms >= self._ended_ms + wait_ms
 
     @property
@@ -191,16 +191,16 @@ class Instance:
             message_bytes_max=node.message_bytes_max,
             budget=node.budget,
             has_lease=lambda: core.lease.is_valid and not core.metadata.standbys.is_fenced,
-            is_limited=self._is_limited,
+            is_limited=self._has_delivery_limit,
             on_stopped=node.link_stopped.fire,
             warn=lambda text: node.report(Report(f"{link}: {text}", is_warning=True)),
         )
-        progress = partial(core.metadata.links.progress, link[:3], link.within_parameter)
+        progress = partial(core.metadata.links.progress, link[:3], link.type_and_name)
         self._link = spec.build(
             LinkStart(context, core, progress(), is_cleanup, lambda: progress().checkpoint)
         )
 
-    def _is_limited(self, vhost: str, name: str) -> bool:
+    def _has_delivery_limit(self, vhost: str, name: str) -> bool:
         record = self._core.metadata.topology.queue(vhost, name)
         return record is not None and record.settings.limits_deliveries
 
@@ -228,9 +228,9 @@ class Instance:
     def _report_state(self, now_ms: int) -> None:
         state, reason = current = self.status.state, self.status.reason
         is_lasting = self._link is not None and state in (State.RUNNING, State.BLOCKED, State.FAILED)
-        if is_lasting and current != self._reported and self._reports.is_due(now_ms):
-            self._reported = current
-            self._reports.start(now_ms)
+        if is_lasting and current != self._logged_state and self._log_backoff.is_due(now_ms):
+            self._logged_state = current
+            self._log_backoff.start(now_ms)
             text = f"{self.desired.id}: {state}"
             self._node.report(Report(f"{text}: {reason}" if reason else text, is_warning=bool(reason)))
 
@@ -239,8 +239,8 @@ class Instance:
         if self._is_finished:
             command = changes.end_link(request_id, self._record)
         else:
-            command = changes.save_link(
-                request_id, self._record, self.desired.id.within_parameter, self.unsaved
+            command = changes.save_link_progress(
+                request_id, self._record, self.desired.id.type_and_name, self.unsaved
             )
         self._is_saving = True
         self._core.submit(METADATA_GROUP, command)

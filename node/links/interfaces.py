@@ -65,7 +65,7 @@ class LinkContext:
     warn: Callable[[str], None] = lambda _: None
 
 
-class Stop(Enum):
+class StopReason(Enum):
     """Why a link stops on this node. It first finishes what it has begun, for `STOP_MS` at most."""
 
     HANDED_OVER = auto()  # it goes on soon: on another node, or with other settings
@@ -133,7 +133,7 @@ class RunningLink(Protocol):
     def tick(self) -> None:
         """Call this about four times a second."""
 
-    def stop(self, reason: Stop) -> None:
+    def stop(self, reason: StopReason) -> None:
         """It needs ticks until its state is `STOPPED`. A new link that is stopped as `DELETED` only cleans up."""
 
     def abort(self) -> None:

@@ -7,10 +7,12 @@ from node.links.mqtt.kind import MQTT_BRIDGE
 from node.links.shovel.kind import SHOVEL
 from node.links.spec import LinkKind
 
-_ROWS: Final[list[LinkKind[Any]]] = [
+_ALL_KINDS: Final[list[LinkKind[Any]]] = [
     SHOVEL,
     MQTT_BRIDGE,
     FEDERATION,
 ]
-KINDS: Final = {kind.component: kind for kind in _ROWS}
-COMPANIONS: Final = {component: parse for kind in _ROWS for component, parse in kind.companions.items()}
+KINDS: Final = {kind.component: kind for kind in _ALL_KINDS}
+COMPANION_PARSERS: Final = {
+    component: parse for kind in _ALL_KINDS for component, parse in kind.companions.items()
+}

@@ -14,12 +14,12 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.links.catalog import DesiredLink, LinkId
 from node.links.instance import Instance, LinkEnvironment, Report
-from node.links.interfaces import Stop
+from node.links.interfaces import StopReason
 
 ATTEMPTS_MAX: Final = 6
 RETRY_BACKOFF_MS: Final = (2_000, 32_000)
-ORPHAN_MS: Final = 3 * FAILOVER_MS_MAX
-AT_ONCE_MAX: Final = 20
+ORPHAN_RETENTION_MS: Final = 3 * FAILOVER_MS_MAX
+CONCURRENT_CLEANUPS_MAX: Final = 20
 
 
 @dataclass(slots=True, eq=False)
@@ -51,7 +51,7 @@ class Leftovers:
     def add(self, desired: DesiredLink, instance: Instance | None) -> None:
         """`instance` still runs the link. It is ticked here from now on."""
         if instance is not None:
-            instance.stop(Stop.DELETED)
+            instance.stop(StopReason.DELETED)
         self._leftovers[_Leftover(desired, self._node.core.now_ms(), self._owns(desired), instance)] = None
 
     def instances(self) -> list[Instance]:
@@ -68,14 +68,14 @@ class Leftovers:
                 instance.tick(now_ms)
                 if instance.is_over:
                     self._on_attempt_ended(each, instance, now_ms)
-                elif not each.is_fresh and self._is_back(each.desired):
+                elif not each.is_fresh and self._is_recreated(each.desired):
                     instance.abort()
             elif not (each.is_fresh or each.attempts or self._owns(each.desired)):
-                if now_ms > each.since_ms + ORPHAN_MS:
+                if now_ms > each.since_ms + ORPHAN_RETENTION_MS:
                     del self._leftovers[each]
-            elif active < AT_ONCE_MAX and each.backoff.is_due(now_ms):
+            elif active < CONCURRENT_CLEANUPS_MAX and each.backoff.is_due(now_ms):
                 active += 1
-                self._begin(each)
+                self._begin_cleanup(each)
 
     def abort(self) -> None:
         for each in self._leftovers:
@@ -83,7 +83,7 @@ class Leftovers:
                 each.instance.abort()
         self._leftovers.clear()
 
-    def _begin(self, leftover: _Leftover) -> None:
+    def _begin_cleanup(self, leftover: _Leftover) -> None:
         if leftover.is_fresh or not self._may_be_in_use(leftover.desired):
             leftover.instance = Instance(self._node, leftover.desired, is_cleanup=True)
         else:
@@ -91,7 +91,7 @@ class Leftovers:
 
     def _on_attempt_ended(self, leftover: _Leftover, instance: Instance, now_ms: int) -> None:
         leftover.instance = None
-        if instance.stop_reason is not Stop.DELETED:  # it was stopping already
+        if instance.stop_reason is not StopReason.DELETED:  # it was stopping already
             return
         desired, reason, core = leftover.desired, instance.status.reason, self._node.core
         assert desired.record is not None
@@ -106,9 +106,11 @@ class Leftovers:
             text = f"{desired.id} could not clean up at {desired.spec.source}, so check what it has left: {reason}"
             self._node.report(Report(text, is_warning=True))
         if desired.id not in self._links and core.metadata.links.get(*desired.id[:3]) is not None:
-            core.submit(METADATA_GROUP, changes.forget_link(desired.record, desired.id.within_parameter))
+            core.submit(
+                METADATA_GROUP, changes.forget_link_progress(desired.record, desired.id.type_and_name)
+            )
 
-    def _is_back(self, old: DesiredLink) -> bool:
+    def _is_recreated(self, old: DesiredLink) -> bool:
         new = self._links.get(old.id)
         return bool(new and new.spec and old.spec and new.spec.places & old.spec.places)
 

@@ -27,25 +27,25 @@ from typing import Final
 from cluster.backoff import Backoff
 from node.errors import AmqpError
 from node.links.ends import Destination, Message, OpenDestination, OpenSource, Rewrite, Source
-from node.links.interfaces import LinkContext, State, Status, Stop
+from node.links.interfaces import LinkContext, State, Status, StopReason
 
 HELD_BYTES_MAX: Final = 8 << 20
 """A link that holds more does not read its source."""
-MESSAGE_BYTES: Final = 300
+MESSAGE_OVERHEAD_BYTES: Final = 300
 """The memory of a message beside its header and body."""
 REFUSAL_BACKOFF_MS: Final = (100, 5_000)
 RECONNECT_MS_MAX: Final = 10_000
-STOP_MS: Final = 10_000
+STOP_TIMEOUT_MS: Final = 10_000
 """Half of it is for the messages that are under way, and half for the source's clean-up."""
 STALLED_MS: Final = 30_000
 """A link has stalled if it is blocked, or if its messages have waited for so long."""
-SHED_MS: Final = 1_000
+SHED_AFTER_MS: Final = 1_000
 """A link that cannot send keeps its messages for so long, although others wait for their memory."""
 SHED_BLOCKED_MS: Final = 10_000
 """It sheds messages that are under way only when it has been blocked for so long: most blocks are short."""
 SLOW_START_MAX: Final = 1 << 16
 """After so many messages, the prefetch is the source's own again. AMQP has no higher one."""
-EMPTY_MS: Final = 5_000
+EMPTY_SOURCE_TIMEOUT_MS: Final = 5_000
 """A link that `ends_with_backlog` also ends when its source has been empty for so long: others took the rest."""
 
 
@@ -74,7 +74,7 @@ class LinkOptions:
 
 
 @dataclass(slots=True)
-class _Attempts:
+class _ConnectAttempts:
     """To open one end. `error` stays until the end is open again."""
 
     backoff: Backoff
@@ -99,32 +99,35 @@ class Link:
         self._suspended_source: Source | None = None  # from shedding until the next source delivers
         self._destination: Destination | None = None
         delays_ms = (options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
-        self._to_source, self._to_destination = _Attempts(Backoff(*delays_ms)), _Attempts(Backoff(*delays_ms))
+        self._source_attempts, self._destination_attempts = (
+            _ConnectAttempts(Backoff(*delays_ms)),
+            _ConnectAttempts(Backoff(*delays_ms)),
+        )
         self._unacked: deque[Message] = deque()  # all that is not acknowledged, in order
         self._held_bytes = 0
-        self._moved_ms = 0  # when it last began to hold messages, or one arrived
+        self._last_progress_ms = 0  # when it last began to hold messages, or one arrived
         self._unsent: deque[Message] = deque()  # the end of `_unacked`
         self._in_flight: set[Message] = set()
         self._window = 1  # most messages in flight
-        self._must_rewind = False
-        self._probe: Message | None = (
+        self._must_resend = False
+        self._probe_message: Message | None = (
             None  # if there is one, it is all that is held, and its source has it back
         )
-        self._arrived_probe: Message | None = None  # until its source delivers it again
+        self._confirmed_probe: Message | None = None  # until its source delivers it again
         # Messages that have arrived since the source failed in a stall.
         self._slow_start_count = SLOW_START_MAX
         self._prefetch = SLOW_START_MAX
         self._refusal = ""  # until a message arrives again
-        self._refusals = Backoff(*REFUSAL_BACKOFF_MS)
-        self._stop: Stop | None = None
-        self._stop_ms = 0
+        self._refusal_backoff = Backoff(*REFUSAL_BACKOFF_MS)
+        self._stop_reason: StopReason | None = None
+        self._stop_began_ms = 0
         self._expires_ms: int | None = None
         self._is_finishing = False  # the source cleans up
         # When a message last arrived or none waited, and when one last waited.
-        self._content_ms = self._waited_ms = context.now_ms()
-        self._empty_ms = context.now_ms()  # since when its source has been empty
+        self._last_unstalled_ms = self._last_waiting_ms = context.now_ms()
+        self._empty_since_ms = context.now_ms()  # since when its source has been empty
         self._status = Status(since_ms=context.now_ms(), remaining=options.count_max)
-        self._show = partial(self._status.show, context.now_ms)
+        self._set_state = partial(self._status.show, context.now_ms)
 
     # -- RunningLink
 
@@ -139,10 +142,15 @@ class Link:
             if end is not None:
                 end.tick()
         source = self._source
-        if self._probe is not None and source is not None and source.backlog == 0 and not self._in_flight:
-            self._hold_only(None)  # somebody else has taken the message
+        if (
+            self._probe_message is not None
+            and source is not None
+            and source.backlog == 0
+            and not self._in_flight
+        ):
+            self._drop_all_but_probe(None)  # somebody else has taken the message
         self._watch_source(now_ms)
-        if self._options.lifetime_ms is not None and self._stop is None:
+        if self._options.lifetime_ms is not None and self._stop_reason is None:
             if self._expires_ms is None and self._status.state in (State.RUNNING, State.BLOCKED):
                 self._expires_ms = now_ms + self._options.lifetime_ms
             if self._expires_ms is not None and now_ms >= self._expires_ms:
@@ -163,13 +171,13 @@ class Link:
             and source.is_limited
         )
         if (has_work and not awaits_limit) or self._suspended_source is not None:
-            self._waited_ms = now_ms
+            self._last_waiting_ms = now_ms
         else:
-            self._content_ms = now_ms
+            self._last_unstalled_ms = now_ms
         if has_work or self._context.budget.is_short:
-            self._empty_ms = now_ms
+            self._empty_since_ms = now_ms
         elif (
-            now_ms > max(self._empty_ms, self._moved_ms) + EMPTY_MS
+            now_ms > max(self._empty_since_ms, self._last_progress_ms) + EMPTY_SOURCE_TIMEOUT_MS
             and source is not None
             and source.is_consuming
         ):
@@ -179,12 +187,12 @@ class Link:
                 self._close_suspended()
                 self._refusal = ""
 
-    def stop(self, reason: Stop) -> None:
-        if self._stop is None:
-            self._stop_ms = self._context.now_ms()
-            self._to_source.backoff.reset()
-        if self._stop is not Stop.DELETED:
-            self._stop = reason
+    def stop(self, reason: StopReason) -> None:
+        if self._stop_reason is None:
+            self._stop_began_ms = self._context.now_ms()
+            self._source_attempts.backoff.reset()
+        if self._stop_reason is not StopReason.DELETED:
+            self._stop_reason = reason
         self.changed()
 
     def abort(self) -> None:
@@ -197,7 +205,7 @@ class Link:
             self._status,
             pending=len(self._unacked),
             backlog=None if source is None else source.backlog,
-            stalled_ms=max(self._waited_ms - self._content_ms, 0),
+            stalled_ms=max(self._last_waiting_ms - self._last_unstalled_ms, 0),
             is_connected=source is not None and source.is_open,
             is_exactly_once=all(end is not None and end.is_numbered for end in (source, destination)),
         )
@@ -212,65 +220,65 @@ class Link:
             return
         if status.remaining is None and self._options.ends_with_backlog and source is not None:
             status.remaining = source.backlog
-        if status.remaining == 0 and self._stop is None:
-            self._stop, self._stop_ms = Stop.DELETED, self._context.now_ms()
+        if status.remaining == 0 and self._stop_reason is None:
+            self._stop_reason, self._stop_began_ms = StopReason.DELETED, self._context.now_ms()
         if source is not None and source.is_open and not self._is_finishing:
-            self._control(source)
+            self._control_source_flow(source)
             self._send()
-        if self._stop is None:
-            self._show_health()
+        if self._stop_reason is None:
+            self._update_state()
         else:
             self._wind_down()
 
     def delivered(self, messages: list[Message]) -> None:
         assert self._source is not None
         if not self._unacked:
-            self._moved_ms = self._context.now_ms()
+            self._last_progress_ms = self._context.now_ms()
             if self._suspended_source is not None:
                 self._close_suspended()
         if (rewrite := self._options.rewrite) is not None:
-            skipped = dict.fromkeys([message for message in messages if not _rewritten(message, rewrite)])
+            skipped = dict.fromkeys([message for message in messages if not _try_rewrite(message, rewrite)])
             if skipped:
                 self._source.ack(list(skipped), is_oldest=False)
-                self._content_ms = self._content_ms if self._unacked else self._context.now_ms()
+                self._last_unstalled_ms = self._last_unstalled_ms if self._unacked else self._context.now_ms()
                 messages = [message for message in messages if message not in skipped]
-        if self._arrived_probe is not None:
-            messages = self._without_arrived(messages, self._arrived_probe)
+        if self._confirmed_probe is not None:
+            messages = self._ack_repeated_probe(messages, self._confirmed_probe)
         for message in messages:
-            message.size_bytes = MESSAGE_BYTES + len(message.header) + len(message.body)
+            message.size_bytes = MESSAGE_OVERHEAD_BYTES + len(message.header) + len(message.body)
         self._charge(sum([message.size_bytes for message in messages]))
         self._unacked += messages
         self._unsent += messages
         self.changed()
 
-    def _without_arrived(self, messages: list[Message], probe: Message) -> list[Message]:
+    def _ack_repeated_probe(self, messages: list[Message], probe: Message) -> list[Message]:
         """Acknowledge the message of which the probe was a copy. It comes before all that were never delivered."""
         assert self._source is not None
         for at, message in enumerate(messages):
             if self._source.is_repeat(message, probe):
-                self._arrived_probe = None
+                self._confirmed_probe = None
                 self._source.ack([message], is_oldest=False)
                 self._count_forwarded([probe])
                 return messages[:at] + messages[at + 1 :]
             if not message.is_redelivered:
-                self._arrived_probe = None
+                self._confirmed_probe = None
                 break
         return messages
 
     def confirmed(self, messages: list[Message]) -> None:
         self._in_flight.difference_update(messages)
-        if self._probe is not None:
-            self._arrived_probe = self._probe
-            self._hold_only(None)
+        if self._probe_message is not None:
+            self._confirmed_probe = self._probe_message
+            self._drop_all_but_probe(None)
         else:
             self._acknowledge(messages)
         self._window += len(messages)
-        self._content_ms = self._waited_ms = self._moved_ms = self._context.now_ms()
-        if not self._must_rewind:
+        self._last_unstalled_ms = self._last_waiting_ms = self._last_progress_ms = self._context.now_ms()
+        if not self._must_resend:
             self._refusal = ""
-            self._refusals.reset()
-        self._to_source.backoff.reset()
-        self._to_destination.backoff.reset()
+            self._refusal_backoff.reset()
+        self._source_attempts.backoff.reset()
+        self._destination_attempts.backoff.reset()
         self.changed()
 
     def _acknowledge(self, messages: list[Message]) -> None:
@@ -301,20 +309,20 @@ class Link:
 
     def refused(self, messages: list[Message], reason: str) -> None:
         self._in_flight.difference_update(messages)
-        if not self._must_rewind:
-            self._must_rewind, self._refusal = True, reason
-            self._refusals.start(self._context.now_ms())
+        if not self._must_resend:
+            self._must_resend, self._refusal = True, reason
+            self._refusal_backoff.start(self._context.now_ms())
         self.changed()
 
     def source_replaced(self, source: Source) -> None:
         self._source = source
 
     def source_failed(self, reason: str, *, is_clean: bool = False) -> None:
-        if self._stop is not None:
+        if self._stop_reason is not None:
             self._end("" if is_clean else f"source: {reason}")
             return
-        is_overdue = self._unacked and self._waited_ms - self._content_ms >= STALLED_MS
-        probe = self._probe
+        is_overdue = self._unacked and self._last_waiting_ms - self._last_unstalled_ms >= STALLED_MS
+        probe = self._probe_message
         if self._status.state is State.BLOCKED or is_overdue:
             self._slow_start_count = 0
             if self._unacked and self._source is not None and not self._source.is_numbered:
@@ -322,23 +330,27 @@ class Link:
         self._drop_source(probe)
         if self._in_flight:  # its answers would be for messages that the next source does not know
             self._drop_destination()
-        self._on_failed(self._to_source, f"source: {reason}")
+        self._on_failed(self._source_attempts, f"source: {reason}")
 
     def destination_failed(self, reason: str) -> None:
         if self._in_flight:  # one of them may be the cause, so a new connection is no cure yet
             self._refusal = reason
         self._drop_destination()
-        self._on_failed(self._to_destination, f"destination: {reason}")
+        self._on_failed(self._destination_attempts, f"destination: {reason}")
 
     # -- the ends
 
     def _open_ends(self, now_ms: int) -> None:
-        if self._source is None and self._to_source.backoff.is_due(now_ms):
-            self._source = self._open_source(self, self._to_source.count)
-        if self._destination is None and self._stop is None and self._to_destination.backoff.is_due(now_ms):
-            self._destination = self._open_destination(self, self._to_destination.count)
+        if self._source is None and self._source_attempts.backoff.is_due(now_ms):
+            self._source = self._open_source(self, self._source_attempts.count)
+        if (
+            self._destination is None
+            and self._stop_reason is None
+            and self._destination_attempts.backoff.is_due(now_ms)
+        ):
+            self._destination = self._open_destination(self, self._destination_attempts.count)
 
-    def _on_failed(self, attempts: _Attempts, error: str) -> None:
+    def _on_failed(self, attempts: _ConnectAttempts, error: str) -> None:
         now_ms = self._context.now_ms()
         if not attempts.error and now_ms > attempts.backoff.due_ms + attempts.backoff.max_ms:
             attempts.backoff.reset()  # it has been open for long
@@ -351,7 +363,7 @@ class Link:
         if self._source is not None:
             self._source.close()
         self._source = None
-        self._hold_only(probe)
+        self._drop_all_but_probe(probe)
 
     def _drop_destination(self) -> None:
         if self._destination is not None:
@@ -359,7 +371,7 @@ class Link:
         for message in self._in_flight:
             message.is_in_doubt = True
         self._in_flight.clear()
-        self._destination, self._must_rewind = None, True
+        self._destination, self._must_resend = None, True
 
     def _close_suspended(self) -> None:
         if self._suspended_source is not None:
@@ -379,22 +391,24 @@ class Link:
             is_blocked = destination.is_numbered and bool(destination.blocked_reason)
             if not is_blocked or now_ms - status.since_ms < SHED_BLOCKED_MS:
                 return False
-        return status.state in (State.BLOCKED, State.FAILED) and now_ms - self._moved_ms >= SHED_MS
+        return (
+            status.state in (State.BLOCKED, State.FAILED) and now_ms - self._last_progress_ms >= SHED_AFTER_MS
+        )
 
     def _shed(self, now_ms: int) -> None:
         assert self._source is not None
         reason = self._refusal or (self._destination.blocked_reason if self._destination else "")
         self._suspended_source, self._source, self._slow_start_count = self._source, None, 0
-        self._hold_only(None)
+        self._drop_all_but_probe(None)
         self._refusal = reason
         self._suspended_source.suspend()
-        self._to_source.backoff.start(now_ms)
+        self._source_attempts.backoff.start(now_ms)
         if self._in_flight:
             self._drop_destination()
 
-    def _hold_only(self, probe: Message | None) -> None:
+    def _drop_all_but_probe(self, probe: Message | None) -> None:
         kept = [] if probe is None else [probe]
-        self._probe, self._unacked, self._unsent = probe, deque(kept), deque(kept)
+        self._probe_message, self._unacked, self._unsent = probe, deque(kept), deque(kept)
         self._charge(sum([message.size_bytes for message in kept]) - self._held_bytes)
         if probe is None:
             self._refusal = ""
@@ -406,9 +420,9 @@ class Link:
     def _wants_more(self) -> bool:
         remaining = self._status.remaining
         is_short = remaining is None or remaining > len(self._unacked)
-        return self._stop is None and is_short and self._options.has_demand()
+        return self._stop_reason is None and is_short and self._options.has_demand()
 
-    def _control(self, source: Source) -> None:
+    def _control_source_flow(self, source: Source) -> None:
         if not self._wants_more():
             if source.is_consuming:
                 source.cancel()
@@ -432,10 +446,10 @@ class Link:
         destination = self._destination
         if destination is None or not destination.is_open or not self._context.has_lease():
             return
-        if self._must_rewind:
-            if self._in_flight or not self._refusals.is_due(self._context.now_ms()):
+        if self._must_resend:
+            if self._in_flight or not self._refusal_backoff.is_due(self._context.now_ms()):
                 return
-            self._unsent, self._window, self._must_rewind = self._unacked.copy(), 1, False
+            self._unsent, self._window, self._must_resend = self._unacked.copy(), 1, False
         unsent, remaining = self._unsent, self._status.remaining
         window = self._window if remaining is None else min(self._window, remaining)
         messages = []
@@ -453,14 +467,14 @@ class Link:
     # -- the state
 
     def _wind_down(self) -> None:
-        self._show(State.STOPPING)
-        source, is_deleted = self._source, self._stop is Stop.DELETED
-        elapsed_ms = self._context.now_ms() - self._stop_ms
+        self._set_state(State.STOPPING)
+        source, is_deleted = self._source, self._stop_reason is StopReason.DELETED
+        elapsed_ms = self._context.now_ms() - self._stop_began_ms
         is_open = source is not None and source.is_open
-        if elapsed_ms >= STOP_MS or not (is_open or is_deleted or self._is_finishing):
+        if elapsed_ms >= STOP_TIMEOUT_MS or not (is_open or is_deleted or self._is_finishing):
             self.abort()
         elif source is not None and is_open and not self._is_finishing:
-            if (source.is_consuming or self._in_flight) and elapsed_ms < STOP_MS // 2:
+            if (source.is_consuming or self._in_flight) and elapsed_ms < STOP_TIMEOUT_MS // 2:
                 return
             self._is_finishing = True
             self._drop_destination()
@@ -470,7 +484,7 @@ class Link:
         self._drop_source()
         self._close_suspended()
         self._drop_destination()
-        self._show(State.STOPPED, error if self._stop is Stop.DELETED else "")
+        self._set_state(State.STOPPED, error if self._stop_reason is StopReason.DELETED else "")
         self._context.on_stopped()
 
     def _returnable(self) -> list[Message]:
@@ -479,35 +493,37 @@ class Link:
         The newest comes first, so the order holds however many of them reach the source.
         """
         returned: list[Message] = []
-        for message in reversed(self._unacked) if self._stop is not Stop.HANDED_OVER else ():
-            if message.is_in_doubt or message is self._probe:
+        for message in reversed(self._unacked) if self._stop_reason is not StopReason.HANDED_OVER else ():
+            if message.is_in_doubt or message is self._probe_message:
                 break
             returned.append(message)
         return returned
 
-    def _show_health(self) -> None:
+    def _update_state(self) -> None:
         source, destination = self._source, self._destination
         is_open = [end is not None and end.is_open for end in (source, destination)]
-        for attempts, has_opened in zip((self._to_source, self._to_destination), is_open, strict=True):
+        for attempts, has_opened in zip(
+            (self._source_attempts, self._destination_attempts), is_open, strict=True
+        ):
             if has_opened:
                 attempts.error = ""
-        if error := self._to_source.error or self._to_destination.error:
-            self._show(State.FAILED, error)
+        if error := self._source_attempts.error or self._destination_attempts.error:
+            self._set_state(State.FAILED, error)
         elif self._suspended_source is not None and self._refusal:
-            self._show(State.BLOCKED, f"destination: {self._refusal}")
+            self._set_state(State.BLOCKED, f"destination: {self._refusal}")
         elif destination is None or not all(is_open):
-            self._show(State.STARTING)
+            self._set_state(State.STARTING)
         elif source is not None and source.wait_reason:
-            self._show(State.STARTING, f"source: {source.wait_reason}")
+            self._set_state(State.STARTING, f"source: {source.wait_reason}")
         elif self._unacked and self._unacked[0].fault:
-            self._show(State.BLOCKED, f"source: {self._unacked[0].fault}")
+            self._set_state(State.BLOCKED, f"source: {self._unacked[0].fault}")
         elif reason := self._refusal or destination.blocked_reason:
-            self._show(State.BLOCKED, f"destination: {reason}")
+            self._set_state(State.BLOCKED, f"destination: {reason}")
         else:
-            self._show(State.RUNNING)
+            self._set_state(State.RUNNING)
 
 
-def _rewritten(message: Message, rewrite: Rewrite) -> bool:
+def _try_rewrite(message: Message, rewrite: Rewrite) -> bool:
     try:
         return rewrite(message)
     except (AmqpError, ValueError) as error:

@@ -16,7 +16,7 @@ from node.links import permissions
 from node.links.budget import Budget
 from node.links.catalog import Catalog, DesiredLink, LinkId
 from node.links.instance import Instance, LinkEnvironment, Report
-from node.links.interfaces import Dialer, State, Status, Stop
+from node.links.interfaces import Dialer, State, Status, StopReason
 from node.links.leftovers import Leftovers, needs_cleanup
 from node.links.rows import Row, link_row
 from node.session.flow_control.charges import LINK, LINK_MESSAGES
@@ -28,15 +28,15 @@ TICK_MS: Final = 250
 """A node that sleeps has only every other one of these ticks."""
 LINKS_MAX: Final = 2_000
 """That one node runs."""
-STARTS_MAX: Final = 20
+STARTS_PER_TICK_MAX: Final = 20
 """In one tick."""
-TAKE_OVER_MS: Final = 4 * TICK_MS
+TAKEOVER_DELAY_MS: Final = 4 * TICK_MS
 """A new owner waits so long, in which a living predecessor usually stops its links and saves their progress."""
 
-NO_OWNER: Final = "no node runs it now: if that lasts, see `warren status`"
-NO_ROOM: Final = "its node is low on memory: it starts when there is room"
+NO_OWNER_REASON: Final = "no node runs it now: if that lasts, see `warren status`"
+LOW_MEMORY_REASON: Final = "its node is low on memory: it starts when there is room"
 HELD_BACK_REASON: Final = "its node has run out of memory, and holds it back: see the alarm out_of_memory"
-WAIT_REPORT_MS: Final = 10_000
+MEMORY_WAIT_WARNING_MS: Final = 10_000
 """When links have waited for their budget for so long, the log says it."""
 
 
@@ -58,10 +58,10 @@ class LinkManager:
     ) -> None:
         self._core = core
         self._options = options
-        self._guard = core.frontend.context.memory
+        self._memory_guard = core.frontend.context.memory
         self.budget = budget = Budget(options.held_bytes_max, self._borrow)
-        core.frontend.context.output_budget.do_links_wait = lambda: budget.is_short
-        self._served_ms = core.now_ms()  # when no link last waited for it
+        core.frontend.context.output_budget.links_await_memory = lambda: budget.is_short
+        self._budget_ok_ms = core.now_ms()  # when no link last waited for it
         self._node = LinkEnvironment(
             core, dialer, report, self._cluster_name, options.message_bytes_max, budget, options.check_lease
         )
@@ -70,10 +70,11 @@ class LinkManager:
         self._instances: dict[LinkId, Instance] = {}
         self._waiting_links: dict[LinkId, DesiredLink] = {}  # for their start
         self._refused_links: dict[LinkId, tuple[str, int]] = {}  # why they may not run, and since when
-        self._unled_ms: dict[int, int] = {}  # when this node was last seen not to lead a shard
-        self._shards: frozenset[int] = frozenset()  # whose links it owns
-        self._counted_ms: dict[int, int] = {}  # when the cluster was last seen to have so many shards
-        self._shard_counts: tuple[int, ...] = (core.shard_count,)  # those of the last `TAKE_OVER_MS`
+        self._last_not_leader_ms: dict[int, int] = {}  # when this node was last seen not to lead a shard
+        self._owned_shards: frozenset[int] = frozenset()  # whose links it owns
+        # When the cluster was last seen to have so many shards.
+        self._shard_count_seen_ms: dict[int, int] = {}
+        self._shard_counts: tuple[int, ...] = (core.shard_count,)  # those of the last `TAKEOVER_DELAY_MS`
         self._last_assign_inputs: Hashable = None  # the inputs of the last `_assign`; None: it is due
         self._is_stopping = False
 
@@ -102,11 +103,11 @@ class LinkManager:
                 seen = self._instances.get(link) or self._status_of(link)
                 yield link_row(self._core.metadata, desired, self._core.node_name, seen)
 
-    def other_rows(self, reported: Container[LinkId]) -> Iterator[Row]:
+    def unreported_rows(self, reported: Container[LinkId]) -> Iterator[Row]:
         """The links of the cluster that no owner has reported."""
         for link, desired in list(self._catalog.links.items()):
             if link not in reported:
-                yield link_row(self._core.metadata, desired, None, Status(reason=NO_OWNER))
+                yield link_row(self._core.metadata, desired, None, Status(reason=NO_OWNER_REASON))
 
     def is_behind(self, index: int) -> bool:
         """Whether a link here may still move messages by a state of the metadata that is older than this entry."""
@@ -140,19 +141,19 @@ class LinkManager:
     # -- memory
 
     def _borrow(self, size_bytes: int) -> bool:
-        has_room = self._guard.available(LINK_MESSAGES) >= size_bytes
+        has_room = self._memory_guard.available(LINK_MESSAGES) >= size_bytes
         if has_room:
-            self._guard.spend(LINK_MESSAGES.times(size_bytes))
+            self._memory_guard.spend(LINK_MESSAGES.times(size_bytes))
         return has_room
 
     def _serve_budget(self, now_ms: int) -> None:
         budget = self.budget
-        budget.bytes_max = min(self._options.held_bytes_max, self._guard.own_room.budget_bytes // 2)
+        budget.bytes_max = min(self._options.held_bytes_max, self._memory_guard.own_room.budget_bytes // 2)
         budget.tick()
         if not (budget.waiting or budget.is_full):
-            self._served_ms = now_ms
-        elif now_ms - self._served_ms >= WAIT_REPORT_MS:
-            self._served_ms = now_ms
+            self._budget_ok_ms = now_ms
+        elif now_ms - self._budget_ok_ms >= MEMORY_WAIT_WARNING_MS:
+            self._budget_ok_ms = now_ms
             text = (
                 f"links wait for memory, and hold {budget.held_bytes >> 20} MiB of messages: if that lasts, "
                 "pause those that are blocked, or give the node more memory"
@@ -161,10 +162,12 @@ class LinkManager:
 
     def _reason_to_wait(self) -> str:
         """Why no link starts now. Some do without spare room, because they may empty the queues that fill it."""
-        guard = self._guard
-        if guard.is_holding_back:
+        guard = self._memory_guard
+        if guard.is_recovering_from_oom:
             return HELD_BACK_REASON
-        return "" if guard.available(LINK) or len(self._instances) < guard.reserved(LINK) else NO_ROOM
+        return (
+            "" if guard.available(LINK) or len(self._instances) < guard.reserved(LINK) else LOW_MEMORY_REASON
+        )
 
     # -- what should run here
 
@@ -172,11 +175,11 @@ class LinkManager:
         changes = self._catalog.step(self._core.host.groups[METADATA_GROUP].applied)
         if not (changes or self._catalog.links or self._leftovers):
             return
-        self._shards, self._shard_counts = self._led_shards(), self._recent_shard_counts()
+        self._owned_shards, self._shard_counts = self._led_shards(), self._recent_shard_counts()
         for old, new in changes:
             if old is not None and needs_cleanup(old, new):
                 self._leftovers.add(old, self._instances.pop(old.id, None))
-        inputs = (self._shards, self._shard_counts, self._core.metadata.accounts_version)
+        inputs = (self._owned_shards, self._shard_counts, self._core.metadata.accounts_version)
         if changes or inputs != self._last_assign_inputs:
             self._last_assign_inputs = inputs
             self._assign()
@@ -188,21 +191,25 @@ class LinkManager:
         led = []
         for shard in range(1, core.shard_count + 1):
             if is_away or not core.leads(shard):
-                self._unled_ms[shard] = now_ms
-            elif now_ms - self._unled_ms.get(shard, -TAKE_OVER_MS) >= TAKE_OVER_MS:
+                self._last_not_leader_ms[shard] = now_ms
+            elif now_ms - self._last_not_leader_ms.get(shard, -TAKEOVER_DELAY_MS) >= TAKEOVER_DELAY_MS:
                 led.append(shard)
         return frozenset(led)
 
     def _recent_shard_counts(self) -> tuple[int, ...]:
-        now_ms = self._counted_ms[self._core.shard_count] = self._core.now_ms()
-        return tuple(count for count, seen_ms in self._counted_ms.items() if now_ms - seen_ms <= TAKE_OVER_MS)
+        now_ms = self._shard_count_seen_ms[self._core.shard_count] = self._core.now_ms()
+        return tuple(
+            count
+            for count, seen_ms in self._shard_count_seen_ms.items()
+            if now_ms - seen_ms <= TAKEOVER_DELAY_MS
+        )
 
     def _owns(self, desired: DesiredLink) -> bool:
         """When shards are added, a key may pick another one. Its leader then waits, as a new leader does."""
         spec = desired.spec
         if spec is None or spec.shard:
-            return (1 if spec is None else spec.shard) in self._shards
-        return all(1 + spec.key % count in self._shards for count in self._shard_counts)
+            return (1 if spec is None else spec.shard) in self._owned_shards
+        return all(1 + spec.key % count in self._owned_shards for count in self._shard_counts)
 
     def _assign(self) -> None:
         metadata, links = self._core.metadata, self._catalog.links
@@ -232,29 +239,29 @@ class LinkManager:
             if stop := self._reason_to_stop(instance, links.get(link)):
                 instance.stop(stop)
 
-    def _reason_to_stop(self, instance: Instance, desired: DesiredLink | None) -> Stop | None:
+    def _reason_to_stop(self, instance: Instance, desired: DesiredLink | None) -> StopReason | None:
         if (
             desired is None
             or desired.record is None
             or desired.is_paused
             or desired.id in self._refused_links
         ):
-            return Stop.PAUSED
+            return StopReason.PAUSED
         if instance.permissions != permissions.local_permissions(
             self._core.metadata, desired.record, desired.uris
         ):
-            return Stop.PAUSED  # its successor may be refused, so the source gets its messages back
-        return None if desired == instance.desired and self._owns(desired) else Stop.HANDED_OVER
+            return StopReason.PAUSED  # its successor may be refused, so the source gets its messages back
+        return None if desired == instance.desired and self._owns(desired) else StopReason.HANDED_OVER
 
     def _start_some(self) -> None:
         busy, started = self._leftovers.busy(), 0
         for link, desired in list(self._waiting_links.items()):
-            if started == STARTS_MAX or self._reason_to_wait():
+            if started == STARTS_PER_TICK_MAX or self._reason_to_wait():
                 break
             # The catalog may be some ticks behind the metadata.
             if link not in busy and self._core.metadata.links.get(*link[:3]) == desired.record:
                 self._instances[link] = Instance(self._node, self._waiting_links.pop(link))
-                self._guard.spend(LINK)
+                self._memory_guard.spend(LINK)
                 started += 1
 
     def _status_of(self, link: LinkId) -> Status:

@@ -14,16 +14,16 @@ from node.links.uri import Uri
 from node.session.access.token_scopes import Identity, read_scopes
 
 FILE_OPTIONS: Final = ("cacertfile", "certfile", "keyfile")
-_ALL: Final = read_scopes(
+_FULL_GRANT: Final = read_scopes(
     ("tag:administrator", "tag:impersonator", "configure:*/*", "write:*/*/*", "read:*/*/*"),
     "",
     NEVER_MS // 1000,
 )
-_NOT_STORED: Final = (
+_EXTERNAL_USER_REFUSAL: Final = (
     "the permissions of a token or a directory end with its login: "
     "name a user in the local URI, as in amqp://user:password@/vhost"
 )
-_TAKE_OVER: Final = "set the parameter again as another user"
+_CHANGE_CREATOR_HINT: Final = "set the parameter again as another user"
 
 
 def check_creator(
@@ -35,7 +35,7 @@ def check_creator(
             raise ValueError(f"the option {option} names a file of the node, which only an administrator may")
     for vhost in _local_vhosts(uris):
         if creator.permissions is LinkPermissions.NONE:
-            raise ValueError(_NOT_STORED)
+            raise ValueError(_EXTERNAL_USER_REFUSAL)
         if (
             creator.permissions is LinkPermissions.OF_USER
             and metadata.accounts.permission(creator.name, vhost) is None
@@ -50,9 +50,9 @@ def refusal(metadata: MetadataMachine, record: LinkRecord) -> str:
     if record.permissions != LinkPermissions.OF_USER:
         return ""
     if (user := _creator(metadata, record)) is None:
-        return f"its creator {record.creator!r} is deleted: {_TAKE_OVER}"
+        return f"its creator {record.creator!r} is deleted: {_CHANGE_CREATOR_HINT}"
     if "administrator" not in user.tags and metadata.accounts.permission(user.name, record.vhost) is None:
-        return f"its creator {user.name!r} has no access to vhost {record.vhost!r}: grant it, or {_TAKE_OVER}"
+        return f"its creator {user.name!r} has no access to vhost {record.vhost!r}: grant it, or {_CHANGE_CREATOR_HINT}"
     return ""
 
 
@@ -74,7 +74,11 @@ def authors_refusal(metadata: MetadataMachine, authors: Iterable[tuple[AuthorRec
 def identity(metadata: MetadataMachine, record: LinkRecord) -> Identity | str:
     """Who a local end is, or why it is refused."""
     if record.permissions != LinkPermissions.OF_USER:
-        return Identity(record.creator, _ALL) if record.permissions == LinkPermissions.ALL else _NOT_STORED
+        return (
+            Identity(record.creator, _FULL_GRANT)
+            if record.permissions == LinkPermissions.ALL
+            else _EXTERNAL_USER_REFUSAL
+        )
     if (user := _creator(metadata, record)) is None:
         return refusal(metadata, record)
     return Identity(user.name, tags=("impersonator",) if "administrator" in user.tags else ())

@@ -12,8 +12,8 @@ from node.links.interfaces import State, Status
 Row = dict[str, Any]
 
 PAUSED: Final = "paused"
-NO_RECORD: Final = "it was stored before this cluster could run links: check it, and resume it"
-RESTORED: Final = (
+NO_RECORD_REASON: Final = "it was stored before this cluster could run links: check it, and resume it"
+RESTORED_REASON: Final = (
     "the cluster was restored, or promoted by force: make sure that the original is off, and resume it"
 )
 
@@ -34,7 +34,7 @@ def link_row(
         state, reason = (
             (PAUSED, _why_paused(desired)) if desired.is_paused else (seen.state.value, seen.reason)
         )
-    saved = metadata.links.progress(link[:3], link.within_parameter)
+    saved = metadata.links.progress(link[:3], link.type_and_name)
     place = resume_point_in(unsaved.checkpoint or saved.checkpoint)
     return {
         **link._asdict(),
@@ -64,5 +64,5 @@ def link_row(
 
 def _why_paused(desired: DesiredLink) -> str:
     if desired.record is None:
-        return desired.error or NO_RECORD
-    return RESTORED if desired.record.is_restored else ""
+        return desired.error or NO_RECORD_REASON
+    return RESTORED_REASON if desired.record.is_restored else ""

@@ -16,7 +16,7 @@ _URI: Final = re.compile(
     r"(?P<host>\[[0-9a-fA-F:.]+\]|[\w.-]{0,253})(?::(?P<port>[0-9]{0,5}))?"
     r"(?:/(?P<vhost>[^@/?#]*))?(?:\?(?P<query>[^@#]*))?"
 )
-_ESCAPES: Final = "in a user, password or vhost, write @ as %40, / as %2F, ? as %3F and # as %23"
+_ESCAPING_HINT: Final = "in a user, password or vhost, write @ as %40, / as %2F, ? as %3F and # as %23"
 
 
 @dataclass(slots=True, frozen=True)
@@ -61,7 +61,7 @@ def parse_uri(text: str, protocol: str = "amqp") -> Uri:
         raise ValueError(f"a URI has at most {URI_SIZE_MAX} characters")
     match = _URI.fullmatch(text.strip()) if text.strip().isprintable() else None
     if match is None:
-        raise ValueError(f"expected {protocol}://user:password@host:port/vhost; {_ESCAPES}")
+        raise ValueError(f"expected {protocol}://user:password@host:port/vhost; {_ESCAPING_HINT}")
     scheme = match["scheme"].lower()
     if scheme not in (protocol, f"{protocol}s"):
         raise ValueError(f"the scheme must be {protocol} or {protocol}s")

@@ -14,7 +14,7 @@ from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Change, Outcome
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
-from node.broker.argument_tables import check_unframed
+from node.broker.argument_tables import check_fits_frame
 from node.broker.effects import Rejection
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
@@ -23,13 +23,13 @@ from node.broker.metadata.audit.commands import ADMINISTRATOR, NO_SESSION, TEXT_
 from node.broker.metadata.effects import PolicyChanged
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
-from node.broker.queue_arguments import version_to_set
+from node.broker.queue_arguments import version_needed_for
 from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
-from node.management.awaiting import NO_QUORUM, Replies, run_script
+from node.management.awaiting import NO_QUORUM_TEXT, Replies, run_script
 from node.management.drain_watch import DrainWatch
 from node.management.interfaces import Caller, Command, QueueMovedError, RetiredError, UnansweredError
 from node.management.links import await_stopped
@@ -44,25 +44,25 @@ logger = logging.getLogger(__name__)
 
 SYNC_BATCH_MAX = 100
 """Queues whose arguments are synced in one batch; clients wait while it is applied."""
-MATCHED_MAX = 1000
+MATCHES_PER_YIELD = 1000
 """Pattern matches between two yields to the event loop."""
 SUBMIT_BATCH_MAX = 500
 """Commands submitted in one batch; clients wait while it is applied."""
-NO_QUEUE = 0
+NO_QUEUE_UID = 0
 """No queue has this uid."""
 METADATA_WAIT_S_MAX = 1.0
 """How long a request waits for this node's metadata to catch up."""
-VERSION_S_MAX = REQUEST_TIMEOUT_MS / 1000
+VERSION_WAIT_S_MAX = REQUEST_TIMEOUT_MS / 1000
 """How long a request waits for a new cluster to reach a behaviour version."""
-ROSTER_S_MAX = REQUEST_TIMEOUT_MS / 1000
+ROSTER_WAIT_S_MAX = REQUEST_TIMEOUT_MS / 1000
 """How long a request waits for its change of the roster to commit."""
 POLL_S = TICK_MS / 1000
-NOT_CURRENT = "no quorum responded, so nothing was changed"
-ACCOUNTS_CHANGED = "users or permissions have changed while this node was cut off: repeat the request"
-NO_SUBJECT = Detail("shard", "changed")
+NO_LEASE_TEXT = "no quorum responded, so nothing was changed"
+ACCOUNTS_CHANGED_TEXT = "users or permissions have changed while this node was cut off: repeat the request"
+DEFAULT_AUDIT_DETAIL = Detail("shard", "changed")
 IMPORT_AUDIT_DETAIL = Detail(cause="imported definitions")
 
-Count = Callable[[Any], int]
+MessageCounter = Callable[[Any], int]
 ImportCommand = tuple[T, Command, charges.Charge]
 """What a command of an import is about, the command, and the memory that it takes."""
 
@@ -90,7 +90,7 @@ class Administration:
         return Caller(
             user,
             tuple(dict.fromkeys(record.tags + tags)) if record is not None else (),
-            stale_accounts=None if self._core.lease.is_valid else metadata.accounts_version,
+            stale_accounts_version=None if self._core.lease.is_valid else metadata.accounts_version,
         )
 
     async def _confirm_permissions(self, caller: Caller) -> None:
@@ -98,17 +98,17 @@ class Administration:
 
         They change nothing until the lease proves that their permissions have not changed.
         """
-        if caller.stale_accounts is not None:
+        if caller.stale_accounts_version is not None:
             if not await self.await_metadata(REQUEST_TIMEOUT_MS / 1000):
-                raise UnansweredError(NOT_CURRENT)
-            if caller.stale_accounts != self._core.metadata.accounts_version:
-                raise UnansweredError(ACCOUNTS_CHANGED)
-        self.check_service(caller)
+                raise UnansweredError(NO_LEASE_TEXT)
+            if caller.stale_accounts_version != self._core.metadata.accounts_version:
+                raise UnansweredError(ACCOUNTS_CHANGED_TEXT)
+        self.check_not_retired(caller)
 
-    def check_service(self, caller: Caller) -> None:
+    def check_not_retired(self, caller: Caller) -> None:
         """Raises RetiredError. A change is checked again after its commit, which the successor may have missed."""
         retirement = self._core.metadata.standbys.retirement
-        if caller.needs_service and retirement is not None:
+        if caller.is_refused_if_retired and retirement is not None:
             raise RetiredError(f"this cluster {retirement.text}: make the change there")
 
     async def require(self, version: Behaviour) -> None:
@@ -120,7 +120,7 @@ class Administration:
         core, host = self._core, self._core.host
         # Of a relayed shard whose leader has not reported, nothing is known. It must not stop all changes.
         groups = [gid for gid, handle in host.handles.items() if gid not in core.relayed or handle.leader]
-        ends_s = time.monotonic() + VERSION_S_MAX
+        ends_s = time.monotonic() + VERSION_WAIT_S_MAX
         while not all(core.has_version(group, version) for group in groups):
             versions = [host.options.version, *[peer.version for peer in host.peers.values() if peer.up]]
             if min(versions) < version or time.monotonic() >= ends_s:
@@ -142,16 +142,16 @@ class Administration:
             raise PreconditionFailed("a name or a text is not valid Unicode") from None
         size_bytes = sum(map(len, parts))
         charge = charges.SETTING if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SETTING
-        await self._admit(charge.times(1, size_bytes))
+        await self._reserve_memory(charge.times(1, size_bytes))
         had_links = bool(self._core.metadata.links)
         value = await self.submit(caller, text, METADATA_GROUP, command)
         if isinstance(value, AmqpError):
             logger.info("user %r was refused a change: %s: %s", caller.name, text[:TEXT_SIZE_MAX], value.text)
             raise value
-        await self._spread([value], had_links=had_links)
+        await self._await_propagation([value], had_links=had_links)
         return value
 
-    async def change_all(
+    async def commit_imports(
         self,
         caller: Caller,
         text: str,
@@ -175,7 +175,7 @@ class Administration:
             if is_growth:
                 done = f"; {start} of {count} changes are made, repeat the request for the rest"
                 size_bytes = sum([charge.size_bytes for _, _, charge in batch])
-                await self._admit(
+                await self._reserve_memory(
                     charges.Charge(charges.QUEUE.what, charges.QUEUE.need, size_bytes), done if start else ""
                 )
             pending = Replies(self._core, METADATA_GROUP, caller.name)
@@ -186,19 +186,19 @@ class Administration:
             pending.submit()
             self._wake()
             replies = await pending.all()
-            self.check_service(caller)
+            self.check_not_retired(caller)
             refused += [
                 (each[0], reply)
                 for each, reply in zip(batch, replies, strict=True)
                 if isinstance(reply, AmqpError)
             ]
-            await self._spread(
+            await self._await_propagation(
                 replies, had_links=False
             )  # now, because later queues begin with these policies
-        await self._spread((), had_links=had_links)
+        await self._await_propagation((), had_links=had_links)
         return refused
 
-    async def _spread(self, replies: Sequence[object], *, had_links: bool) -> None:
+    async def _await_propagation(self, replies: Sequence[object], *, had_links: bool) -> None:
         """Wait until committed changes have reached the queues and the links.
 
         Parameters, policies, permissions and vhosts all decide which links run, so any change may have stopped one.
@@ -209,7 +209,7 @@ class Administration:
         if had_links and self._queries is not None:
             await await_stopped(self._queries, self._core.host.groups[METADATA_GROUP].applied)
 
-    async def _admit(self, charge: charges.Charge, note: str = "") -> None:
+    async def _reserve_memory(self, charge: charges.Charge, note: str = "") -> None:
         """Raises ResourceError if the memory guard refuses the charge."""
         guard = self._core.frontend.context.memory
         if refusal := await self.run(guard.admit, charge):
@@ -219,8 +219,8 @@ class Administration:
         self, caller: Caller, vhost: str, queue: str, arguments: Mapping[str, Any]
     ) -> None:
         """Change arguments of a live queue; in effect on return. None restores an argument's declared value."""
-        await self.require(version_to_set(arguments))
-        check_unframed(arguments)
+        await self.require(version_needed_for(arguments))
+        check_fits_frame(arguments)
         change = f"queue {queue!r} in vhost {vhost!r}: {dict(arguments)}"
         record = await self.change(
             caller, change, lambda request_id: changes.change_queue(request_id, vhost, queue, arguments)
@@ -234,7 +234,7 @@ class Administration:
         for policy in changed:
             by_vhost.setdefault(policy.vhost, []).append(policy)
         for vhost, policies in by_vhost.items():
-            at_once = max(1, MATCHED_MAX // len(policies))
+            at_once = max(1, MATCHES_PER_YIELD // len(policies))
             matched: list[QueueRecord] = []
             for number, record in enumerate(list(self._core.metadata.topology.queues(vhost)), 1):
                 if any(policy.applies_to(record.type, record.name) for policy in policies):
@@ -276,8 +276,8 @@ class Administration:
         group: int,
         command: Command,
         *,
-        subject: Detail = NO_SUBJECT,
-        count: Count | None = None,
+        subject: Detail = DEFAULT_AUDIT_DETAIL,
+        count: MessageCounter | None = None,
         queue: QueueRecord | None = None,
     ) -> object:
         """Commit a command in any group, and return its reply once the audit trail has the change.
@@ -286,11 +286,11 @@ class Administration:
             change: describes it in words.
             subject: what the command does to what. The metadata sees that by itself, if it changes audited rows.
             count: tells from the reply how many messages the command has affected.
-            queue: the one that the command names; see `check_place`.
+            queue: the one that the command names; see `check_not_moved`.
         """
         await self._confirm_permissions(caller)
         if queue is not None:
-            self.check_place(queue)
+            self.check_not_moved(queue)
 
         def change_and_record(task: Task) -> Generator[None, Any, object]:
             """The shard may apply the command after the request has timed out."""
@@ -298,25 +298,27 @@ class Administration:
             if not (isinstance(reply, Rejection) or reply is False):
                 detail = subject._replace(text=change, messages=count(reply) if count else subject.messages)
                 prefix = audit.actor_prefix(self._actor(caller))
-                yield from task.ask(METADATA_GROUP, lambda number: prefix + audit.note(number, detail))
+                yield from task.ask(
+                    METADATA_GROUP, lambda number: prefix + audit.record_external_change(number, detail)
+                )
             return reply
 
-        if group == METADATA_GROUP and subject is NO_SUBJECT:
+        if group == METADATA_GROUP and subject is DEFAULT_AUDIT_DETAIL:
             reply = await self._request_as(caller, Detail(text=change), command)
         else:
             reply = await self.run(
                 lambda task: task.shield(change_and_record, has_deadline=True), user=caller.name
             )
-        self.check_service(caller)
+        self.check_not_retired(caller)
         return reply
 
     async def record(self, caller: Caller, detail: Detail) -> None:
         """Enter a change into the audit trail that no command has made."""
         await self._request_as(caller, detail, _no_op)
 
-    def record_eventually(self, caller: Caller, detail: Detail) -> None:
+    def audit_eventually(self, caller: Caller, detail: Detail) -> None:
         """`record`, for a request that must not wait for a quorum."""
-        self._core.auditor.note_eventually(self._actor(caller), detail)
+        self._core.auditor.record_in_background(self._actor(caller), detail)
         self._wake()
 
     def _actor(self, caller: Caller) -> Actor:
@@ -335,7 +337,7 @@ class Administration:
         command: Command,
         *,
         action: str = "changed",
-        count: Count | None = None,
+        count: MessageCounter | None = None,
     ) -> object:
         """Like `submit`. A shard learns of a queue on its first use, so the queue may have to be created there."""
         core = self._core
@@ -370,7 +372,7 @@ class Administration:
 
         async def finish(uid: int) -> object:
             own = partial(command, uid=uid)
-            while (record := await self.settled_queue(uid)) is not None:
+            while (record := await self.queue_after_cutover(uid)) is not None:
                 if not isinstance(reply := await self._request(record.group, own, caller.name), bytes):
                     return reply
                 own = partial(command, uid=uid, resume=reply)
@@ -381,7 +383,7 @@ class Administration:
         replies: list[object] = []
         for start in range(0, len(uids), at_once):
             replies += await asyncio.gather(*map(finish, uids[start : start + at_once]))
-            self.check_service(caller)
+            self.check_not_retired(caller)
         return replies
 
     async def read(self, group: int, command: Command) -> object:
@@ -405,20 +407,22 @@ class Administration:
     async def read_barrier(self) -> bool:
         """Like `catch_up`, but it writes nothing, and returns False soon if no quorum responds."""
         self._core.frontend.context.metadata_sync.need()  # a lazy follower would get what it lacks with a heartbeat
-        return await self._try_read(METADATA_GROUP, self._core.barrier)
+        return await self._try_read_barrier(METADATA_GROUP, self._core.barrier)
 
     async def queue_barrier(self, record: QueueRecord) -> None:
         """The same for the local replica of a queue's shard, if there is one."""
         if record.group in self._core.shards:
-            await self._try_read(record.group, partial(self._core.query_queue, record.group, record.uid))
+            await self._try_read_barrier(
+                record.group, partial(self._core.query_queue, record.group, record.uid)
+            )
 
     async def shard_barrier(self, group: int) -> bool:
         """The same for the local replica of a shard. Also False if there is none."""
         core = self._core
-        ask = partial(core.query_queue, group, NO_QUEUE)
-        return group in core.shards and await self._try_read(group, ask) and group in core.shards
+        ask = partial(core.query_queue, group, NO_QUEUE_UID)
+        return group in core.shards and await self._try_read_barrier(group, ask) and group in core.shards
 
-    async def _try_read(self, group: int, send: Callable[[int], None]) -> bool:
+    async def _try_read_barrier(self, group: int, send: Callable[[int], None]) -> bool:
         host = self._core.host
         if host.membership.member is None or not host.health.availability.has_majority:
             return False
@@ -443,11 +447,11 @@ class Administration:
         done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         request = host.membership.requests.submit(change, done.set_result)
         try:
-            await asyncio.wait([done], timeout=ROSTER_S_MAX)
+            await asyncio.wait([done], timeout=ROSTER_WAIT_S_MAX)
         finally:
             host.membership.requests.cancel(request)
         if not done.done():
-            raise UnansweredError(NO_QUORUM)
+            raise UnansweredError(NO_QUORUM_TEXT)
         if isinstance(outcome := done.result(), ChangeRefused):
             raise outcome
         await self.record(caller, Detail("cluster", "changed", text=text))
@@ -472,12 +476,12 @@ class Administration:
         while self._core.frontend.moves.is_any_moving(uids):
             await self.run(lambda task: task.wait(self._core.frontend.moves.ended, has_deadline=True))
 
-    async def settled_queue(self, uid: int) -> QueueRecord | None:
+    async def queue_after_cutover(self, uid: int) -> QueueRecord | None:
         """Its record once it is in no cutover. None: it is deleted."""
         await self.await_moves([uid])
         return self._core.metadata.topology.queue_by_uid(uid)
 
-    def check_place(self, record: QueueRecord) -> None:
+    def check_not_moved(self, record: QueueRecord) -> None:
         """Raises QueueMovedError unless the shard of a settled record still serves the queue.
 
         No queue is sealed before this node has agreed. So all that was read until now is right, and a command that is

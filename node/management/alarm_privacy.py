@@ -10,11 +10,11 @@ import shlex
 from collections.abc import Collection
 from typing import Any, Final
 
-_REPR: Final = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
-_MENTION: Final = re.compile(
-    rf"the link {_REPR} of vhost (?P<link>{_REPR})(?P<stall>[^(]*) \(.*\)"
-    rf"|(?:queue |(?<=, )){_REPR} of vhost (?P<queue>{_REPR})"
-    rf"|user {_REPR}, who holds most in vhost (?P<user>{_REPR})"
+_QUOTED_STRING: Final = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
+_VHOST_MENTION: Final = re.compile(
+    rf"the link {_QUOTED_STRING} of vhost (?P<link>{_QUOTED_STRING})(?P<stall>[^(]*) \(.*\)"
+    rf"|(?:queue |(?<=, )){_QUOTED_STRING} of vhost (?P<queue>{_QUOTED_STRING})"
+    rf"|user {_QUOTED_STRING}, who holds most in vhost (?P<user>{_QUOTED_STRING})"
     r"""|`warren (?P<command>(?:'[^']*'|"'"|[^'"`])*)`(?= \([\d,]+ (?:messages|MiB)\))""",
     re.DOTALL,
 )
@@ -27,13 +27,13 @@ def with_visible_alarms(row: dict[str, Any], vhosts: Collection[str] | None) -> 
         return row
     quoted = set(map(repr, vhosts))
     alarms = [
-        alarm | {"text": _MENTION.sub(lambda mention: _visible(mention, quoted), alarm["text"])}
+        alarm | {"text": _VHOST_MENTION.sub(lambda mention: _redact_mention(mention, quoted), alarm["text"])}
         for alarm in row["alarms"]
     ]
     return row | {"alarms": alarms}
 
 
-def _visible(mention: re.Match[str], quoted_vhosts: Collection[str]) -> str:
+def _redact_mention(mention: re.Match[str], quoted_vhosts: Collection[str]) -> str:
     if mention["command"] is not None:
         *flags, _queue = shlex.split(mention["command"])
         named = [flag.removeprefix(_VHOST_FLAG) for flag in flags if flag.startswith(_VHOST_FLAG)]

@@ -4,28 +4,28 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
-from cluster.cluster_time import CLOSE_MS
-from cluster.membership.outage import lacking
+from cluster.cluster_time import SKEW_TOLERANCE_MS
+from cluster.membership.outage import groups_lack_text
 from cluster.replication.checksums import Divergence
 from cluster.replication.envelope import Health
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
-from node.management.dedup_alarm import early_evictions
+from node.management.dedup_alarm import early_eviction_text
 from node.management.disk_advice import DiskAdvice
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus
 
 LEADERLESS_MS_MAX = FAILOVER_MS_MAX + 1_000
 """A group without a leader for this long is an alarm, not an election."""
-CLOCK_MS_MAX = 5_000
+SKEW_DURATION_MS_MAX = 5_000
 """A skew that lasts this long is a wrong clock, not a stalled node."""
 
 QUEUES_NAMED_MAX = 3
 """In an alarm."""
-LOST_MS = 24 * 3600 * 1000
+LOSS_ALARM_MS = 24 * 3600 * 1000
 """The alarm about lost messages stays on for this time."""
-FAULT_MS = 3600 * 1000
+FAULT_ALARM_MS = 3600 * 1000
 """The alarm about an internal error stays on for this time."""
 
 
@@ -47,12 +47,13 @@ class Alarms:
         local_alarms: Sequence[LocalAlarm],
     ) -> None:
         self._core = core
-        self._names = names
+        self._node_names = names
         self._health = health
         self._local_alarms = local_alarms
         self._disk_advice = DiskAdvice(core)
         self._start_times = health.onsets
-        self._affected: dict[tuple[int, int], dict[int, int]] = {}  # by corrupt entry: counts by uid
+        # By corrupt entry: counts by uid.
+        self._corrupt_message_counts: dict[tuple[int, int], dict[int, int]] = {}
 
     def active(self) -> list[AlarmStatus]:
         return [*self._state_alarms(), *self._time_alarms()]
@@ -62,7 +63,10 @@ class Alarms:
         clock = host.clock
         if self._health.stalls.was_recently_stalled(host.node):
             return  # the clocks that it reads are old by then
-        if abs(clock.ahead_ms) > CLOSE_MS and clock.now_ms - clock.ahead_since_ms > CLOCK_MS_MAX:
+        if (
+            abs(clock.ahead_ms) > SKEW_TOLERANCE_MS
+            and clock.now_ms - clock.ahead_since_ms > SKEW_DURATION_MS_MAX
+        ):
             side = "ahead of" if clock.ahead_ms > 0 else "behind"
             text = (
                 f"the clock of this node is {abs(clock.ahead_ms) // 1000} s {side} the other nodes' clocks, "
@@ -72,8 +76,8 @@ class Alarms:
         leads = {
             gid: host.directory.log_time(gid) - clock.ts for gid, group in host.groups.items() if group.leads
         }
-        ahead = [str(gid) for gid, lead_ms in leads.items() if lead_ms > CLOSE_MS]
-        if ahead and clock.now_ms - self._start_times.note("time") > CLOCK_MS_MAX:
+        ahead = [str(gid) for gid, lead_ms in leads.items() if lead_ms > SKEW_TOLERANCE_MS]
+        if ahead and clock.now_ms - self._start_times.note("time") > SKEW_DURATION_MS_MAX:
             text = (
                 f"the time in groups {', '.join(ahead)} is up to {max(leads.values()) // 1000} s ahead, because clocks "
                 "were wrong: until they have caught up, delays and TTLs last 2 % longer there"
@@ -90,18 +94,18 @@ class Alarms:
         for divergence in self._core.host.consistency_check.divergences:
             yield AlarmStatus("replicas_differ", self.format_divergence(divergence), divergence.since_ms)
         yield from self._corruption_alarms()
-        yield from self._internal_errors(now)
-        if evictions := early_evictions(self._core):
+        yield from self._internal_error_alarms(now)
+        if evictions := early_eviction_text(self._core):
             yield self._start_times.alarm("dedup_window", evictions)
         local = {name: text for name, check in self._local_alarms if (text := check())}
         for name, text in local.items():
             yield self._start_times.alarm(name, text + (self._disk_advice.text() if name == "disk" else ""))
         if "memory" not in local:
-            yield from self._unfinished_messages()
+            yield from self._partial_message_alarms()
 
-    def _internal_errors(self, now_ms: int) -> Iterator[AlarmStatus]:
+    def _internal_error_alarms(self, now_ms: int) -> Iterator[AlarmStatus]:
         faults = self._core.frontend.context.faults
-        if faults.last is not None and now_ms - faults.last[0] < FAULT_MS:
+        if faults.last is not None and now_ms - faults.last[0] < FAULT_ALARM_MS:
             text = (
                 f"this node has met a bug or damage ({faults.last[1]}), and has ended only the connection, link, "
                 f"request or task concerned; internal errors since its start: {sum(faults.counts.values())}. Report "
@@ -109,7 +113,7 @@ class Alarms:
             )
             yield self._start_times.alarm("internal_error", text)
 
-    def _unfinished_messages(self) -> Iterator[AlarmStatus]:
+    def _partial_message_alarms(self) -> Iterator[AlarmStatus]:
         frontend = self._core.frontend
         if waiting := frontend.waiting_count:
             budget = frontend.context.input_budget.budget
@@ -142,33 +146,33 @@ class Alarms:
         """One alarm for corrupt messages whose repair is overdue, and one for those that are lost."""
         repair, now_ms = self._core.host.repair, self._core.host.clock.now_ms
         overdue = {(one.group, one.index): one for one in repair.overdue()}
-        lost = {entry: at_ms for entry, at_ms in repair.lost.items() if now_ms - at_ms < LOST_MS}
+        lost = {entry: at_ms for entry, at_ms in repair.lost.items() if now_ms - at_ms < LOSS_ALARM_MS}
         # Counted while the queues still have them.
-        previous = self._affected
-        self._affected = {
+        previous = self._corrupt_message_counts
+        self._corrupt_message_counts = {
             entry: previous[entry] if entry in previous else self._count_messages(*entry)
             for entry in (*overdue, *lost)
         }
         if overdue:
-            remedy = self._copies_on(sorted({node for one in overdue.values() for node in one.away}))
-            messages = self._messages_in(overdue)
+            remedy = self._intact_copy_advice(sorted({node for one in overdue.values() for node in one.away}))
+            messages = self._describe_affected_queues(overdue)
             text = (
                 f"messages are corrupt on this node's disk, and consumers are blocked: {messages}; {remedy}"
             )
             yield AlarmStatus("damaged_messages", text, min(one.since_ms for one in overdue.values()))
         if lost:
             text = (
-                f"messages were dropped because no node has an intact copy: {self._messages_in(lost)}; "
+                f"messages were dropped because no node has an intact copy: {self._describe_affected_queues(lost)}; "
                 "publish them again if you can, and check the disks; this alarm ends after a day"
             )
             yield AlarmStatus("lost_messages", text, min(lost.values()))
 
-    def _copies_on(self, unheard: Sequence[int]) -> str:
+    def _intact_copy_advice(self, unheard: Sequence[int]) -> str:
         """How to get at the copies of the nodes that have not said whether they have one."""
         if not unheard:
             return "no node has an intact copy, so they are dropped in a few seconds"
         outage, detector = self._health.outage(), self._core.host.health.detector
-        names = ", ".join([self._names[node] for node in unheard])
+        names = ", ".join([self._node_names[node] for node in unheard])
         if all(detector.reports_health(node, Health.RECOVERING) for node in unheard):
             # Their snapshots wait for these very messages.
             return (
@@ -182,11 +186,11 @@ class Alarms:
         machine = self._core.queues.get(group)
         return machine.holding([index]) if machine is not None else {}
 
-    def _messages_in(self, entries: Iterable[tuple[int, int]]) -> str:
+    def _describe_affected_queues(self, entries: Iterable[tuple[int, int]]) -> str:
         """Name the queues with messages in these log entries, and how many each has."""
         counts = Counter[int]()
         for entry in entries:
-            counts.update(self._affected[entry])
+            counts.update(self._corrupt_message_counts[entry])
         parts = []
         for uid, count in counts.items():
             record = self._core.metadata.topology.queue_by_uid(uid)
@@ -198,11 +202,11 @@ class Alarms:
 
     def format_divergence(self, divergence: Divergence) -> str:
         """Describe which replicas have diverged, and the consequence."""
-        sides = [" and ".join([self._names[node] for node in side]) for side in divergence.sides]
+        sides = [" and ".join([self._node_names[node] for node in side]) for side in divergence.sides]
         queues, outage = self._diverged_queues(divergence), self._health.outage()
         text = f"the replicas of group {divergence.group} differ{queues} as of entry {divergence.index}"
         if divergence.wrong:
-            wrong = " and ".join([self._names[node] for node in divergence.wrong])
+            wrong = " and ".join([self._node_names[node] for node in divergence.wrong])
             text += f": {wrong} against the majority ({sides[0]}); {wrong} resyncs from the others"
             return f"{text} when all nodes are up: {outage.remedy()}" if outage.down else text
         text += f": {' against '.join(sides)}; there is no majority that shows which is right"
@@ -229,13 +233,15 @@ class Alarms:
         for gid, group in self._core.host.handles.items():
             if not group.leader and now - self._start_times.note("no leader", gid) > LEADERLESS_MS_MAX:
                 voters = group.configuration.voters
-                down = [self._names[voter] for voter in voters if voter in peers and voter not in contacts]
+                down = [
+                    self._node_names[voter] for voter in voters if voter in peers and voter not in contacts
+                ]
                 by_absent.setdefault(", ".join(down) or "none", []).append(gid)
         for absent, gids in by_absent.items():
             outage = self._health.outage()
             is_stopped = any(gid in outage.stopped for gid in gids)
             advice = outage.remedy() if is_stopped else "a majority runs: check its network and its disks"
-            text = f"{lacking(gids, 'leader')}; voters that cannot be reached: {absent}; {advice}"
+            text = f"{groups_lack_text(gids, 'leader')}; voters that cannot be reached: {absent}; {advice}"
             since_ms = min([self._start_times.note("no leader", gid) for gid in gids])
             is_outage = any(node in outage.down for gid in gids for node in outage.stopped.get(gid, ()))
             yield AlarmStatus("no_leader", text, since_ms, self._health.down() if is_outage else ())

@@ -8,14 +8,14 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple
 
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
-from node.broker.metadata.audit.sections import MIXED_STREAMS, OTHER_USERS
+from node.broker.metadata.audit.sections import LEGACY_SHARED_STREAMS, OTHER_USERS
 from node.broker.metadata.audit.trail import Record
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.control.audit_archiver import AUDIT_SHARD, MIXED_PAGE_HEAD, PAGE_HEAD
 from node.core import NodeCore
 from node.management.administration import Administration
-from node.management.awaiting import await_readable
+from node.management.awaiting import await_disk_read
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
@@ -25,7 +25,7 @@ from node.system.cooperative import yield_if_due
 SEARCHED_BYTES_MAX: Final = 16 << 20
 """What one search unpacks. A page counts as at least `PAGE_BYTES_MIN`."""
 PAGE_BYTES_MIN: Final = 8 << 10
-NO_ID: Final = 1 << 64
+ABOVE_ALL_IDS: Final = 1 << 64
 """Above all ids."""
 
 
@@ -36,7 +36,7 @@ class AuditFilter(NamedTuple):
     text: str
     since_ms: int
     until_ms: int
-    has_temporary: bool
+    includes_temporary: bool
 
     def matches(self, record: Record) -> bool:
         view = record.get("before") or record.get("after") or {}
@@ -44,7 +44,7 @@ class AuditFilter(NamedTuple):
         return (
             record["at_ms"] <= self.until_ms
             and (record.get("until_ms") or record["at_ms"]) >= self.since_ms
-            and (self.has_temporary or "is_temporary" not in record)
+            and (self.includes_temporary or "is_temporary" not in record)
             and all(
                 value in names if field == "name" else value == record.get(field)
                 for field, value in self.exact.items()
@@ -92,7 +92,9 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     trail = stats.local.core.metadata.audit
     outboxes = trail.outboxes.by_stream
     records = [each for each in trail.summaries() if each["id"] < before and wanted.matches(each)]
-    befores = [min(before, next(iter(outboxes.get(stream, ())), NO_ID)) for stream in MIXED_STREAMS]
+    befores = [
+        min(before, next(iter(outboxes.get(stream, ())), ABOVE_ALL_IDS)) for stream in LEGACY_SHARED_STREAMS
+    ]
     rows = heapq.merge(*[list(reversed(outbox.items())) for outbox in outboxes.values()], reverse=True)
     records += await wanted.select((row.text for uid, row in rows if uid < before), before, count + 1)
     query = AuditPages([AUDIT_SHARD], list(wanted), [*befores, before], count + 1)
@@ -106,7 +108,7 @@ async def search(stats: ClusterStats, wanted: AuditFilter, before: int, count: i
     )
 
 
-def displaced(core: NodeCore, wanted: AuditFilter) -> dict[str, int]:
+def displaced_ms_by_user(core: NodeCore, wanted: AuditFilter) -> dict[str, int]:
     """The users whose displaced records might have matched, each with the time of the last. "" is the broker."""
     user, found = wanted.exact.get("user"), dict[str, int]()
     for section in core.metadata.audit.outboxes.sections.values():
@@ -149,7 +151,7 @@ class _StreamSearch:
     def __init__(self, core: NodeCore, wanted: AuditFilter) -> None:
         self._core = core
         self._machine = core.shards[AUDIT_SHARD]
-        self._wanted = wanted
+        self._filter = wanted
         self._next_pages: list[_Page] = []  # a heap, with one page of each stream
         self._is_complete = True
 
@@ -157,7 +159,7 @@ class _StreamSearch:
         for stream, uid in enumerate(AUDIT_STREAMS):
             if self._machine.has_queue(uid):
                 before = befores[min(stream, len(befores) - 1)]
-                await self._add_next(stream, await self._end_of(stream, before), before)
+                await self._push_older_page(stream, await self._find_end_offset(stream, before), before)
         records: list[Record] = []
         left_bytes, first_rank = SEARCHED_BYTES_MAX, self._next_pages[0].rank if self._next_pages else 0
         while self._next_pages and (len(records) < count or -self._next_pages[0].rank > records[-1]["id"]):
@@ -165,15 +167,15 @@ class _StreamSearch:
             if left_bytes <= 0 and page.rank > first_rank:  # so the cursor has moved
                 return SearchResult(records, -page.rank, self._is_complete)
             body = await self._read(page.stream, page.offset)
-            head = MIXED_PAGE_HEAD if page.stream in MIXED_STREAMS else PAGE_HEAD
+            head = MIXED_PAGE_HEAD if page.stream in LEGACY_SHARED_STREAMS else PAGE_HEAD
             text = zlib.decompress(body[head.size :]).decode() if body else ""
             left_bytes -= max(len(text), PAGE_BYTES_MIN)
-            if found := await self._wanted.select(reversed(text.splitlines()), -page.rank, count):
+            if found := await self._filter.select(reversed(text.splitlines()), -page.rank, count):
                 records = _newest_records(records + found)[:count]
-            await self._add_next(page.stream, page.offset, page.lowest_id)
+            await self._push_older_page(page.stream, page.offset, page.lowest_id)
         return SearchResult(records, 0, self._is_complete)
 
-    async def _end_of(self, stream: int, before: int) -> int:
+    async def _find_end_offset(self, stream: int, before: int) -> int:
         """An offset from which on no page has a lower id. The lowest ids of a stream's pages never fall."""
         history = self._machine.history(AUDIT_STREAMS[stream])
         low, high = (history.start, history.end) if history is not None else (0, 0)
@@ -187,17 +189,17 @@ class _StreamSearch:
             offset = (low + high) // 2
         return high
 
-    async def _add_next(self, stream: int, end: int, before: int) -> None:
+    async def _push_older_page(self, stream: int, end: int, before: int) -> None:
         """Find the last page before an offset that has a lower id than `before`."""
         history = self._machine.history(AUDIT_STREAMS[stream])
         while history is not None and (end := end - 1) >= history.start:
             if not (body := await self._read(stream, end)):
                 continue
             lowest_id, made_ms = MIXED_PAGE_HEAD.unpack_from(body)
-            if made_ms < self._wanted.since_ms:
+            if made_ms < self._filter.since_ms:
                 return
             if lowest_id < before:
-                above = before if stream in MIXED_STREAMS else PAGE_HEAD.unpack_from(body)[2] + 1
+                above = before if stream in LEGACY_SHARED_STREAMS else PAGE_HEAD.unpack_from(body)[2] + 1
                 heapq.heappush(self._next_pages, _Page(-min(above, before), stream, end, lowest_id))
                 return
 
@@ -215,7 +217,7 @@ class _StreamSearch:
                 try:
                     data = core.host.repair.entry(AUDIT_SHARD, index).data
                 except ReadPending:
-                    await await_readable(core)
+                    await await_disk_read(core)
                     continue
                 found = commands.find(data, command_offset, first + offset - extent.start, 1)
                 if found.data:

@@ -9,8 +9,8 @@ from node.core import NodeCore
 from node.management.interfaces import Command, UnansweredError
 from node.session.pending_requests import Args, NoReply, Script, T, Task
 
-NO_QUORUM: Final = "no quorum responded; the change may still be applied"
-CUT_OFF: Final = "this node was cut off from the others; check whether the change was applied"
+NO_QUORUM_TEXT: Final = "no quorum responded; the change may still be applied"
+CUT_OFF_TEXT: Final = "this node was cut off from the others; check whether the change was applied"
 
 
 def run_script(
@@ -30,7 +30,7 @@ def run_script(
             value = yield from script(task, *args)
         except NoReply as error:
             if not result.cancelled():
-                result.set_exception(UnansweredError(NO_QUORUM if error.is_expired else CUT_OFF))
+                result.set_exception(UnansweredError(NO_QUORUM_TEXT if error.is_expired else CUT_OFF_TEXT))
         except Exception as error:  # the coroutine's owner answers for it
             if result.cancelled():
                 raise
@@ -51,14 +51,14 @@ class Replies:
         self._core, self._group, self._user = core, group, user
         self._replies: list[object] = []
         self._unsent: list[tuple[bytes, ...]] = []
-        self._open_count = 0
+        self._pending_count = 0
         self._failure = ""
-        self._ended = asyncio.Event()
+        self._all_replied = asyncio.Event()
 
     def add(self, prefix: tuple[bytes, ...], command: Command) -> None:
         task = self._core.frontend.context.requests.run(self._collect, len(self._replies), user=self._user)
         self._replies.append(None)
-        self._open_count += 1
+        self._pending_count += 1
         self._unsent.append(prefix + command(task.request(self._group, has_deadline=True)))
 
     def submit(self) -> None:
@@ -71,21 +71,21 @@ class Replies:
         try:
             self._replies[number] = yield
         except NoReply as error:
-            self._failure = NO_QUORUM if error.is_expired else CUT_OFF
-        self._open_count -= 1
-        if not self._open_count:
-            self._ended.set()
+            self._failure = NO_QUORUM_TEXT if error.is_expired else CUT_OFF_TEXT
+        self._pending_count -= 1
+        if not self._pending_count:
+            self._all_replied.set()
 
     async def all(self) -> list[object]:
         """In the order of the commands. Raises UnansweredError."""
-        if self._open_count and not self._failure:
-            self._ended.clear()
-            await self._ended.wait()
+        if self._pending_count and not self._failure:
+            self._all_replied.clear()
+            await self._all_replied.wait()
         if self._failure:
             raise UnansweredError(self._failure)
         return self._replies
 
 
-async def await_readable(core: NodeCore) -> None:
+async def await_disk_read(core: NodeCore) -> None:
     """Wait until a read that has raised `ReadPending` may succeed."""
     await run_script(core, Task.wait, core.frontend.context.requests.readable)

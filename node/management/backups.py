@@ -10,13 +10,23 @@ from time import perf_counter
 
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup, BackupManager
-from cluster.backup.merge import Base
+from cluster.backup.merge import BaseBackup
 from cluster.backup.rounds import RoundRequest
-from cluster.backup.stream import Aborted, AnyRecord, BackupFailed, Continued, Cost, End, Header, Lost, encode
+from cluster.backup.stream import (
+    Aborted,
+    AnyRecord,
+    BackupFailed,
+    End,
+    Header,
+    Lost,
+    RoundWorkTime,
+    StreamResumed,
+    encode,
+)
 from cluster.cluster_time import TICK_MS
 from cluster.rate_limited_log import RateLimitedLog
 from node.broker.metadata.ancestors import Ancestor
-from node.management.held_answers import HeldAnswers, Reader
+from node.management.held_answers import HeldAnswers, ReaderId
 from node.system.cooperative import yield_if_due
 
 logger = logging.getLogger(__name__)
@@ -36,12 +46,12 @@ class Backups:
         self._wake = wake
         self._cluster_name = cluster_name
         self.cluster_id = cluster_id
-        self._answers = HeldAnswers()
-        self._round_failures = RateLimitedLog(logger, "the rounds of standbys", ROUND_LOG_PERIOD_S)
-        self._full_rounds = RateLimitedLog(logger, "full copies", ROUND_LOG_PERIOD_S, level=logging.INFO)
+        self._held_answers = HeldAnswers()
+        self._round_failure_log = RateLimitedLog(logger, "the rounds of standbys", ROUND_LOG_PERIOD_S)
+        self._full_copy_log = RateLimitedLog(logger, "full copies", ROUND_LOG_PERIOD_S, level=logging.INFO)
 
     async def stream(
-        self, user: str, base: Base | None, ancestors: Sequence[Ancestor], on_cut: Callable[[str], None]
+        self, user: str, base: BaseBackup | None, ancestors: Sequence[Ancestor], on_cut: Callable[[str], None]
     ) -> AsyncGenerator[bytes, None]:
         """The frames of a backup. Close the generator to release it. `on_cut` gets the words for the audit trail.
 
@@ -54,7 +64,9 @@ class Backups:
         )
         transfer = _Transfer(self._manager, backup, progress, self._wake, ancestors)
         try:
-            while (frame := await transfer.next_frame(partial(_report, on_cut=on_cut))) is not None:
+            while (
+                frame := await transfer.next_frame(partial(_report_cut_or_loss, on_cut=on_cut))
+            ) is not None:
                 yield frame
         finally:
             transfer.end()
@@ -65,12 +77,12 @@ class Backups:
         yield encode(Aborted(transfer.failure) if transfer.failure else End())
 
     async def round(
-        self, reader: Reader, request: RoundRequest, ancestors: Sequence[Ancestor]
+        self, reader: ReaderId, request: RoundRequest, ancestors: Sequence[Ancestor]
     ) -> AsyncGenerator[bytes, None]:
         """Like `stream`, for a standby. After a break, the round is held for a while."""
-        answers = self._answers
+        answers = self._held_answers
         if answers.can_continue(reader, attempt=request.broken_attempt, offset=request.offset):
-            pieces = answers.read(reader, request.offset, encode(Continued()))
+            pieces = answers.read(reader, request.offset, encode(StreamResumed()))
         else:
             answers.make_room(reader)
             answers.add(reader, request.attempt, self._begin_round(reader.user, request, ancestors))
@@ -84,11 +96,11 @@ class Backups:
 
         def report_failure(failure: str) -> None:
             text = f"a round of the standby of user {user!r} has failed: {failure}"
-            self._round_failures.warn(text, text)
+            self._round_failure_log.warn(text, text)
 
         def report(record: AnyRecord) -> None:
             if isinstance(record, Header) and not record.is_incremental:
-                self._full_rounds.warn(f"the standby of user {user!r} takes a full copy", user)
+                self._full_copy_log.warn(f"the standby of user {user!r} takes a full copy", user)
 
         progress = asyncio.Event()
         backup = self._manager.begin_round(
@@ -170,7 +182,7 @@ class _RoundFrames:
         if (frame := await transfer.next_frame(self.report)) is not None:
             return frame
         self.end()
-        cost = Cost(round(transfer.work_s * 1000))
+        cost = RoundWorkTime(round(transfer.work_s * 1000))
         return encode(Aborted(transfer.failure)) if transfer.failure else encode(cost) + encode(End())
 
     def note_read(self) -> None:
@@ -184,7 +196,7 @@ class _RoundFrames:
                 self.report_failure(self.transfer.backup.failure)
 
 
-def _report(record: AnyRecord, on_cut: Callable[[str], None]) -> None:
+def _report_cut_or_loss(record: AnyRecord, on_cut: Callable[[str], None]) -> None:
     if isinstance(record, Header):
         kind = "an incremental" if record.is_incremental else "a full"
         on_cut(f"takes {kind} backup; its cut paused publishers for {record.pause_ms} ms")

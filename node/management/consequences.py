@@ -17,23 +17,23 @@ from node.broker.metadata.policies.definition import FEDERATION_KEYS
 from node.broker.metadata.policies.lookup import PolicyLookup, VhostPolicies
 from node.broker.metadata.policies.policy import Policy, first_matching
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
-from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, interval_ns
-from node.broker.queues.dedup_summary import IDS_MAX, TIMED_IDS_MAX
+from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, rate_interval_ns
+from node.broker.queues.dedup_summary import IDS_MAX, IDS_WITH_WINDOW_MAX
 from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.compiler import compile_pattern
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from node.links.federation.upstreams import UPSTREAM, selections
+from node.links.federation.upstreams import UPSTREAM, selected_members
 from node.management.queries import read_row
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import QueueStats
 from node.system.cooperative import clear_cooperatively, yield_if_due
 
-DORMANT: Final = (
+DORMANT_ARGUMENT_TEXT: Final = (
     "dormant, as it was declared before release 1.1: switch it on with `warren queues change` or a policy"
 )
-_NEW_UID: Final = 1 << 64
+_NEW_POLICY_UID: Final = 1 << 64
 """Above that of every stored policy: among equals, a new one ranks last."""
 
 
@@ -62,7 +62,7 @@ class Consequence(NamedTuple):
 
 
 @dataclass(slots=True)
-class Proposal:
+class ProposedChanges:
     """Changes that are valid, and not made yet.
 
     Args:
@@ -83,9 +83,13 @@ class Proposal:
         apply_to: str,
         priority: int,
         is_operator: bool,
-    ) -> "Proposal":
+    ) -> "ProposedChanges":
         policies = self.policies.setdefault(vhost, {})
-        uid, automaton, table = _NEW_UID + len(policies), compile_pattern(pattern), encode_table(definition)
+        uid, automaton, table = (
+            _NEW_POLICY_UID + len(policies),
+            compile_pattern(pattern),
+            encode_table(definition),
+        )
         policies[is_operator, name] = Policy(
             uid, is_operator, vhost, name, pattern, automaton, apply_to, priority, table
         )
@@ -96,23 +100,23 @@ _Finding = tuple[Effect, str]
 
 
 async def find_consequences(
-    core: NodeCore, stats: ClusterStats | None, proposal: Proposal
+    core: NodeCore, stats: ClusterStats | None, proposal: ProposedChanges
 ) -> list[Consequence]:
     """It never fails for a shard that is out of reach. Its queues, and all without `stats`, may have any messages."""
     found: list[Consequence] = []
     changed: list[tuple[QueueRecord, QueueRecord]] = []
-    async for before, after in _records(core.metadata, proposal):
+    async for before, after in _before_after_pairs(core.metadata, proposal):
         if before.policy is not after.policy:
-            found += _to_consequences(before, after, _of_federation(core.metadata, before, after))
+            found += _to_consequences(before, after, _federation_findings(core.metadata, before, after))
         if isinstance(before, QueueRecord) and isinstance(after, QueueRecord):
             if before.effective_arguments != after.effective_arguments:
                 changed.append((before, after))
         elif isinstance(before, ExchangeRecord) and isinstance(after, ExchangeRecord):
-            found += _to_consequences(before, after, _of_exchange(before, after))
+            found += _to_consequences(before, after, _exchange_findings(before, after))
     reader = None if stats is None else await read_queues(stats, [before for before, _ in changed])
     for before, after in changed:
         held = reader.queue_stats(before) if reader is not None and reader.is_known(before) else None
-        found += _to_consequences(before, after, _of_queue(core, before, after, held))
+        found += _to_consequences(before, after, _queue_findings(core, before, after, held))
         await yield_if_due()
     await clear_cooperatively(changed)
     return found
@@ -121,7 +125,9 @@ async def find_consequences(
 _Record = QueueRecord | ExchangeRecord
 
 
-async def _records(metadata: MetadataMachine, proposal: Proposal) -> AsyncIterator[tuple[_Record, _Record]]:
+async def _before_after_pairs(
+    metadata: MetadataMachine, proposal: ProposedChanges
+) -> AsyncIterator[tuple[_Record, _Record]]:
     """Each queue and exchange that a changed policy matches or has matched, as it is and as it would be."""
     for queue, online in proposal.online.items():
         yield queue, replace(queue, online=encode_table(online))
@@ -166,13 +172,13 @@ def _to_consequences(before: _Record, after: _Record, findings: Iterable[_Findin
         yield Consequence(kind, before.vhost, before.name, effect, text + cause)
 
 
-def _of_exchange(before: ExchangeRecord, after: ExchangeRecord) -> Iterator[_Finding]:
+def _exchange_findings(before: ExchangeRecord, after: ExchangeRecord) -> Iterator[_Finding]:
     if before.alternate is not None and after.alternate is None:
         text = f"alternate-exchange ends: unroutable messages no longer go to {before.alternate!r}"
         yield Effect.DROPS_MESSAGES, text
 
 
-def _of_federation(metadata: MetadataMachine, before: _Record, after: _Record) -> Iterator[_Finding]:
+def _federation_findings(metadata: MetadataMachine, before: _Record, after: _Record) -> Iterator[_Finding]:
     old, new = [{} if each.policy is None else each.policy.definition for each in (before, after)]
     if all(old.get(key) in (None, new.get(key)) for key in FEDERATION_KEYS):
         return
@@ -181,19 +187,19 @@ def _of_federation(metadata: MetadataMachine, before: _Record, after: _Record) -
     lost = [
         name
         for name in upstreams
-        if selections(metadata, vhost, old, name) and not selections(metadata, vhost, new, name)
+        if selected_members(metadata, vhost, old, name) and not selected_members(metadata, vhost, new, name)
     ]
     if lost or all(key not in new for key in FEDERATION_KEYS):
-        yield Effect.ENDS_FEDERATION, federation_ends(lost, has_buffer=isinstance(before, ExchangeRecord))
+        yield Effect.ENDS_FEDERATION, federation_end_text(lost, has_buffer=isinstance(before, ExchangeRecord))
 
 
-def federation_ends(upstreams: Iterable[str], *, has_buffer: bool) -> str:
+def federation_end_text(upstreams: Iterable[str], *, has_buffer: bool) -> str:
     names = ", ".join(map(repr, upstreams))
     text = f"federation from {names} ends" if names else "federation ends"
     return f"{text}, and messages that wait upstream for an exchange are deleted" if has_buffer else text
 
 
-def _of_queue(
+def _queue_findings(
     core: NodeCore, before: QueueRecord, after: QueueRecord, held: QueueStats | None
 ) -> Iterator[_Finding]:
     """`held`: None if that is not known."""
@@ -202,24 +208,24 @@ def _of_queue(
     has_target = exchange is not None and core.metadata.topology.exchange(after.vhost, exchange) is not None
     fate = "dead-lettered" if has_target else "dropped"
     for text in chain(
-        _of_length(old, new, held, fate),
-        _of_age(old, new, held, fate),
-        _of_dead_letters(old, new, held, has_target=has_target),
+        _length_warnings(old, new, held, fate),
+        _age_warnings(old, new, held, fate),
+        _dead_letter_warnings(old, new, held, has_target=has_target),
     ):
         yield Effect.DROPS_MESSAGES, text
     if not before.exclusive:
         outlasts = core.has_version(before.group, Behaviour.RELEASE_1_0)
-        yield from _of_retention(old, new, held, outlasts=outlasts)
+        yield from _retention_findings(old, new, held, outlasts=outlasts)
     if old.order_by and old.order_by != new.order_by:
         yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"
     elif (old.priority_max or old.has_quorum_priorities) and new.key_by:
         yield Effect.ENDS_ORDER, f"{'order-by' if new.order_by else 'fair-by'} switches its priorities off"
-    yield from _of_conflicts(before, after)
-    yield from _of_delivery_limits(old, new, fate)
-    yield from _of_deduplication(old, new)
+    yield from _conflict_findings(before, after)
+    yield from _throttle_findings(old, new, fate)
+    yield from _dedup_findings(old, new)
 
 
-def _of_conflicts(before: QueueRecord, after: QueueRecord) -> Iterator[_Finding]:
+def _conflict_findings(before: QueueRecord, after: QueueRecord) -> Iterator[_Finding]:
     old, new = [list(find_conflicts(decode_table(each.effective_arguments))) for each in (before, after)]
     for conflict in new:
         if conflict not in old and conflict.loser != "x-max-priority":  # that is `ENDS_ORDER`
@@ -229,8 +235,8 @@ def _of_conflicts(before: QueueRecord, after: QueueRecord) -> Iterator[_Finding]
             )
 
 
-def _of_delivery_limits(old: Settings, new: Settings, fate: str) -> Iterator[_Finding]:
-    loses_backlog = new.ttl_ms >= 0 or (has_limit(new) and not new.rejects_publish)
+def _throttle_findings(old: Settings, new: Settings, fate: str) -> Iterator[_Finding]:
+    loses_backlog = new.ttl_ms >= 0 or (has_length_limit(new) and not new.rejects_publish)
     for key, was, now in (
         ("delivery-rate", old.delivery_rate, new.delivery_rate),
         ("key-delivery-rate", old.key_delivery_rate, new.key_delivery_rate),
@@ -251,10 +257,10 @@ def _of_delivery_limits(old: Settings, new: Settings, fate: str) -> Iterator[_Fi
 
 def _is_stricter(old: Any, new: Any) -> bool:
     """Of two rates, or two counts."""
-    return interval_ns(new) > interval_ns(old) if isinstance(new, str) else bool(new < old)
+    return rate_interval_ns(new) > rate_interval_ns(old) if isinstance(new, str) else bool(new < old)
 
 
-def _of_deduplication(old: Settings, new: Settings) -> Iterator[_Finding]:
+def _dedup_findings(old: Settings, new: Settings) -> Iterator[_Finding]:
     if new.is_unique and not old.is_unique:
         text = (
             "message-deduplication: a new message is dropped while its x-deduplication-header is in the queue"
@@ -266,46 +272,58 @@ def _of_deduplication(old: Settings, new: Settings) -> Iterator[_Finding]:
     if 0 < age_ms(new.dedup_window) < age_ms(old.dedup_window):
         yield Effect.ADMITS_DUPLICATES, f"dedup-window {new.dedup_window}: {forgotten}"
     was, now = [
-        each.dedup_ids_max or (TIMED_IDS_MAX if each.dedup_window else IDS_MAX) for each in (old, new)
+        each.dedup_ids_max or (IDS_WITH_WINDOW_MAX if each.dedup_window else IDS_MAX) for each in (old, new)
     ]
     if now < was:
         yield Effect.ADMITS_DUPLICATES, f"dedup-max falls to {now:,}: {forgotten}"
 
 
-def _of_length(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+def _length_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
     if new.rejects_publish:
         return
-    if old.rejects_publish and has_limit(new):
+    if old.rejects_publish and has_length_limit(new):
         yield f"overflow {old.overflow} ends: when it is full, its oldest messages are {fate}"
-    if _is_lower(-1 if old.rejects_publish else old.length_max, new.length_max):
+    if _is_limit_lowered(-1 if old.rejects_publish else old.length_max, new.length_max):
         if held is None:
             yield f"max-length {new.length_max:,}: any messages beyond that are {fate} at once"
         elif (excess := held.ready - new.length_max) > 0:
             yield f"max-length {new.length_max:,}: {excess:,} of its {held.ready:,} messages are {fate} at once"
-    is_lower = _is_lower(-1 if old.rejects_publish else old.bytes_max, new.bytes_max)
+    is_lower = _is_limit_lowered(-1 if old.rejects_publish else old.bytes_max, new.bytes_max)
     if is_lower and new.bytes_max < NEVER_REACHED_BYTES and (held is None or held.ready):
         limit = f"max-length-bytes {new.bytes_max:,}"
         if held is None or held.size_bytes is None:
-            yield f"{limit}: its size is not known, and any messages beyond that are {fate}{_has(held)}"
+            yield (
+                f"{limit}: its size is not known, and any messages beyond that are "
+                f"{fate}{_message_count_suffix(held)}"
+            )
         elif held.size_bytes > new.bytes_max:
             yield f"{limit}: it has {held.size_bytes:,} bytes, so its oldest messages are {fate} at once"
 
 
-def _of_age(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
+def _age_warnings(old: Settings, new: Settings, held: QueueStats | None, fate: str) -> Iterator[str]:
     has_messages = held is None or held.ready + held.unacked + held.delayed > 0
-    if has_messages and _is_lower(old.ttl_ms, new.ttl_ms):
-        yield f"message-ttl {new.ttl_ms:,}: messages that have waited for so many ms are {fate}{_has(held)}"
-    if has_messages and _is_lower(old.delivery_limit, new.delivery_limit):
-        yield f"delivery-limit {new.delivery_limit:,}: messages that have failed more often are {fate}{_has(held)}"
-    is_shorter = _is_lower(old.retention_ms or -1, new.retention_ms or -1)
+    if has_messages and _is_limit_lowered(old.ttl_ms, new.ttl_ms):
+        yield (
+            f"message-ttl {new.ttl_ms:,}: messages that have waited for so many ms are "
+            f"{fate}{_message_count_suffix(held)}"
+        )
+    if has_messages and _is_limit_lowered(old.delivery_limit, new.delivery_limit):
+        yield (
+            f"delivery-limit {new.delivery_limit:,}: messages that have failed more often are "
+            f"{fate}{_message_count_suffix(held)}"
+        )
+    is_shorter = _is_limit_lowered(old.retention_ms or -1, new.retention_ms or -1)
     if has_messages and new.is_stream and is_shorter:
-        yield f"max-age {new.max_age}: older messages are dropped{_has(held)}"
+        yield f"max-age {new.max_age}: older messages are dropped{_message_count_suffix(held)}"
     has_any = held is None or has_messages or held.dead_letters or _history_count(held)
-    if has_any and _is_lower(old.expires_ms or -1, new.expires_ms or -1):
-        yield f"expires {new.expires_ms:,}: unused for so many ms, it is deleted with its messages{_has(held)}"
+    if has_any and _is_limit_lowered(old.expires_ms or -1, new.expires_ms or -1):
+        yield (
+            f"expires {new.expires_ms:,}: unused for so many ms, it is deleted with its "
+            f"messages{_message_count_suffix(held)}"
+        )
 
 
-def _of_dead_letters(
+def _dead_letter_warnings(
     old: Settings, new: Settings, held: QueueStats | None, *, has_target: bool
 ) -> Iterator[str]:
     if not old.dead_letters:
@@ -313,15 +331,15 @@ def _of_dead_letters(
     waiting = f", also the {held.dead_letters:,} that wait" if held is not None and held.dead_letters else ""
     if not new.dead_letters:
         yield f"dead-letter-exchange ends: expired and rejected messages are dropped{waiting}"
-    elif new.keeps_dead_letters:
+    elif new.holds_unrouted_dead_letters:
         return
     elif old.dead_letter_exchange != new.dead_letter_exchange and not has_target:
         yield f"dead letters are dropped while there is no exchange {new.dead_letter_exchange!r}{waiting}"
-    elif old.keeps_dead_letters:
+    elif old.holds_unrouted_dead_letters:
         yield f"dead-letter-strategy at-least-once ends: dead letters that no queue takes are dropped{waiting}"
 
 
-def _of_retention(
+def _retention_findings(
     old: Settings, new: Settings, held: QueueStats | None, *, outlasts: bool
 ) -> Iterator[_Finding]:
     """`outlasts`: the history stays when its setting ends."""
@@ -332,19 +350,19 @@ def _of_retention(
         fate = "stay until their age ends" if outlasts else "are dropped"
         text = "retain-acked ends: acknowledged messages are no longer retained"
         yield Effect.ENDS_RETENTION, text if count == 0 else f"{text}, and {retained} {fate}"
-    elif has_history and new.retain_acked and _is_lower(old.retention_ms or -1, new.retention_ms):
+    elif has_history and new.retain_acked and _is_limit_lowered(old.retention_ms or -1, new.retention_ms):
         yield Effect.DROPS_MESSAGES, f"retain-acked {new.retain_acked}: older ones of {retained} are dropped"
-    if has_history and _is_lower(old.history_bytes_max, new.history_bytes_max):
+    if has_history and _is_limit_lowered(old.history_bytes_max, new.history_bytes_max):
         limit = f"retain-acked-bytes {new.history_bytes_max:,}"
         yield Effect.DROPS_MESSAGES, f"{limit}: the oldest of {retained} are dropped if they exceed that"
 
 
-def _is_lower(old: int, new: int) -> bool:
+def _is_limit_lowered(old: int, new: int) -> bool:
     """Of two limits. A negative one is none."""
     return new >= 0 and (old < 0 or new < old)
 
 
-def has_limit(settings: Settings) -> bool:
+def has_length_limit(settings: Settings) -> bool:
     return settings.length_max >= 0 or 0 <= settings.bytes_max < NEVER_REACHED_BYTES
 
 
@@ -352,7 +370,7 @@ def _history_count(held: QueueStats) -> int:
     return read_row(HistorySummary, held.retained).messages
 
 
-def _has(held: QueueStats | None) -> str:
+def _message_count_suffix(held: QueueStats | None) -> str:
     return "" if held is None else f"; it has {held.ready + held.unacked + held.delayed:,}"
 
 

@@ -3,15 +3,17 @@
 from node.broker.queue_arguments import DEDUP_IDS_MAX
 from node.core import NodeCore
 
-EVICTION_MS = 600_000
+ALARM_DURATION_MS = 600_000
 """The alarm stays on for this time."""
 
 
-def early_evictions(core: NodeCore) -> str | None:
+def early_eviction_text(core: NodeCore) -> str | None:
     """The text, for one queue of this node's replicas."""
     for group, machine in core.queues.items():
-        for uid, ids in machine.evicting_ids():
-            is_recent = core.host.directory.log_time(group) < (ids.evicted_early_at_ms or 0) + EVICTION_MS
+        for uid, ids in machine.early_dedup_evictions():
+            is_recent = (
+                core.host.directory.log_time(group) < (ids.evicted_early_at_ms or 0) + ALARM_DURATION_MS
+            )
             if is_recent and core.metadata.topology.queue_by_uid(uid) is not None:
                 return (
                     "a queue has forgotten deduplication ids after "

@@ -6,17 +6,17 @@ from collections.abc import Callable
 from typing import Final, NamedTuple
 
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.levels import read_levels
+from node.broker.queues.levels import read_queue_counts
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 
-NAMED_MAX: Final = 3
+LISTED_QUEUES_MAX: Final = 3
 """Queues of each kind."""
 REFRESH_MS: Final = 2_000
 """The search passes all queues of the node, and each request for the alarms asks for its result."""
 
 
-class _Kind(NamedTuple):
+class _UsageKind(NamedTuple):
     """Messages that neither consuming frees, nor purging a queue."""
 
     title: str
@@ -40,9 +40,9 @@ def _delayed_count(machine: QueueMachine, uid: int) -> int:
 
 
 _KINDS: Final = (
-    _Kind("drop the acknowledged messages that queues retain", "replay --drop", _retained_acked_count),
-    _Kind("empty streams", "streams truncate --before-offset next", _stream_mib, "MiB"),
-    _Kind("remove delayed messages", "remove --state delayed --all", _delayed_count),
+    _UsageKind("drop the acknowledged messages that queues retain", "replay --drop", _retained_acked_count),
+    _UsageKind("empty streams", "streams truncate --before-offset next", _stream_mib, "MiB"),
+    _UsageKind("remove delayed messages", "remove --state delayed --all", _delayed_count),
 )
 
 
@@ -50,31 +50,31 @@ class DiskAdvice:
     def __init__(self, core: NodeCore) -> None:
         self._core = core
         self._text = ""
-        self._due_ms = 0
+        self._refresh_due_ms = 0
 
     def text(self) -> str:
         """It continues the text of the disk alarm. Empty: this node stores no such messages."""
-        if (now_ms := self._core.host.clock.now_ms) >= self._due_ms:
+        if (now_ms := self._core.host.clock.now_ms) >= self._refresh_due_ms:
             machines = self._core.shards.values()
             queues = [
                 (each, uid)
                 for each in machines
-                for _, uids in read_levels(each)
+                for _, uids in read_queue_counts(each)
                 for uid in uids
                 if each.has_queue(uid)
             ]
             self._text = "".join([self._advise(kind, queues) for kind in _KINDS])
-            self._due_ms = now_ms + REFRESH_MS
+            self._refresh_due_ms = now_ms + REFRESH_MS
         return self._text
 
-    def _advise(self, kind: _Kind, queues: list[tuple[QueueMachine, int]]) -> str:
+    def _advise(self, kind: _UsageKind, queues: list[tuple[QueueMachine, int]]) -> str:
         found = [(amount, uid) for machine, uid in queues if (amount := kind.measure(machine, uid))]
         named = [
             f"`warren {kind.command} {_arguments(record)}` ({amount:,} {kind.unit})"
-            for amount, uid in heapq.nlargest(NAMED_MAX, found)
+            for amount, uid in heapq.nlargest(LISTED_QUEUES_MAX, found)
             if (record := self._core.metadata.topology.queue_by_uid(uid)) is not None
         ]
-        others = f", and {len(found) - NAMED_MAX} more" if len(found) > NAMED_MAX else ""
+        others = f", and {len(found) - LISTED_QUEUES_MAX} more" if len(found) > LISTED_QUEUES_MAX else ""
         return f"; or {kind.title}: {', '.join(named)}{others}" if named else ""
 
 

@@ -11,7 +11,7 @@ from node.management.queries import Queries, read_row
 from node.storage.disk_space import DiskSpace
 from node.storage.writer import Writer
 
-_STATES = ("running", "failed", "idle", "done")
+_SHRINK_STATES = ("running", "failed", "idle", "done")
 """A node has the first of these that any of its processes has."""
 
 
@@ -48,7 +48,9 @@ async def ask_disks(
     asked = {member: name for member, name in names.items() if not nodes or node_name_of(name) in nodes}
     answers = await asyncio.gather(*[queries.ask(member, query) for member in asked])
     spaces = [(name, _read(name, rows)) for name, rows in zip(asked.values(), answers, strict=True)]
-    return [{"name": node, **_fold(processes)} for node, processes in sorted(by_node(spaces).items())]
+    return [
+        {"name": node, **_sum_processes(processes)} for node, processes in sorted(by_node(spaces).items())
+    ]
 
 
 def _read(name: str, rows: list[Any] | None) -> StoreSpace:
@@ -61,11 +63,11 @@ def _read(name: str, rows: list[Any] | None) -> StoreSpace:
     )
 
 
-def _fold(processes: list[StoreSpace]) -> dict[str, Any]:
+def _sum_processes(processes: list[StoreSpace]) -> dict[str, Any]:
     known = [each._asdict() for each in processes if each.used_bytes is not None]
     sizes = [field for field in StoreSpace._fields if field.endswith("_bytes")]
     return {
         **{field: sum([each[field] for each in known]) if known else None for field in sizes},
-        "shrink": min([each.shrink for each in processes], key=_STATES.index),
+        "shrink": min([each.shrink for each in processes], key=_SHRINK_STATES.index),
         "error": next((each.error for each in processes if each.error), None),
     }

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 from cluster.membership.availability import Readiness
 from cluster.membership.manager import MembershipManager
-from cluster.membership.outage import Outage, covering_names
+from cluster.membership.outage import Outage, collapse_process_names
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
@@ -14,7 +14,7 @@ from node.management.interfaces import AlarmStatus
 from node.management.onsets import ConditionStartTimes
 from node.management.stall_alarms import StallAlarms
 
-LINKING_MS_MAX = 30_000
+LINK_GRACE_MS = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
 
 
@@ -40,7 +40,7 @@ class ClusterHealth:
         names: Mapping[int, str],
         refusals: Callable[[], Mapping[int, str]],
     ) -> None:
-        self._refusals = refusals
+        self._link_refusals = refusals
         self._health = health
         self._membership = membership
         self._handles = handles
@@ -57,11 +57,11 @@ class ClusterHealth:
         return member is not None and member.state is not State.JOINING
 
     def outage(self) -> Outage:
-        return Outage(self._membership, self._health.detector, self._handles, self._refusals())
+        return Outage(self._membership, self._health.detector, self._handles, self._link_refusals())
 
     def down(self) -> tuple[str, ...]:
         """For `AlarmStatus.down`."""
-        return tuple(covering_names([self._names[node] for node in sorted(self.outage().down)]))
+        return tuple(collapse_process_names([self._names[node] for node in sorted(self.outage().down)]))
 
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
@@ -111,7 +111,7 @@ class ClusterHealth:
         return {
             pair: since_ms
             for pair, since_ms in self._health.detector.broken.items()
-            if active.issuperset(pair) or self._health.clock.now_ms - since_ms > LINKING_MS_MAX
+            if active.issuperset(pair) or self._health.clock.now_ms - since_ms > LINK_GRACE_MS
             if not any(map(self.stalls.was_recently_stalled, pair))
         }
 
@@ -123,9 +123,9 @@ class ClusterHealth:
             links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])
             text = f"nodes are alive but do not reach each other: {links}; check the network and DNS"
             yield AlarmStatus("partition", text, min(broken.values()))
-        if short := self._peers_low_on(Health.LOW_ON_DISK, "disk space"):
+        if short := self._peer_shortage_text(Health.LOW_ON_DISK, "disk space"):
             yield self.onsets.alarm("peer_disk", short)
-        if short := self._peers_low_on(Health.LOW_ON_MEMORY, "memory"):
+        if short := self._peer_shortage_text(Health.LOW_ON_MEMORY, "memory"):
             yield self.onsets.alarm("peer_memory", short)
 
     def _readiness_alarms(self) -> Iterator[AlarmStatus]:
@@ -133,12 +133,12 @@ class ClusterHealth:
         text = f"this node {self.unready_reason()}; it disconnects its clients"
         if availability.readiness is Readiness.NO_MAJORITY:
             yield AlarmStatus(
-                "no_majority", f"{text}; {self._way_back()}", availability.since_ms, self.down()
+                "no_majority", f"{text}; {self._recovery_advice()}", availability.since_ms, self.down()
             )
         elif availability.readiness is Readiness.NO_LEADER:
-            yield AlarmStatus("cut_off", f"{text}; {self._way_back()}", availability.since_ms)
+            yield AlarmStatus("cut_off", f"{text}; {self._recovery_advice()}", availability.since_ms)
 
-    def _way_back(self) -> str:
+    def _recovery_advice(self) -> str:
         """What lets this node serve again. Peers that others still reach need no start."""
         outage = self.outage()
         if running := [node for node in self._unreachable() if node not in outage.down]:
@@ -149,7 +149,7 @@ class ClusterHealth:
             return "make room on its disk"
         return "wait until it has caught up"
 
-    def _peers_low_on(self, resource: Health, name: str) -> str | None:
+    def _peer_shortage_text(self, resource: Health, name: str) -> str | None:
         """The text of the alarm, if it is active."""
         shortages = self._health.detector.shortages()
         nodes = [node for node, shortage in shortages.items() if shortage & resource]
@@ -183,4 +183,4 @@ class ClusterHealth:
         return self._membership.roster.members[node].state is State.JOINING
 
     def _join_names(self, nodes: Iterable[int]) -> str:
-        return ", ".join(covering_names([self._names[node] for node in nodes]))
+        return ", ".join(collapse_process_names([self._names[node] for node in nodes]))

@@ -13,20 +13,20 @@ from typing import NamedTuple, Protocol
 from cluster.backup.manager import ROUND_STALLED_MS_MAX
 from cluster.backup.remote import ROUNDS_MAX
 
-SENT_BYTES_MAX = 16 << 20
+RESEND_BYTES_MAX = 16 << 20
 """Kept for all answers together, in whole frames. A break loses what the buffers on the way hold."""
 PIECE_BYTES_MAX = 128 << 10
 """A slow reader of a large frame must not look like one that has stalled."""
 
 
-class Reader(NamedTuple):
+class ReaderId(NamedTuple):
     """`id` is random for each process of a standby."""
 
     user: str
     id: str
 
 
-class Frames(Protocol):
+class FrameSource(Protocol):
     async def next_frame(self) -> bytes | None:
         """None after the last one. It loses nothing if it is cancelled."""
 
@@ -42,7 +42,7 @@ class _Answer:
     """`sent`: the frames from the offset `start` up to `end`. A broken connection may linger beside the new one."""
 
     attempt: int
-    frames: Frames
+    frames: FrameSource
     sent: deque[bytes] = field(default_factory=deque)
     start: int = 0
     end: int = 0
@@ -67,30 +67,32 @@ class _Answer:
 
 class HeldAnswers:
     def __init__(self) -> None:
-        self._answers: dict[Reader, _Answer] = {}
+        self._answers: dict[ReaderId, _Answer] = {}
 
-    def can_continue(self, reader: Reader, *, attempt: int, offset: int) -> bool:
+    def can_continue(self, reader: ReaderId, *, attempt: int, offset: int) -> bool:
         answer = self._answers.get(reader)
         return answer is not None and answer.attempt == attempt and answer.start <= offset <= answer.end
 
-    def make_room(self, reader: Reader) -> None:
+    def make_room(self, reader: ReaderId) -> None:
         """Before `add`. An answer that nobody reads must not keep a new round from its slot."""
         self.drop(reader)
         unread = [other for other, answer in self._answers.items() if not answer.connections]
         for other in unread[: max(0, len(self._answers) + 1 - ROUNDS_MAX)]:
             self.drop(other)
 
-    def add(self, reader: Reader, attempt: int, frames: Frames) -> None:
+    def add(self, reader: ReaderId, attempt: int, frames: FrameSource) -> None:
         self._answers[reader] = _Answer(attempt, frames)
 
-    def drop(self, reader: Reader) -> None:
+    def drop(self, reader: ReaderId) -> None:
         if (answer := self._answers.pop(reader, None)) is not None:
             if answer.expiry is not None:
                 answer.expiry.cancel()
             answer.sent.clear()
             answer.frames.end()
 
-    async def read(self, reader: Reader, offset: int = 0, prefix: bytes = b"") -> AsyncGenerator[bytes, None]:
+    async def read(
+        self, reader: ReaderId, offset: int = 0, prefix: bytes = b""
+    ) -> AsyncGenerator[bytes, None]:
         """Close the generator when its connection ends. Raises what the frames raise."""
         answer = self._answers[reader]
         answer.connections += 1
@@ -99,7 +101,7 @@ class HeldAnswers:
         try:
             if prefix:
                 yield prefix
-            while piece := await answer.piece_at(offset, SENT_BYTES_MAX // max(1, len(self._answers))):
+            while piece := await answer.piece_at(offset, RESEND_BYTES_MAX // max(1, len(self._answers))):
                 answer.frames.note_read()
                 offset += len(piece)
                 yield piece

@@ -222,7 +222,7 @@ class HistogramMetric(NamedTuple):
     scale: float = 1.0
 
 
-def by_label(label: str, values: Mapping[Any, float]) -> Samples:
+def samples_by_label(label: str, values: Mapping[Any, float]) -> Samples:
     """One sample for each key, which is the value of its label."""
     return [({label: str(key)}, value) for key, value in values.items()]
 
@@ -265,17 +265,18 @@ class Caller(NamedTuple):
 
     Args:
         grant: what its token or a server allows; None: the stored permissions apply.
-        stale_accounts: the `accounts_version` by which it was let in, if the node lacked its lease on the metadata.
+        stale_accounts_version: the `accounts_version` by which it was let in, if the node lacked its lease on the
+            metadata.
         address: of its HTTP request; empty if it has made none.
-        needs_service: a retired cluster refuses its request.
+        is_refused_if_retired: a retired cluster refuses its request.
     """
 
     name: str
     tags: tuple[str, ...]
     grant: Grant | RemoteGrant | None = None
-    stale_accounts: object = None
+    stale_accounts_version: object = None
     address: str = ""
-    needs_service: bool = False
+    is_refused_if_retired: bool = False
 
 
 Command = Callable[[int], Parts]

@@ -9,25 +9,25 @@ from typing import Any, Final
 from cluster.types import METADATA_GROUP, Query
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
-from node.broker.metadata.policies.parameter import Names
+from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import LinkAction, LinkCreator, LinkPermissions
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.links.catalog import LinkId
-from node.links.federation.permissions import check_selection
-from node.links.federation.upstreams import UPSTREAM_SET, selections
-from node.links.kinds import COMPANIONS, KINDS
-from node.links.link import STOP_MS
+from node.links.federation.permissions import check_upstream_access
+from node.links.federation.upstreams import UPSTREAM_SET, selected_members
+from node.links.kinds import COMPANION_PARSERS, KINDS
+from node.links.link import STOP_TIMEOUT_MS
 from node.links.manager import TICK_MS, LinkManager
 from node.links.permissions import check_creator
 from node.management.awaiting import run_script
 from node.management.interfaces import Caller, Command
-from node.management.queries import RETRY_TIMEOUT_S, Queries
+from node.management.queries import LATE_PEER_TIMEOUT_S, Queries
 from node.system.cooperative import map_cooperatively
 
-STOP_S_MAX: Final = (STOP_MS + 4 * TICK_MS) / 1000
+STOP_S_MAX: Final = (STOP_TIMEOUT_MS + 4 * TICK_MS) / 1000
 """By then an owner has aborted a link that does not stop."""
-HOLD_MS: Final = int(1000 * RETRY_TIMEOUT_S) // 2
+LONG_POLL_MS: Final = int(1000 * LATE_PEER_TIMEOUT_S) // 2
 """An owner holds its answer for so long. If it took longer, it could count as unreachable, and so as stopped."""
 
 
@@ -52,12 +52,12 @@ async def await_stopped(queries: Queries, index: int) -> None:
                 pass  # an owner that is behind has held its answer
 
 
-async def answer_behind(
+async def answer_links_behind(
     core: NodeCore, links: LinkManager | None, query: LinksBehind
 ) -> AsyncIterator[list[bool]]:
-    """An owner that is behind answers as soon as a link has stopped, or after `HOLD_MS`."""
+    """An owner that is behind answers as soon as a link has stopped, or after `LONG_POLL_MS`."""
     if links is not None and links.is_behind(query.index):
-        await run_script(core, links.await_progress, query.index, HOLD_MS)
+        await run_script(core, links.await_progress, query.index, LONG_POLL_MS)
         yield [True] if links.is_behind(query.index) else []
 
 
@@ -67,13 +67,13 @@ async def cluster_links(queries: Queries, manager: LinkManager | None) -> list[d
         return []
     reported = await queries.ask_all(ListLinks())
     rows = {LinkId(*[row[name] for name in LinkId._fields]): row for row in reported.rows}
-    return [*rows.values(), *await map_cooperatively(lambda row: row, manager.other_rows(rows))]
+    return [*rows.values(), *await map_cooperatively(lambda row: row, manager.unreported_rows(rows))]
 
 
-def check_value(names: Names, value: Any) -> None:
+def check_link_parameter(names: ParameterKey, value: Any) -> None:
     """Raises ValueError if the parameter is one of links, and they cannot use its value."""
     vhost, component, _ = names
-    if parse := KINDS[component].parse if component in KINDS else COMPANIONS.get(component):
+    if parse := KINDS[component].parse if component in KINDS else COMPANION_PARSERS.get(component):
         parse(vhost, value)
 
 
@@ -88,24 +88,24 @@ class LinkChanges:
             permissions = LinkPermissions.OF_USER
         self._creator = LinkCreator(INTERNAL_USER if caller is None else caller.name, permissions)
 
-    def check(self, names: Names, value: Any) -> None:
-        """Like `check_value`, and whether the caller may set up these links."""
-        check_value(names, value)
+    def check(self, names: ParameterKey, value: Any) -> None:
+        """Like `check_link_parameter`, and whether the caller may set up these links."""
+        check_link_parameter(names, value)
         vhost, component, _ = names
         if component in KINDS:
             uris = KINDS[component].parse(vhost, value).uris
             check_creator(self._core.metadata, self._creator, uris, is_administrator=self._is_administrator)
         elif component == UPSTREAM_SET and not self._is_administrator:
             members = {each["upstream"] for each in value}
-            check_selection(self._core.metadata, self._creator, vhost, members.__contains__)
+            check_upstream_access(self._core.metadata, self._creator, vhost, members.__contains__)
 
     def check_policy(self, vhost: str, definition: dict[str, Any]) -> None:
         """Raises ValueError if the caller may not use the upstreams that it selects."""
         if not self._is_administrator:
-            selected = partial(selections, self._core.metadata, vhost, definition)
-            check_selection(self._core.metadata, self._creator, vhost, selected)
+            selected = partial(selected_members, self._core.metadata, vhost, definition)
+            check_upstream_access(self._core.metadata, self._creator, vhost, selected)
 
-    def set(self, names: Names, value: Any, *, is_paused: bool = False) -> Command:
+    def set(self, names: ParameterKey, value: Any, *, is_paused: bool = False) -> Command:
         """For any parameter that was checked. During an upgrade, one of links is only stored, as by the old release."""
         if names[1] == UPSTREAM_SET:
             return self.with_author(names, self.store(names, value))
@@ -114,7 +114,7 @@ class LinkChanges:
         command = partial(changes.set_link, key=self._new_key(), creator=self._creator, is_paused=is_paused)
         return lambda request_id: command(request_id, *names, value)
 
-    def with_author(self, names: Names, command: Command) -> Command:
+    def with_author(self, names: ParameterKey, command: Command) -> Command:
         """For the command that sets a policy or a set. It then selects only what the caller may read, also later."""
         if not self._core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
             return command
@@ -125,14 +125,14 @@ class LinkChanges:
         )
         return lambda request_id: command(request_id) + changes.set_author(*names, author)
 
-    def store(self, names: Names, value: Any) -> Command:
+    def store(self, names: ParameterKey, value: Any) -> Command:
         """Set a parameter that starts nothing. If it `has_links`, they would be deleted."""
         return lambda request_id: changes.set_parameter(request_id, *names, value)
 
-    def has_links(self, names: Names) -> bool:
+    def has_links(self, names: ParameterKey) -> bool:
         return self._core.metadata.links.get(*names) is not None
 
-    def control(self, names: Names, action: LinkAction) -> Command:
+    def control(self, names: ParameterKey, action: LinkAction) -> Command:
         command = partial(changes.control_link, action=action, key=self._new_key(), creator=self._creator)
         return lambda request_id: command(request_id, *names)
 

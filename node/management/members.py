@@ -39,8 +39,8 @@ class Members:
         self._receivers = receivers
         self._log_bytes = log_bytes
         self._queries = queries
-        self._copied_by_all = 0  # as of `update_copied`
-        queries.serve(CopiedBytes, lambda _: [self._copied_in_moves()])
+        self._cluster_copied_bytes = 0  # as of `update_copied`
+        queries.serve(CopiedBytes, lambda _: [self._own_copied_bytes()])
         # Snapshot bytes received, and replicas, when there was last no move.
         self._baseline_before_moves = (0, set(self._directory.groups))
 
@@ -76,24 +76,24 @@ class Members:
         moves = Moves(self._membership, self._detector, self._directory.handles).in_flight()
         if not moves:
             self._baseline_before_moves = (self._receivers.received_bytes, set(self._directory.groups))
-        return fold_moves([self._move(move) for move in moves])
+        return fold_moves([self._move_status(move) for move in moves])
 
-    def _move(self, move: Move) -> MoveStatus:
+    def _move_status(self, move: Move) -> MoveStatus:
         name = self._membership.names[move.node] if move.node else None
         done, groups, copied_bytes = move.groups_done, len(self._directory.handles), None
         if done is None and move.node == self._membership.node:
             (done, copied_bytes), groups = self.copied(), len(self._directory.groups)
         elif done is not None:
-            copied_bytes = self._copied_by_all or None
+            copied_bytes = self._cluster_copied_bytes or None
         return MoveStatus(move.kind.value, name, done, groups, move.waits_for, copied_bytes)
 
     async def update_copied(self) -> None:
         """While the cluster is at rest, this asks nobody."""
         nodes = [self._membership.node, *self._detector.contacts] if self.moves() else []
         responses = await asyncio.gather(*[self._queries.ask(node, CopiedBytes()) for node in nodes])
-        self._copied_by_all = sum([rows[0] for rows in responses if rows])
+        self._cluster_copied_bytes = sum([rows[0] for rows in responses if rows])
 
-    def _copied_in_moves(self) -> int | None:
+    def _own_copied_bytes(self) -> int | None:
         """At least so many bytes has this node received for the moves in flight. None: there is no move."""
         if not self.moves():
             return None

@@ -5,7 +5,7 @@ from collections.abc import Iterator
 
 from cluster.membership.manager import MembershipManager
 from cluster.multiraft.health_monitor import HealthMonitor
-from cluster.roster import Departure, Member, State
+from cluster.roster import LeaveReason, Member, State
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus, MoveStatus
 from node.management.members import Members
@@ -13,15 +13,15 @@ from node.management.processes import by_node
 
 DOWN_MS_MAX = 15_000
 """A member that is silent for so long is not just restarting."""
-WAITING_MS_MAX = 120_000
+MOVE_WAITING_MS_MAX = 120_000
 """For a move that waits for something."""
-STALLED_MS_MAX = 600_000
+MOVE_STALLED_MS_MAX = 600_000
 """For a move that waits for nothing known, and makes no progress."""
 DOMAINS_MIN = {"host": 2, "zone": 3}
 """With fewer, sharing is intended: all nodes on one machine, or two zones, of which one has the majority anyway."""
 
-_NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "rebalance": "rebalance"}
-_SLOW_COPY = "look for the cause in the logs of the nodes that copy"
+_MOVE_NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "rebalance": "rebalance"}
+_SLOW_COPY_ADVICE = "look for the cause in the logs of the nodes that copy"
 
 
 class MembershipAlarms:
@@ -41,7 +41,7 @@ class MembershipAlarms:
         yield from self._nodes_down()
         yield from self._stuck_moves(moves)
         # A move may be the remedy.
-        if not moves and (text := self._few_replicas()):
+        if not moves and (text := self._few_replicas_text()):
             yield self._start_times.alarm("few_replicas", text)
         if not moves and (text := self._describe_shared_failure_domain()):
             yield self._start_times.alarm("placement", text)
@@ -77,22 +77,24 @@ class MembershipAlarms:
         for move in moves:
             progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
             since_ms = self._start_times.note("move", move.kind, move.node, progress)
-            name = f"the {_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
-            if move.waits_for and now_ms - since_ms > WAITING_MS_MAX:
+            name = f"the {_MOVE_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
+            if move.waits_for and now_ms - since_ms > MOVE_WAITING_MS_MAX:
                 yield AlarmStatus(
-                    "move_stuck", f"{name} waits because {move.waits_for}; {_way_on(move)}", since_ms
+                    "move_stuck",
+                    f"{name} waits because {move.waits_for}; {_stuck_move_advice(move)}",
+                    since_ms,
                 )
-            elif move.groups_done is not None and now_ms - since_ms > STALLED_MS_MAX:
+            elif move.groups_done is not None and now_ms - since_ms > MOVE_STALLED_MS_MAX:
                 text = f"{name} makes no progress: {move.groups_done} of {move.groups} groups are done"
-                yield AlarmStatus("move_stuck", f"{text}; {_SLOW_COPY}", since_ms)
+                yield AlarmStatus("move_stuck", f"{text}; {_SLOW_COPY_ADVICE}", since_ms)
 
-    def _few_replicas(self) -> str:
+    def _few_replicas_text(self) -> str:
         """A cluster that was founded with fewer nodes than replicas is meant to be so."""
         roster, nodes = (
             self._membership.roster,
             len({each.profile.node_name for each in self._active_members()}),
         )
-        has_lost_nodes = any(each.departure is Departure.LOST for each in roster.tombstones)
+        has_lost_nodes = any(each.departure is LeaveReason.LOST for each in roster.tombstones)
         if nodes >= roster.replicas or not (has_lost_nodes or roster.replicas > roster.formation.replicas):
             return ""
         return (
@@ -124,6 +126,6 @@ class MembershipAlarms:
         return ""
 
 
-def _way_on(move: MoveStatus) -> str:
+def _stuck_move_advice(move: MoveStatus) -> str:
     cancel = f", or cancel it with `warren undrain {move.node}`" if move.kind == "drain" else ""
     return f"remove that cause{cancel}"

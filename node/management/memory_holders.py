@@ -14,22 +14,22 @@ from node.sizes import Holder
 from node.system import memory
 from node.system.cooperative import TIME_SLICE_S, yield_to_loop
 
-NAMED_MAX: Final = 3
-NAMED_PARTS: Final = 10
+LISTED_HOLDERS_MAX: Final = 3
+LISTED_SIZE_RATIO_MAX: Final = 10
 """An alarm does not name a holder that has less than one of so many parts of the largest."""
 NAME_SIZE_MAX: Final = 100
-SURVEYED_AT_START_MAX: Final = 5000
+START_SURVEY_QUEUES_MAX: Final = 5000
 """Queues."""
 SURVEY_PAUSE_S_MIN: Final = 1.0
 SURVEY_PAUSE_FACTOR: Final = 20
 """After a survey, so many times its work passes before the next. So surveys take a twentieth of the time at most."""
 SLICE_S_MAX: Final = 0.025
-RECENT_S: Final = 10.0
+SURVEY_AGE_S_MAX: Final = 10.0
 """An alarm does not name the holders of an older survey than this, because they may have changed."""
 WAIT_S_MAX: Final = 0.5
 """A request gets the last survey if a new one takes longer."""
 
-WORDS: Final = {
+LABELS_AND_ADVICE: Final = {
     Holder.QUEUES: ("queues", "delete unused queues"),
     Holder.MESSAGE_INDEX: ("the index of messages", "consume or purge messages, or truncate streams"),
     Holder.UNACKED_MESSAGES: (
@@ -82,7 +82,7 @@ class MemoryUse(Query, about="memory"):
     """The `MemoryStatus` of the process with its `age_s`, if it has one yet."""
 
 
-class Share(NamedTuple):
+class HolderUsage(NamedTuple):
     """What one holder has. `queue` has most of it, namely `queue_bytes`; None: the holder is not told by queue."""
 
     holder: Holder
@@ -94,7 +94,7 @@ class Share(NamedTuple):
     queue_bytes: int = 0
 
     def __str__(self) -> str:
-        text = f"{self.name} ({_mib(self.bytes)}"
+        text = f"{self.name} ({_format_mib(self.bytes)}"
         if self.queue is None or self.vhost is None:
             return f"{text})"
         where = f"queue {self.queue[:NAME_SIZE_MAX]!r} of vhost {self.vhost[:NAME_SIZE_MAX]!r}"
@@ -116,17 +116,22 @@ class MemoryStatus(NamedTuple):
     program_bytes: int
     freed_bytes: int
     unexplained_bytes: int
-    holders: list[Share]
+    holders: list[HolderUsage]
 
     @property
-    def largest(self) -> list[Share]:
+    def largest(self) -> list[HolderUsage]:
         return [
-            each for each in self.holders[:NAMED_MAX] if each.bytes * NAMED_PARTS >= self.holders[0].bytes
+            each
+            for each in self.holders[:LISTED_HOLDERS_MAX]
+            if each.bytes * LISTED_SIZE_RATIO_MAX >= self.holders[0].bytes
         ]
 
     def holders_text(self) -> str:
         """It follows "most is held by"."""
-        rest = f"the program takes {_mib(self.program_bytes)}, and {_mib(self.unexplained_bytes)} are unexplained"
+        rest = (
+            f"the program takes {_format_mib(self.program_bytes)}, and "
+            f"{_format_mib(self.unexplained_bytes)} are unexplained"
+        )
         return f"{', '.join(map(str, self.largest))}; {rest}"
 
     def advice(self) -> str:
@@ -149,24 +154,24 @@ class MemoryHolders:
     def __init__(self, core: NodeCore, *, root: object = None, program_bytes: int = 0) -> None:
         self._core, self._root, self._program_bytes = core, root or core, program_bytes
         self._task: asyncio.Task[None] | None = None
-        self._ended_s = self._due_s = 0.0
+        self._surveyed_at_s = self._survey_due_s = 0.0
         self.last: MemoryStatus | None = None
 
     def start(self) -> None:
         """Prepare for the first scrape. A node with many queues has more urgent work, and waits until it is asked."""
-        if self._core.metadata.topology.queue_count <= SURVEYED_AT_START_MAX:
+        if self._core.metadata.topology.queue_count <= START_SURVEY_QUEUES_MAX:
             self.refresh()
 
     def refresh(self) -> None:
         """Begin a survey, unless the last one is recent."""
-        if (self._task is None or self._task.done()) and time.monotonic() >= self._due_s:
+        if (self._task is None or self._task.done()) and time.monotonic() >= self._survey_due_s:
             with suppress(RuntimeError):  # no event loop runs
                 self._task = asyncio.get_running_loop().create_task(self._survey())
 
     def restart(self) -> None:
         """An alarm has begun. One that comes and goes must not keep each survey from its end, so recent ones stay."""
-        if time.monotonic() - self._ended_s > RECENT_S:
-            self.last, self._due_s = None, 0.0
+        if time.monotonic() - self._surveyed_at_s > SURVEY_AGE_S_MAX:
+            self.last, self._survey_due_s = None, 0.0
         self.refresh()
 
     def stop(self) -> None:
@@ -182,7 +187,7 @@ class MemoryHolders:
         if (last := self.last) is None:
             return []
         holders = [each._asdict() for each in last.holders]
-        return [last._asdict() | {"holders": holders, "age_s": int(time.monotonic() - self._ended_s)}]
+        return [last._asdict() | {"holders": holders, "age_s": int(time.monotonic() - self._surveyed_at_s)}]
 
     async def answer(self, _query: MemoryUse) -> AsyncIterator[list[Any]]:
         yield await self.rows()
@@ -223,24 +228,24 @@ class MemoryHolders:
     def present(self) -> str:
         """Like `recent`, after a survey without pauses, if there is memory left for one."""
         with suppress(OSError, MemoryError):
-            for _ in self._steps():
+            for _ in self._survey_steps():
                 pass
         return self.recent()
 
     async def _survey(self) -> None:
         """On a busy node, each turn of the event loop is long. With slices of a fixed size, no survey would end."""
         work_s, begun_s, slice_s = 0.0, time.thread_time(), TIME_SLICE_S
-        self._due_s = time.monotonic() + SURVEY_PAUSE_S_MIN
+        self._survey_due_s = time.monotonic() + SURVEY_PAUSE_S_MIN
         with suppress(OSError, MemoryError):  # no descriptor or no memory is left: the last survey stands
-            for _ in self._steps():
+            for _ in self._survey_steps():
                 if (paused_s := time.thread_time()) - begun_s >= slice_s:
                     work_s += paused_s - begun_s
                     await yield_to_loop()
                     begun_s = time.thread_time()
                     slice_s = min(max((begun_s - paused_s) / 2, TIME_SLICE_S), SLICE_S_MAX)
-        self._due_s = time.monotonic() + max(SURVEY_PAUSE_S_MIN, SURVEY_PAUSE_FACTOR * work_s)
+        self._survey_due_s = time.monotonic() + max(SURVEY_PAUSE_S_MIN, SURVEY_PAUSE_FACTOR * work_s)
 
-    def _steps(self) -> Iterator[None]:
+    def _survey_steps(self) -> Iterator[None]:
         core = self._core
         used_bytes, freed_bytes = (
             memory.usage().resident,
@@ -251,7 +256,7 @@ class MemoryHolders:
         sizes.add(Holder.OUTPUT, core.frontend.unread_bytes)  # the event loop has it
         sizes.measure(Holder.QUEUES, *core.queues.values())  # no sample may leave one out
         yield from survey.steps()
-        self._ended_s = time.monotonic()
+        self._surveyed_at_s = time.monotonic()
         self.last = MemoryStatus(
             process=core.node_name,
             used_bytes=used_bytes,
@@ -261,17 +266,17 @@ class MemoryHolders:
                 used_bytes - self._program_bytes - freed_bytes - sizes.by_holder.total(), 0
             ),
             holders=[
-                self._share(holder, size_bytes, *sizes.largest.get(holder, (0, 0)))
+                self._holder_usage(holder, size_bytes, *sizes.largest.get(holder, (0, 0)))
                 for holder, size_bytes in sizes.by_holder.most_common()
                 if size_bytes
             ],
         )
 
-    def _share(self, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> Share:
-        name, advice = WORDS[holder]
+    def _holder_usage(self, holder: Holder, size_bytes: int, queue_bytes: int, uid: int) -> HolderUsage:
+        name, advice = LABELS_AND_ADVICE[holder]
         if (record := self._core.metadata.topology.queue_by_uid(uid)) is None:
-            return Share(holder, name, size_bytes, advice)
-        return Share(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
+            return HolderUsage(holder, name, size_bytes, advice)
+        return HolderUsage(holder, name, size_bytes, advice, record.vhost, record.name, queue_bytes)
 
 
 def without_other_vhosts(rows: Iterable[dict[str, Any]], vhosts: Container[str]) -> list[dict[str, Any]]:
@@ -283,5 +288,5 @@ def without_other_vhosts(rows: Iterable[dict[str, Any]], vhosts: Container[str])
     ]
 
 
-def _mib(size_bytes: int) -> str:
+def _format_mib(size_bytes: int) -> str:
     return f"{size_bytes / (1 << 20):.{0 if size_bytes >= 10 << 20 else 1}f} MiB"

@@ -10,12 +10,12 @@ from typing import Final
 
 from node.management.interfaces import UnansweredError
 
-_LENIENT: Final = re.compile(r'(?:^|,)\s*handling\s*=\s*"?lenient"?\s*(?:$|[,;])', re.IGNORECASE)
+_PREFER_LENIENT: Final = re.compile(r'(?:^|,)\s*handling\s*=\s*"?lenient"?\s*(?:$|[,;])', re.IGNORECASE)
 
 
 def check_shards_reachable(unreachable: Collection[int], headers: Mapping[str, str]) -> None:
     """`unreachable`: the shards whose numbers the response would lack. Raises UnansweredError."""
-    if unreachable and not _LENIENT.search(headers.get("Prefer", "")):
+    if unreachable and not _PREFER_LENIENT.search(headers.get("Prefer", "")):
         require_shards(
             unreachable, ", or send the header `Prefer: handling=lenient` to get the other numbers"
         )

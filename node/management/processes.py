@@ -11,12 +11,12 @@ from cluster.roster import node_name_of
 from node.management.interfaces import MemberStatus, MoveStatus, ProcessStatus, ReplicaStatus
 from node.session.clients.client import Row
 
-_LIMITS = ("fd_total", "sockets_total", "mem_limit")
-_FLAGS = ("mem_alarm", "disk_free_alarm")
+_SUMMED_LIMIT_FIELDS = ("fd_total", "sockets_total", "mem_limit")
+_ALARM_FIELDS = ("mem_alarm", "disk_free_alarm")
 _SHOWN_FIELDS = ("name", "running", "os_pid", "uptime", "mem_used", "mem_limit", "sockets_used")
 NODE_WIDE_FIELD = "disk_free"
 """The one sampled number that is the same for all processes of a node. The others add up."""
-_ROLES = ("leader", "voter", "learner")
+_REPLICA_ROLES = ("leader", "voter", "learner")
 
 T = TypeVar("T")
 
@@ -78,7 +78,7 @@ def fold_moves(moves: Sequence[MoveStatus]) -> list[MoveStatus]:
 def fold_replicas(replicas: Iterable[ReplicaStatus]) -> list[ReplicaStatus]:
     """Where several processes of a node have a replica, the one with the highest role stands for it."""
     return [
-        replace(min(group, key=lambda each: _ROLES.index(each.role)), node=node)
+        replace(min(group, key=lambda each: _REPLICA_ROLES.index(each.role)), node=node)
         for node, group in by_node((each.node, each) for each in replicas).items()
     ]
 
@@ -96,15 +96,15 @@ def fold_node_row(node: str, processes: list[Row]) -> Row:
         row[key] = sum([each[key] for each in running])
         rate = sum([each[f"{key}_details"]["rate"] for each in running])
         row[f"{key}_details"] = {"rate": round(rate, 2)}
-    row |= {key: sum([each[key] for each in running]) for key in _LIMITS}
-    row |= {key: any(each[key] for each in running) for key in _FLAGS}
+    row |= {key: sum([each[key] for each in running]) for key in _SUMMED_LIMIT_FIELDS}
+    row |= {key: any(each[key] for each in running) for key in _ALARM_FIELDS}
     row["behind"] = [item for each in running for item in each.get("behind", ())]
-    row["alarms"] = _first_of_each_name(running)
+    row["alarms"] = _distinct_alarms(running)
     row["partitions"] = list(by_node((name, name) for each in running for name in each["partitions"]))
     return row
 
 
-def _first_of_each_name(processes: list[Row]) -> list[Any]:
+def _distinct_alarms(processes: list[Row]) -> list[Any]:
     """Most alarms are about the cluster, and all processes have them."""
     alarms: list[Any] = []
     for process in processes:

@@ -13,19 +13,19 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mappin
 from typing import Any, Final, NamedTuple, TypeVar
 
 from cluster.roster import node_name_of
-from cluster.transport.legacy.queries import from_released, to_released
+from cluster.transport.legacy.queries import from_legacy_form, to_legacy_form
 from cluster.types import Query
 from node.system.cooperative import is_yield_due, map_cooperatively, yield_if_due, yield_to_loop
 
 TIMEOUT_S: Final = 2.0
 """For a sign of life from a peer. Only this detects a peer that is frozen rather than dead."""
-RETRY_TIMEOUT_S: Final = 0.2
+LATE_PEER_TIMEOUT_S: Final = 0.2
 """The timeout for a peer that missed the previous query, until it responds again."""
 SILENCE_S_MAX: Final = 0.5
 """A handler that works for longer without a full batch sends what it has, so that the transport waits on."""
 PING: Final = b'{"about": "ping"}'
 """No release knows this query, so each answers it at once."""
-ROWS_MAX: Final = 100
+BATCH_ROWS_MAX: Final = 100
 """Rows per batch. Encoding one as JSON takes less than a millisecond."""
 
 Q = TypeVar("Q", bound=Query)
@@ -52,10 +52,10 @@ class Queries:
         self, node: int, names: Mapping[int, str], send: Callable[[int, bytes], Awaitable[Parts]]
     ) -> None:
         self._node = node
-        self._names = names
+        self._member_names = names
         self._send = send
         self._handlers: dict[str, tuple[Any, Callable[[Any], Rows]]] = {}  # by `about`, with the type
-        self._is_late: dict[int, bool] = {}  # by peer
+        self._is_late_by_peer: dict[int, bool] = {}  # by peer
 
     def serve(self, kind: type[Q], handler: Callable[[Q], Rows]) -> None:
         assert kind.about not in self._handlers
@@ -70,7 +70,7 @@ class Queries:
 
     async def ask_all(self, query: Query, keep: RowReducer = None) -> ClusterRows:
         """Ask all nodes at once. The rows of this one come first."""
-        responses = asyncio.create_task(self._ask_peers(self._names, query, keep))
+        responses = asyncio.create_task(self._ask_peers(self._member_names, query, keep))
         reported = ClusterRows(await self._ask_self(query, keep), [])
         for name, rows in (await responses).items():
             if rows is None:
@@ -81,13 +81,13 @@ class Queries:
 
     async def ask_siblings(self, query: Query) -> dict[str, list[Any]]:
         """The rows of this node's other processes, by name."""
-        own = node_name_of(self._names[self._node])
-        siblings = {node: name for node, name in self._names.items() if node_name_of(name) == own}
+        own = node_name_of(self._member_names[self._node])
+        siblings = {node: name for node, name in self._member_names.items() if node_name_of(name) == own}
         responses = await self._ask_peers(siblings, query)
         return {name: rows for name, rows in responses.items() if rows is not None}
 
     async def answer_peer(self, request: bytes) -> AsyncIterator[bytes]:
-        fields = from_released(json.loads(request))
+        fields = from_legacy_form(json.loads(request))
         if fields.get("about") in self._handlers:
             kind, _ = self._handlers[fields["about"]]
             query = kind(**{name: fields[name] for name in kind.__match_args__ if name in fields})
@@ -111,7 +111,7 @@ class Queries:
                 batch.append(row)
             if is_due := is_yield_due():
                 await yield_to_loop()
-            if len(batch) == ROWS_MAX or (is_due and now_s() - sent_s >= SILENCE_S_MAX):
+            if len(batch) == BATCH_ROWS_MAX or (is_due and now_s() - sent_s >= SILENCE_S_MAX):
                 yield batch
                 batch, sent_s = [], now_s()
         yield batch
@@ -131,11 +131,11 @@ class Queries:
         """A response that comes after its timeout still shows that the peer is back."""
 
         def note(sent: asyncio.Future[Parts]) -> None:
-            self._is_late[node] = sent.cancelled() or sent.result() is None
+            self._is_late_by_peer[node] = sent.cancelled() or sent.result() is None
 
         pending = asyncio.ensure_future(self._send(node, request))
         pending.add_done_callback(note)
-        patience_s = RETRY_TIMEOUT_S if self._is_late.get(node) else TIMEOUT_S
+        patience_s = LATE_PEER_TIMEOUT_S if self._is_late_by_peer.get(node) else TIMEOUT_S
         await asyncio.wait([pending], timeout=patience_s / 4)
         while not pending.done():
             ping = asyncio.ensure_future(self._send(node, PING))
@@ -148,7 +148,7 @@ class Queries:
             patience_s = TIMEOUT_S
         if pending.done():
             return pending.result()
-        self._is_late[node] = True
+        self._is_late_by_peer[node] = True
         return None
 
 
@@ -161,7 +161,7 @@ def read_row(kind: type[N], row: Sequence[Any] | None) -> N:
 def _encode(query: Query) -> bytes:
     """A field that has its default is left out."""
     fields = {name: value for name, value in vars(query).items() if value != getattr(type(query), name, ...)}
-    return json.dumps(to_released({"about": query.about, **fields})).encode()
+    return json.dumps(to_legacy_form({"about": query.about, **fields})).encode()
 
 
 async def _decode(parts: list[bytes], keep: RowReducer = None) -> list[Any]:

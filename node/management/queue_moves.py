@@ -15,7 +15,7 @@ from node.management.queries import Queries
 
 Row = dict[str, Any]
 
-WAITS: Final = {
+WAIT_REASONS: Final = {
     Activity.COPYING: "",
     Activity.THROTTLING: "",
     Activity.SWITCHING: "",
@@ -30,9 +30,11 @@ WAITS: Final = {
     Activity.AWAITS_REPAIR: "some of its messages are damaged on all replicas: see `warren status`",
 }
 """Phrased to follow "waiting because"."""
-QUEUED: Final = "other queues of its shard are copied first"
-_WAY_ON: Final = "`warren nodes` names the queue, and `warren queues move QUEUE --cancel` ends its move"
-NO_LEADER: Final = "no leader of its shard answers"
+QUEUED_REASON: Final = "other queues of its shard are copied first"
+_STUCK_MOVE_ADVICE: Final = (
+    "`warren nodes` names the queue, and `warren queues move QUEUE --cancel` ends its move"
+)
+NO_LEADER_REASON: Final = "no leader of its shard answers"
 
 
 class MoveProgress(Query, about="queue_moves"):
@@ -66,14 +68,14 @@ async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) 
             "to_shard": plan.target,
             "reason": plan.reason.name.lower(),
             "since_ms": plan.since_ms,
-            **_unknown("" if core.host.handles[plan.source].leader in answered else NO_LEADER),
+            **_waiting_row("" if core.host.handles[plan.source].leader in answered else NO_LEADER_REASON),
             **by_plan.get(plan.id, {}),
         }
         for record, plan in moves
     ]
 
 
-def stuck_moves(core: NodeCore, onsets: ConditionStartTimes) -> Iterator[AlarmStatus]:
+def stuck_move_alarms(core: NodeCore, onsets: ConditionStartTimes) -> Iterator[AlarmStatus]:
     """An alarm for the oldest of those that this node leads."""
     stuck = []
     for transfer in core.transfers.running.values():
@@ -81,15 +83,17 @@ def stuck_moves(core: NodeCore, onsets: ConditionStartTimes) -> Iterator[AlarmSt
             continue  # the copy of another queue may take hours, and has its own alarm
         plan, waits_for = transfer.plan, _progress(core, transfer)["waits_for"]
         since_ms = onsets.note("queue move", plan.id, transfer.sender.copied_bytes)
-        limit_ms = membership_alarms.WAITING_MS_MAX if waits_for else membership_alarms.STALLED_MS_MAX
+        limit_ms = (
+            membership_alarms.MOVE_WAITING_MS_MAX if waits_for else membership_alarms.MOVE_STALLED_MS_MAX
+        )
         if core.host.clock.now_ms - since_ms > limit_ms:
             state = f"waits because {waits_for}" if waits_for else "makes no progress"
             stuck.append((since_ms, f"the move of a queue from shard {plan.source} to {plan.target} {state}"))
     for since_ms, text in sorted(stuck)[:1]:
-        yield AlarmStatus("move_stuck", f"{text}; {_WAY_ON}", since_ms)
+        yield AlarmStatus("move_stuck", f"{text}; {_STUCK_MOVE_ADVICE}", since_ms)
 
 
-def _unknown(waits_for: str) -> Row:
+def _waiting_row(waits_for: str) -> Row:
     return {"state": "waiting", "percent": None, "copied_bytes": None, "waits_for": waits_for}
 
 
@@ -100,14 +104,14 @@ def _progress_rows(core: NodeCore) -> Iterator[tuple[int, Row]]:
         if uid in running and running[uid].plan.id == plan.id:
             yield plan.id, _progress(core, running[uid])
         elif plan.source in busy:
-            yield plan.id, _unknown(QUEUED)
+            yield plan.id, _waiting_row(QUEUED_REASON)
 
 
 def _progress(core: NodeCore, transfer: Transfer) -> Row:
     detector, target = core.host.health.detector, core.host.handles.get(transfer.plan.target)
     down = sorted({node_name_of(core.names[node]) for node in detector.peers.keys() - set(detector.contacts)})
-    waits_for = WAITS[transfer.activity].format(
-        down=", ".join(down), abort_cause=transfer.abort_cause, short=transfer.short_of_memory
+    waits_for = WAIT_REASONS[transfer.activity].format(
+        down=", ".join(down), abort_cause=transfer.abort_cause, short=transfer.low_memory_node
     )
     if target is None or not target.leader:
         waits_for = "the target shard has no leader"

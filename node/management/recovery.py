@@ -13,7 +13,7 @@ from cluster.recovery.plan import Plan, worst_losses
 from cluster.recovery.survey import Loss
 from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP, Query
-from node.broker.metadata.records import RECOVERED_VHOST, Phase
+from node.broker.metadata.records import RECOVERED_VHOST, MovePhase
 from node.control.recovery import repairs
 from node.core import NodeCore
 from node.management.processes import by_node
@@ -21,7 +21,7 @@ from node.management.queries import Queries
 
 PROCEDURE_S_MAX = 40.0
 """Below the time for which the command waits for a response."""
-ROUND_S = 0.05
+STEP_PAUSE_S = 0.05
 """Between two steps of a procedure."""
 
 QueueName = tuple[str, str, int]
@@ -32,7 +32,7 @@ class RecoveryProgress(Query, about="recovery progress"):
     """One row: the groups that the node does not serve yet, and what each of its groups has lost."""
 
 
-class QueuesIn(Query, about="queues in"):
+class QueuesInGroups(Query, about="queues in"):
     """One row: the queues that the node knows in these groups."""
 
     groups: list[int]
@@ -40,13 +40,13 @@ class QueuesIn(Query, about="queues in"):
 
 def register_queries(queries: Queries, core: NodeCore, wake: Callable[[], None]) -> None:
     def take_step(step: RecoveryStep) -> list[Reply]:
-        reply = participant.answer(core.survivor, step, repairs)
+        reply = participant.run_step(core.survivor, step, repairs)
         wake()
         return [reply]
 
     queries.serve(RecoveryStep, take_step)
     queries.serve(RecoveryProgress, lambda _: [_progress(core)])
-    queries.serve(QueuesIn, lambda query: [{"queues": _queues_in(core, set(query.groups))}])
+    queries.serve(QueuesInGroups, lambda query: [{"queues": _queues_in_groups(core, set(query.groups))}])
 
 
 async def run(procedure: Procedure, queries: Queries) -> Plan:
@@ -56,7 +56,7 @@ async def run(procedure: Procedure, queries: Queries) -> Plan:
         async with asyncio.timeout(PROCEDURE_S_MAX):
             while True:
                 step = procedure.send((await queries.ask_all(step)).rows)
-                await asyncio.sleep(ROUND_S)
+                await asyncio.sleep(STEP_PAUSE_S)
     except StopIteration as end:
         plan: Plan = end.value
         return plan
@@ -96,7 +96,7 @@ def _waiting_groups(core: NodeCore) -> list[int]:
 
 
 def describe_plan(core: NodeCore, plan: Plan, replies: list[Reply]) -> dict[str, Any]:
-    """`replies`: to `QueuesIn` the groups with losses. Other nodes may know newer queues than this one."""
+    """`replies`: to `QueuesInGroups` the groups with losses. Other nodes may know newer queues than this one."""
     names = {node: member.name for node, member in plan.roster.members.items()}
     return {
         "plan": plan.id,
@@ -139,7 +139,7 @@ def describe_progress(core: NodeCore, replies: list[Reply]) -> dict[str, Any]:
         "replicas": roster.replicas,
         "recovered_queues": _describe_queues([(each.vhost, each.name, each.group) for each in recovered]),
         "are_definitions_at_risk": METADATA_GROUP in at_risk,
-        "queues_at_risk": _describe_risks(core, _queues_in(core, at_risk), at_risk, arrived),
+        "queues_at_risk": _describe_risks(core, _queues_in_groups(core, at_risk), at_risk, arrived),
     }
 
 
@@ -148,7 +148,7 @@ def _losses(core: NodeCore) -> dict[int, Loss]:
     return worst_losses((gid, participant.loss_of(group, host.roster)) for gid, group in host.groups.items())
 
 
-def _queues_in(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
+def _queues_in_groups(core: NodeCore, groups: Collection[int]) -> list[QueueName]:
     """A queue in a cutover may have had messages in its target, because a recovery can lose or undo a switch."""
     active, found = core.metadata.moves.active, []
     for each in core.metadata.topology.queues():
@@ -166,7 +166,7 @@ def _describe_risks(
     in_source = [
         uid
         for uid, move in (moves.active | moves.unsettled).items()
-        if (uid in moves.unsettled or move.phase is Phase.DRAINING)
+        if (uid in moves.unsettled or move.phase is MovePhase.DRAINING)
         and losses.get(move.source) is not Loss.ALL
     ]
     kept = {(each.vhost, each.name) for each in map(find, [*in_source, *arrived]) if each is not None}

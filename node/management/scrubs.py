@@ -42,22 +42,20 @@ class ScrubStatus(NamedTuple):
         return f"damage in {self.found} place{'s' * (self.found > 1)}, {left}"
 
     @property
-    def _report(self) -> str:
+    def _findings_text(self) -> str:
         if self.state != "idle" or self.ended_ms is None:
             return f"the running scrub has found {self.outcome}"
         ended = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(self.ended_ms / 1000))
         return f"the scrub that ended at {ended} has found {self.outcome}"
 
     def damage_alarm(self) -> str | None:
-        return f"{self._report}: {self.damage}" if self.unrepaired else None
+        return f"{self._findings_text}: {self.damage}" if self.unrepaired else None
 
     def scrub_alarm(self) -> str | None:
         if self.error:
             return f"the scrub cannot go on ({self.error}): mend that, and run `warren disks scrub`"
         if self.found and not self.unrepaired:
-            return (
-                f"{self._report}: check the disk, and run `warren disks scrub`; a clean pass ends this alarm"
-            )
+            return f"{self._findings_text}: check the disk, and run `warren disks scrub`; a clean pass ends this alarm"
         return None
 
     def metrics(self) -> list[Metric]:

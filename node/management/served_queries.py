@@ -15,9 +15,9 @@ from node.management.api.resources.messages.trace.queries import (
     answer_losses,
 )
 from node.management.audit_search import AuditPages, answer_pages
-from node.management.links import LinksBehind, ListLinks, answer_behind
+from node.management.links import LinksBehind, ListLinks, answer_links_behind
 from node.management.memory_holders import MemoryHolders, MemoryUse
-from node.management.metrics.endpoints import Scrape, Scrapes
+from node.management.metrics.endpoints import Scrape, ScrapeHandlers
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.stream_clients import StreamClients, answer_stream_clients
 from node.management.tap_queries import ReadTap, answer_tap
@@ -36,10 +36,10 @@ def serve_queries(
     queries.serve(RecentLosses, partial(answer_losses, core))
     queries.serve(ReadTap, partial(answer_tap, core))
     queries.serve(StreamClients, partial(answer_stream_clients, managed.stats.local))
-    queries.serve(Scrape, Scrapes(managed.status, managed).answer)
+    queries.serve(Scrape, ScrapeHandlers(managed.status, managed).answer)
     if (links := managed.links) is not None:
         queries.serve(ListLinks, lambda _query: links.rows())
-    queries.serve(LinksBehind, partial(answer_behind, core, links))
+    queries.serve(LinksBehind, partial(answer_links_behind, core, links))
     queue_moves.register_queries(queries, core)
     recovery.register_queries(queries, core, wake)
     standbys.register_queries(queries, core)

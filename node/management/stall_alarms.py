@@ -9,7 +9,7 @@ from cluster.roster import node_name_of
 from node.management.interfaces import AlarmStatus
 from node.management.onsets import ConditionStartTimes
 
-REPORT_MS_MAX = 60_000
+REPORT_AGE_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""
 
 _DISK_ADVICE = "repair the disk or lift its limit of IO, and thaw its file system if that is frozen"
@@ -74,14 +74,16 @@ class StallAlarms:
             if self._can_drain([node_name := node_name_of(self._names[node])]):
                 drain = f"; or take it out with `warren drain {node_name}`"
         if cause is Health.SLOW_DISK:
-            fact = f"the disk of {name} is slow or stalled: writes wait for up to {_seconds(report.write_ms)}"
+            fact = f"the disk of {name} is slow or stalled: writes wait for up to {_format_delay(report.write_ms)}"
             text = f"{fact}; {effect}; {_DISK_ADVICE}{drain}"
             return (
                 AlarmStatus("slow_disk", text, since_ms)
                 if is_own
                 else AlarmStatus("peer_slow_disk", text, since_ms)
             )
-        fact = f"{name} is starved of processor time: it falls behind by up to {_seconds(report.pause_ms)}"
+        fact = (
+            f"{name} is starved of processor time: it falls behind by up to {_format_delay(report.pause_ms)}"
+        )
         text = f"{fact}; {effect}; {_PROCESSOR_ADVICE}{drain}"
         return (
             AlarmStatus("starved", text, since_ms) if is_own else AlarmStatus("peer_starved", text, since_ms)
@@ -96,10 +98,10 @@ class StallAlarms:
             for node, peer in detector.peers.items()
             if peer.report is not None
             and not peer.ended
-            and self._health.clock.now_ms - peer.heard_ms <= REPORT_MS_MAX
+            and self._health.clock.now_ms - peer.heard_ms <= REPORT_AGE_MS_MAX
         }
 
 
-def _seconds(delay_ms: int) -> str:
+def _format_delay(delay_ms: int) -> str:
     """An alarm outlasts the figure by a moment, and then names the least that can have raised it."""
     return f"{max(delay_ms, LATE_MS) / 1000:.1f} s"

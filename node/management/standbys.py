@@ -75,7 +75,7 @@ class StandbyStatus:
     def alarms(self) -> Iterator[AlarmStatus]:
         """A retired cluster expects no more reports."""
         if (retirement := self._core.metadata.standbys.retirement) is not None:
-            text = f"this cluster {retirement.text}: {_advice(retirement)}"
+            text = f"this cluster {retirement.text}: {_retirement_advice(retirement)}"
             yield AlarmStatus("retired", text, retirement.since_ms)
         elif old := [each for each in self._core.standby_reports.standbys() if self._is_too_old(each)]:
             ages = ", ".join([f"{each.name!r} is over {each.age_ms_max // 1000} s behind" for each in old])
@@ -117,7 +117,7 @@ class StandbyStatus:
         return self._age_ms(standby) > standby.age_ms_max + UNSAVED_MS_MAX * is_new
 
 
-def _advice(retirement: Retirement) -> str:
+def _retirement_advice(retirement: Retirement) -> str:
     if retirement.is_forced:
         return (
             "the switch was forced, so it may have messages that the successor lacks; take a backup, "

@@ -12,7 +12,7 @@ from cluster.replication.checksums import Divergence
 from cluster.replication.group import Group, Handle
 from cluster.replication.histogram import Histogram
 from cluster.roster import State, node_name_of
-from cluster.types import METADATA_GROUP, Query, owner_of
+from cluster.types import METADATA_GROUP, Query, transient_owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
@@ -37,7 +37,7 @@ from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
 from node.management.queries import read_row
-from node.management.queue_moves import stuck_moves
+from node.management.queue_moves import stuck_move_alarms
 from node.management.queue_order import first_queues
 from node.management.scrubs import Scrub, ScrubStatus, fold_scrubs
 from node.management.standbys import StandbyStatus, share_instants
@@ -99,14 +99,14 @@ class CoreStatus:
         self._siblings = siblings
         self._log_bytes = log_bytes
         self._reclaimable_bytes = reclaimable_bytes
-        self._scrub = scrub
-        self._refusals = refusals
+        self._scrub_status = scrub
+        self._link_refusals = refusals
         self._warnings = warnings
-        self._holders = holders or MemoryHolders(core)
+        self._memory_holders = holders or MemoryHolders(core)
         self._metrics = CoreMetrics(core, flushes_ms)
         self.spans = self._metrics.spans
         self._started_s = time.monotonic()
-        self._names = core.names
+        self._member_names = core.names
         self._members = Members(
             core.host.directory,
             core.host.membership,
@@ -116,9 +116,9 @@ class CoreStatus:
             queries=stats.queries,
         )
         self._health = ClusterHealth(
-            core.host.health, core.host.membership, core.host.handles, self._names, refusals
+            core.host.health, core.host.membership, core.host.handles, self._member_names, refusals
         )
-        self._alarms = Alarms(core, self._names, self._health, local_alarms)
+        self._alarms = Alarms(core, self._member_names, self._health, local_alarms)
         self._membership_alarms = MembershipAlarms(
             core.host.membership, core.host.health, self._members, self._health
         )
@@ -134,7 +134,7 @@ class CoreStatus:
     async def full_status(self) -> NodeStatus:
         relayed = self._core.host.handles.keys() - self._core.host.groups.keys()
         memory, of_siblings, sizes, scrubs, _, _ = await asyncio.gather(
-            self._holders.rows(),
+            self._memory_holders.rows(),
             self._stats.queries.ask_siblings(MemoryUse()),
             self._stats.queries.ask_siblings(LogSizes(list(relayed))),
             self._stats.queries.ask_siblings(Scrub()),
@@ -146,7 +146,7 @@ class CoreStatus:
             replace(each, log_bytes=log_bytes.get(each.group, each.log_bytes)) for each in status.shards
         ]
         scrub = fold_scrubs(
-            [self._scrub(), *[read_row(ScrubStatus, rows[0]) for rows in scrubs.values() if rows]]
+            [self._scrub_status(), *[read_row(ScrubStatus, rows[0]) for rows in scrubs.values() if rows]]
         )
         return replace(
             status,
@@ -165,7 +165,7 @@ class CoreStatus:
             is_ready=self.unready_reason() is None,
             members=self._members.statuses(),
             shards=[
-                self._shard(group, len(core.metadata.topology.uids_in(gid)))
+                self._shard_status(group, len(core.metadata.topology.uids_in(gid)))
                 for gid, group in core.host.handles.items()
             ],
             alarms=self.alarms(),
@@ -181,10 +181,12 @@ class CoreStatus:
             standby=self._standbys.describe(),
         )
 
-    def _shard(self, handle: Handle, queues: int) -> ShardStatus:
+    def _shard_status(self, handle: Handle, queues: int) -> ShardStatus:
         return ShardStatus(
             group=handle.id,
-            leader=node_name_of(self._names[handle.leader]) if handle.leader in self._names else None,
+            leader=node_name_of(self._member_names[handle.leader])
+            if handle.leader in self._member_names
+            else None,
             term=handle.term,
             commit=handle.raft.commit if isinstance(handle, Group) else handle.applied,
             applied=handle.applied,
@@ -196,11 +198,12 @@ class CoreStatus:
     def _replicas(self, handle: Handle) -> list[ReplicaStatus]:
         configuration = handle.configuration
         return [
-            self._replica(handle, member) for member in sorted(configuration.voters + configuration.learners)
+            self._replica_status(handle, member)
+            for member in sorted(configuration.voters + configuration.learners)
         ]
 
-    def _replica(self, handle: Handle, member: int) -> ReplicaStatus:
-        name = self._names[member]
+    def _replica_status(self, handle: Handle, member: int) -> ReplicaStatus:
+        name = self._member_names[member]
         is_up = member == self._core.node_id or member in self._core.host.health.detector.contacts
         if member == handle.leader:
             return ReplicaStatus(name, "leader", 0, is_up)
@@ -215,7 +218,7 @@ class CoreStatus:
     def alarms(self) -> list[AlarmStatus]:
         self._health.onsets.begin_round()
         alarms = [*self._alarms.active(), *self._membership_alarms.active(), *self._standbys.alarms()]
-        alarms += stuck_moves(self._core, self._health.onsets)
+        alarms += stuck_move_alarms(self._core, self._health.onsets)
         if all(alarm.name != "few_replicas" for alarm in alarms):
             alarms += self._standbys.promotion_alarms()
         return sorted(alarms, key=lambda alarm: alarm.name != "nodes_down")  # a cause before its effects
@@ -226,7 +229,7 @@ class CoreStatus:
     def attention(self) -> dict[str, Any]:
         """This node's alarms, partitions and lagging replicas, for its row in `/api/nodes`."""
         # The lag of an unreachable node is unknown.
-        up = [self._names[node] for node in self._core.host.health.detector.contacts]
+        up = [self._member_names[node] for node in self._core.host.health.detector.contacts]
         behind = [
             {"group": gid, "node": node_name_of(replica.node), "lag": replica.lag}
             for gid, group in self._core.host.groups.items()
@@ -259,7 +262,11 @@ class CoreStatus:
         return rows, len(first) + others
 
     def _queue(self, record: QueueRecord, queue_stats: QueueStats | None) -> QueueStatus:
-        owner = node_name_of(self._names[owner_of(record.group)]) if owner_of(record.group) else None
+        owner = (
+            node_name_of(self._member_names[transient_owner_of(record.group)])
+            if transient_owner_of(record.group)
+            else None
+        )
         counts = (None, None, None, None, None) if queue_stats is None else queue_stats[:5]
         return QueueStatus(record.vhost, record.name, record.group, owner, *counts)
 
@@ -285,9 +292,9 @@ class CoreStatus:
             return "starting"
         if (retirement := self._core.metadata.standbys.retirement) is not None:
             return retirement.text
-        host, refusals = self._core.host, self._refusals()
+        host, refusals = self._core.host, self._link_refusals()
         if refusals and not host.health.availability.has_majority:
-            return "; ".join([f"node {self._names[node]} {why}" for node, why in refusals.items()])
+            return "; ".join([f"node {self._member_names[node]} {why}" for node, why in refusals.items()])
         return self._health.unready_reason()
 
     def unstoppable_reason(self) -> str | None:
@@ -296,7 +303,12 @@ class CoreStatus:
     def metrics(self) -> list[Metric | HistogramMetric]:
         text = "Unused space that `warren disks shrink` would give back to the file system."
         reclaimable = Metric.gauge("store_reclaimable_bytes", text, self._reclaimable_bytes())
-        return [*self._metrics.collect(), self._holders.metric(), reclaimable, *self._scrub().metrics()]
+        return [
+            *self._metrics.collect(),
+            self._memory_holders.metric(),
+            reclaimable,
+            *self._scrub_status().metrics(),
+        ]
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
         identity = await self._login(user, password, address)

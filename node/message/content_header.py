@@ -10,10 +10,10 @@ import struct
 from typing import Final
 
 from node.errors import AmqpError, AmqpSyntaxError, FrameError, UnexpectedFrame
-from node.message.field_types import TABLE_DEPTH_MAX, Reader, erlang_bytes
+from node.message.field_types import TABLE_DEPTH_MAX, Reader, format_erlang_binary
 
 _CLASS_BASIC: Final = 60
-_HEADER_HEAD: Final = struct.Struct(">HHQ")
+_HEADER_PREFIX: Final = struct.Struct(">HHQ")
 _HEADER_BYTES_MIN: Final = 14
 _SHORTSTR, _TABLE = -1, -2
 _PROPERTY_SIZES: Final = (
@@ -21,7 +21,14 @@ _PROPERTY_SIZES: Final = (
     *(_SHORTSTR, _SHORTSTR, 8, _SHORTSTR, _SHORTSTR, _SHORTSTR, _SHORTSTR),
 )
 """Bytes of each basic property in the order of its flag, highest bit first (AMQP 1.8.1)."""
-_HEADERS, _PRIORITY, _REPLY_TO, _EXPIRATION, _USER_ID, _APP_ID = 2, 4, 6, 7, 11, 12
+_HEADERS_INDEX, _PRIORITY_INDEX, _REPLY_TO_INDEX, _EXPIRATION_INDEX, _USER_ID_INDEX, _APP_ID_INDEX = (
+    2,
+    4,
+    6,
+    7,
+    11,
+    12,
+)
 """The positions of the properties that the broker acts on."""
 _PLAIN_EXPIRATION: Final = re.compile(rb"[0-9]{1,11}")
 """So few digits are within the limit, and need no check."""
@@ -35,10 +42,10 @@ STATED_ZERO: Final = 256
 """Stands for the priority 0 where that differs from none; see node/broker/priorities.py."""
 ORIGINAL_PRIORITY: Final = 4
 """A message of AMQP 1.0 that leaves its priority out has this one (3.2.1). It selects a level, and is never stored."""
-DELIVERY_TIME: Final = b"x-opt-delivery-time"
+DELIVERY_TIME_HEADER: Final = b"x-opt-delivery-time"
 """JMS's name for x-deliver-at. It passes between protocols like any header, as it did in release 1.0."""
 DIRECTIVE_HEADERS: Final = frozenset(
-    (b"CC", b"BCC", b"x-delay", b"x-deliver-at", DELIVERY_TIME, b"x-dedup-id", ORIGINAL)
+    (b"CC", b"BCC", b"x-delay", b"x-deliver-at", DELIVERY_TIME_HEADER, b"x-dedup-id", ORIGINAL)
 )
 
 _VALUE_SIZES: Final = {
@@ -71,30 +78,30 @@ def is_special(payload: bytes) -> bool:
     in DIRECTIVE_HEADERS. Such a header does not count if it is inside another header.
     """
     flags = payload[12] << 8 | payload[13]
-    if flags & 0x8000 >> _USER_ID:
+    if flags & 0x8000 >> _USER_ID_INDEX:
         return True
-    if flags & 0x8000 >> _EXPIRATION and not _PLAIN_EXPIRATION.fullmatch(_expiration(payload)):
+    if flags & 0x8000 >> _EXPIRATION_INDEX and not _PLAIN_EXPIRATION.fullmatch(_expiration(payload)):
         return True
-    if flags & 0x8000 >> _REPLY_TO:
-        pos = _skip_properties(payload, _REPLY_TO)
+    if flags & 0x8000 >> _REPLY_TO_INDEX:
+        pos = _skip_properties(payload, _REPLY_TO_INDEX)
         if payload.startswith(bytes((len(REPLY_TO),)) + REPLY_TO, pos):
             return True
-    return bool(flags & 0x8000 >> _HEADERS) and not _header_names(payload).isdisjoint(DIRECTIVE_HEADERS)
+    return bool(flags & 0x8000 >> _HEADERS_INDEX) and not _header_names(payload).isdisjoint(DIRECTIVE_HEADERS)
 
 
 def priority_and_ttl(payload: bytes, default_priority: int = 0) -> tuple[int, int]:
     """The priority in a valid content header, and its expiration in ms or -1. A wrong one was refused before."""
     flags = payload[12] << 8 | payload[13]
-    has_priority = flags & 0x8000 >> _PRIORITY
-    priority = payload[_skip_properties(payload, _PRIORITY)] if has_priority else default_priority
-    match = _VALID_EXPIRATION.fullmatch(_expiration(payload)) if flags & 0x8000 >> _EXPIRATION else None
+    has_priority = flags & 0x8000 >> _PRIORITY_INDEX
+    priority = payload[_skip_properties(payload, _PRIORITY_INDEX)] if has_priority else default_priority
+    match = _VALID_EXPIRATION.fullmatch(_expiration(payload)) if flags & 0x8000 >> _EXPIRATION_INDEX else None
     return priority, int(match[1]) if match else -1
 
 
 def header_fault(payload: bytes) -> AmqpError:
     if len(payload) < 12:
         return FrameError(f"type 2, {frame_snippet(payload)}: unknown_frame")
-    class_id, weight, _ = _HEADER_HEAD.unpack_from(payload)
+    class_id, weight, _ = _HEADER_PREFIX.unpack_from(payload)
     if class_id != _CLASS_BASIC:
         return UnexpectedFrame(f"expected content header for class 60, got one for class {class_id} instead")
     if weight:
@@ -105,7 +112,7 @@ def header_fault(payload: bytes) -> AmqpError:
             Reader(payload, _skip_to_headers(payload), text_errors="surrogateescape").table()
         except AmqpError as error:
             return error
-    return FrameError(f"cannot decode {erlang_bytes(payload[12:])}")
+    return FrameError(f"cannot decode {format_erlang_binary(payload[12:])}")
 
 
 def frame_fault(frame_type: int, payload: bytes, fault: str) -> str:
@@ -115,8 +122,8 @@ def frame_fault(frame_type: int, payload: bytes, fault: str) -> str:
 
 def frame_snippet(payload: bytes) -> str:
     if len(payload) <= 16:
-        return f"all octets = {erlang_bytes(payload)}"
-    return f"first 16 octets = {erlang_bytes(payload[:16])}"
+        return f"all octets = {format_erlang_binary(payload)}"
+    return f"first 16 octets = {format_erlang_binary(payload[:16])}"
 
 
 def is_valid_header(payload: bytes) -> bool:
@@ -150,7 +157,7 @@ def _skip_properties(payload: bytes, count: int) -> int:
 
 
 def _expiration(payload: bytes) -> bytes:
-    pos = _skip_properties(payload, _EXPIRATION)
+    pos = _skip_properties(payload, _EXPIRATION_INDEX)
     return payload[pos + 1 : pos + 1 + payload[pos]]
 
 
@@ -160,7 +167,7 @@ def _header_names(payload: bytes) -> set[bytes]:
 
 def header_fields(payload: bytes) -> list[tuple[bytes, bytes]]:
     """The name and the tagged value of each header in a valid content header."""
-    pos, end = _skip_to_headers(payload) + 4, _skip_properties(payload, _HEADERS + 1)
+    pos, end = _skip_to_headers(payload) + 4, _skip_properties(payload, _HEADERS_INDEX + 1)
     fields = []
     while pos < end:
         name, value = pos + 1, pos + 1 + payload[pos]
@@ -171,15 +178,15 @@ def header_fields(payload: bytes) -> list[tuple[bytes, bytes]]:
 
 def find_app_id(payload: bytes) -> bytes:
     """That property of a valid content header. Empty: none."""
-    if not payload[13] & 0x8000 >> _APP_ID:
+    if not payload[13] & 0x8000 >> _APP_ID_INDEX:
         return b""
-    pos = _skip_properties(payload, _APP_ID)
+    pos = _skip_properties(payload, _APP_ID_INDEX)
     return payload[pos + 1 : pos + 1 + payload[pos]]
 
 
 def find_header(payload: bytes, name: bytes) -> bytes:
     """The tagged value of a header in a valid content header; of two, the last one, as clients read it. Empty: none."""
-    if not payload[12] & 0x80 >> _HEADERS:
+    if not payload[12] & 0x80 >> _HEADERS_INDEX:
         return b""
     pos = _skip_to_headers(payload) + 4
     end, found = pos + int.from_bytes(payload[pos - 4 : pos], "big"), b""
@@ -194,11 +201,20 @@ def find_header(payload: bytes, name: bytes) -> bytes:
 def with_header_fields(payload: bytes, fields: list[tuple[bytes, bytes]]) -> bytes:
     """A valid content header with other headers, in the form of `header_fields`."""
     table = b"".join([bytes((len(name),)) + name + value for name, value in fields])
-    front = payload[:12] + bytes((payload[12] | 0x80 >> _HEADERS,)) + payload[13 : _skip_to_headers(payload)]
-    return front + len(table).to_bytes(4, "big") + table + payload[_skip_properties(payload, _HEADERS + 1) :]
+    front = (
+        payload[:12]
+        + bytes((payload[12] | 0x80 >> _HEADERS_INDEX,))
+        + payload[13 : _skip_to_headers(payload)]
+    )
+    return (
+        front
+        + len(table).to_bytes(4, "big")
+        + table
+        + payload[_skip_properties(payload, _HEADERS_INDEX + 1) :]
+    )
 
 
-def without_original(payload: bytes) -> bytes:
+def without_amqp10_original(payload: bytes) -> bytes:
     """Any content header without `ORIGINAL`."""
     fields = header_fields(payload) if ORIGINAL in payload and is_valid_header(payload) else []
     others = [field for field in fields if field[0] != ORIGINAL]

@@ -97,7 +97,7 @@ FieldValue: TypeAlias = (
 )
 Table: TypeAlias = dict[str, FieldValue]
 
-_INTEGERS: Final[dict[int, tuple[struct.Struct, type[int]]]] = {
+_INTEGER_CODECS: Final[dict[int, tuple[struct.Struct, type[int]]]] = {
     ord("b"): (struct.Struct(">b"), Byte),
     ord("B"): (struct.Struct(">B"), UnsignedByte),
     ord("s"): (struct.Struct(">h"), Short),
@@ -108,16 +108,16 @@ _INTEGERS: Final[dict[int, tuple[struct.Struct, type[int]]]] = {
     ord("L"): (struct.Struct(">q"), Long),
     ord("T"): (struct.Struct(">Q"), Timestamp),
 }
-_FLOATS: Final[dict[int, tuple[struct.Struct, type[float]]]] = {
+_FLOAT_CODECS: Final[dict[int, tuple[struct.Struct, type[float]]]] = {
     ord("f"): (struct.Struct(">f"), Float),
     ord("d"): (struct.Struct(">d"), float),
 }
 _INTEGER_TAGS: Final[dict[type[int], int]] = {
-    kind: tag for tag, (_, kind) in _INTEGERS.items() if tag != ord("L")
+    kind: tag for tag, (_, kind) in _INTEGER_CODECS.items() if tag != ord("L")
 }
 
 
-def erlang_bytes(data: bytes) -> str:
+def format_erlang_binary(data: bytes) -> str:
     """Bytes as error texts show them: `<<>>`, `<<"text">>` or `<<1,2,3>>`. Long ones are cut."""
     shown = data[:256]
     if not shown:
@@ -173,7 +173,7 @@ class Reader:
         self.offset = offset
 
     def fail(self) -> NoReturn:
-        msg = f"cannot decode {erlang_bytes(self._data)}"
+        msg = f"cannot decode {format_erlang_binary(self._data)}"
         raise FrameError(msg)
 
     def finish(self) -> None:
@@ -238,15 +238,15 @@ class Reader:
     def value(self, depth: int = 1) -> FieldValue:
         """A field value, after its tag. It is inside `depth` tables and arrays."""
         tag = self.octet()
-        if tag in _INTEGERS:
-            packing, integer = _INTEGERS[tag]
+        if tag in _INTEGER_CODECS:
+            packing, integer = _INTEGER_CODECS[tag]
             return integer(packing.unpack(self.take(packing.size))[0])
-        if tag in _FLOATS:
-            packing, number = _FLOATS[tag]
+        if tag in _FLOAT_CODECS:
+            packing, number = _FLOAT_CODECS[tag]
             return number(packing.unpack(self.take(packing.size))[0])
-        return self._other_value(tag, depth)
+        return self._non_numeric_value(tag, depth)
 
-    def _other_value(self, tag: int, depth: int) -> FieldValue:
+    def _non_numeric_value(self, tag: int, depth: int) -> FieldValue:
         match chr(tag):
             case "S":
                 return _text_or_bytes(self.longstr())
@@ -342,7 +342,11 @@ def encode_value(value: FieldValue) -> bytes:
     if isinstance(value, int):
         return _encode_integer(value)
     if isinstance(value, float):
-        return b"f" + _pack(_FLOATS[ord("f")][0], value) if isinstance(value, Float) else _double(value)
+        return (
+            b"f" + _pack(_FLOAT_CODECS[ord("f")][0], value)
+            if isinstance(value, Float)
+            else _encode_double(value)
+        )
     if isinstance(value, str):
         return b"S" + encode_longstr(value.encode("utf-8", "surrogateescape"))
     if isinstance(value, bytes):
@@ -386,7 +390,7 @@ def _encode_integer(value: int) -> bytes:
     if kind is int and not _fits_signed_int(value):
         kind = Long
     tag = _INTEGER_TAGS[kind]
-    return bytes((tag,)) + _pack(_INTEGERS[tag][0], value)
+    return bytes((tag,)) + _pack(_INTEGER_CODECS[tag][0], value)
 
 
 def _encode_compound(value: object) -> bytes:
@@ -402,7 +406,7 @@ def _encode_compound(value: object) -> bytes:
     raise ValueError(msg)
 
 
-def _double(value: float) -> bytes:
+def _encode_double(value: float) -> bytes:
     return b"d" + struct.pack(">d", value)
 
 

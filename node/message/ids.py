@@ -29,7 +29,7 @@ class MessageIds(NamedTuple):
         return wanted in (self.message_id, self.correlation_id, self.traceparent[3:35])
 
 
-def wanted_id(text: str) -> str:
+def normalize_search_id(text: str) -> str:
     """The id that a person means: of a whole `traceparent`, its trace id."""
     return text[3:35] if _TRACEPARENT.fullmatch(text) else text
 
@@ -50,17 +50,17 @@ def read_ids(data: bytes, offset: int) -> tuple[MessageIds, int]:
 def ids_of(record: Record) -> MessageIds:
     properties = record.properties
     headers = properties.headers or {}
-    traceparent = _text(find_traceparent(record.header))
+    traceparent = _id_text(find_traceparent(record.header))
     return MessageIds(
         record.exchange,
         record.routing_key,
-        properties.message_id or _text(headers.get("x-message-id")),
-        properties.correlation_id or _text(headers.get("x-correlation-id")),
+        properties.message_id or _id_text(headers.get("x-message-id")),
+        properties.correlation_id or _id_text(headers.get("x-correlation-id")),
         traceparent if _TRACEPARENT.fullmatch(traceparent) else "",
     )
 
 
-def _text(value: FieldValue) -> str:
+def _id_text(value: FieldValue) -> str:
     """Other protocols put an id into a header if it is binary or long."""
     encoded = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
     return encoded[:NAME_BYTES_MAX].decode("utf-8", "surrogateescape") if isinstance(encoded, bytes) else ""

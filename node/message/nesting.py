@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from typing import Any
 
-VALUE_BYTES = 160
+VALUE_OVERHEAD_BYTES = 160
 """The most that a decoded value takes beside its text: its object, that of its name, and its place in a dict."""
 
 
@@ -22,14 +22,14 @@ def has_more_values(value: Any, values_max: int) -> bool:
     return False
 
 
-def decoded_bytes(value: Any) -> int:
+def estimate_memory_bytes(value: Any) -> int:
     """About how much memory a list or dict takes, with all that it holds."""
     size_bytes = 0
     for level in _levels(value):
         for each in level:
             members = [*each, *each.values()] if isinstance(each, dict) else each
             texts = [len(member) for member in members if isinstance(member, (str, bytes))]
-            size_bytes += VALUE_BYTES * len(each) + sum(texts)
+            size_bytes += VALUE_OVERHEAD_BYTES * len(each) + sum(texts)
     return size_bytes
 
 

@@ -16,7 +16,7 @@ from node.message.codec import check_header, read_table, write_table
 from node.message.content_header import DIRECTIVE_HEADERS, ORIGINAL
 from node.message.field_types import Reader, Table
 
-ORIGINAL_HEADER: Final = ORIGINAL.decode()
+AMQP10_ORIGINAL_HEADER: Final = ORIGINAL.decode()
 """Has the original bytes around the body of an AMQP 1.0 message. All other publishers lose this header: it would be
 a stale copy, or a way to forge a user id."""
 
@@ -57,10 +57,10 @@ _KINDS: Final[dict[str, tuple[_Decoder, _Encoder]]] = {
     "priority": (Reader.octet, field_types.encode_octet),
     "timestamp": (Reader.longlong, field_types.encode_longlong),
 }
-_TEXT: Final[tuple[_Decoder, _Encoder]] = (Reader.shortstr, field_types.encode_shortstr)
+_TEXT_CODEC: Final[tuple[_Decoder, _Encoder]] = (Reader.shortstr, field_types.encode_shortstr)
 
 _PROPERTIES: Final[tuple[tuple[int, str, _Decoder, _Encoder], ...]] = tuple(
-    (0x8000 >> number, name, *_KINDS.get(name, _TEXT))
+    (0x8000 >> number, name, *_KINDS.get(name, _TEXT_CODEC))
     for number, name in enumerate(BasicProperties.__dataclass_fields__)
 )
 """Flag, name, decoder and encoder of each property, in the order in which they are encoded."""
@@ -116,8 +116,8 @@ def decode_directives(properties: bytes) -> DirectiveProperties:
     pos += bool(flags & 0x0800)
     if flags & 0x0400:  # correlation_id
         pos += 1 + properties[pos]
-    reply_to, pos = _text(properties, pos) if flags & 0x0200 else (None, pos)
-    expiration, pos = _text(properties, pos) if flags & 0x0100 else (None, pos)
+    reply_to, pos = _read_shortstr(properties, pos) if flags & 0x0200 else (None, pos)
+    expiration, pos = _read_shortstr(properties, pos) if flags & 0x0100 else (None, pos)
     if not flags & 0x0010:  # user_id
         return DirectiveProperties(headers, priority, reply_to, expiration, None)
     if flags & 0x0080:  # message_id
@@ -125,10 +125,10 @@ def decode_directives(properties: bytes) -> DirectiveProperties:
     pos += 8 * bool(flags & 0x0040)  # timestamp
     if flags & 0x0020:  # type
         pos += 1 + properties[pos]
-    return DirectiveProperties(headers, priority, reply_to, expiration, _text(properties, pos)[0])
+    return DirectiveProperties(headers, priority, reply_to, expiration, _read_shortstr(properties, pos)[0])
 
 
-def _text(data: bytes, pos: int) -> tuple[str, int]:
+def _read_shortstr(data: bytes, pos: int) -> tuple[str, int]:
     end = pos + 1 + data[pos]
     return data[pos + 1 : end].decode("utf-8", "surrogateescape"), end
 

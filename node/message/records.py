@@ -14,7 +14,7 @@ from node.message.properties import BasicProperties, decode_header, encode_heade
 _LENGTHS = struct.Struct(">II")
 _CLASS_BASIC = 60
 _HEADER_START = struct.Struct(">HHQ")  # class, weight, bytes of the body
-_PROPERTIES_AT = _HEADER_START.size
+_PROPERTIES_OFFSET = _HEADER_START.size
 
 
 class Record(NamedTuple):
@@ -81,7 +81,7 @@ def parts_of(data: bytes, offset: int) -> tuple[bytes, bytes, bytes, int]:
     header_at = key_at + 1 + data[key_at]
     body_at = start + head_bytes
     end = body_at + body_bytes
-    return data[start:header_at], data[header_at + _PROPERTIES_AT : body_at], data[body_at:end], end
+    return data[start:header_at], data[header_at + _PROPERTIES_OFFSET : body_at], data[body_at:end], end
 
 
 def joined_record(head: bytes, properties: bytes, body: bytes) -> bytes:

@@ -44,7 +44,7 @@ __all__ = [
 ]
 
 RECORD_HEAD: Final = struct.Struct(">II")
-_SAMPLED: Final = re.compile(rb".{27}([0-9a-f]{8}).{19}[13579bdf]", re.DOTALL)
+_SAMPLED_TRACEPARENT: Final = re.compile(rb".{27}([0-9a-f]{8}).{19}[13579bdf]", re.DOTALL)
 
 
 def skip(data: bytes, offset: int, count: int) -> int:
@@ -121,7 +121,7 @@ def option_columns(
         ttls_ms.append(ttl_ms)
         if find_header(header, b"x-trace"):
             traced[number] = False
-        elif sampled_below and (sampled := _SAMPLED.fullmatch(find_traceparent(header))):
+        elif sampled_below and (sampled := _SAMPLED_TRACEPARENT.fullmatch(find_traceparent(header))):
             traced |= {number: True} if int(sampled[1], 16) < sampled_below else {}
     columns = priorities if any(priorities) else [], ttls_ms if max(ttls_ms, default=-1) >= 0 else [], traced
     return columns if any(columns) else None

@@ -21,10 +21,10 @@ def find_traceparent(header: bytes) -> bytes:
     if b"traceparent" not in header:
         return b""
     if tagged := find_header(header, b"traceparent") or find_header(header, b"x-opt-traceparent"):
-        return _content(tagged)
-    found = _ANNOTATION.search(_content(find_header(header, ORIGINAL)))
+        return _untagged_string(tagged)
+    found = _ANNOTATION.search(_untagged_string(find_header(header, ORIGINAL)))
     return found[1] if found else b""
 
 
-def _content(tagged: bytes) -> bytes:
+def _untagged_string(tagged: bytes) -> bytes:
     return tagged[5:] if tagged.startswith((b"S", b"x")) else b""

@@ -19,11 +19,11 @@ from node.system.file_descriptors import REMEDY, budget
 
 BACKLOG: Final = 65535
 """Linux lowers it to net.core.somaxconn."""
-ACCEPTED_MAX: Final = 64
+ACCEPTS_PER_TURN_MAX: Final = 64
 """Clients that are accepted on one socket in one turn. After the failure of a node thousands come at once."""
 BACKOFF_S: Final = 0.1
 """If the kernel cannot accept a client, the client stays in the backlog. Without a pause the loop would spin."""
-ALARM_S: Final = 60.0
+ALARM_DURATION_S: Final = 60.0
 """The alarm stays on for this time after the last refusal."""
 
 
@@ -33,13 +33,13 @@ class Acceptor:
     def __init__(
         self, rejections: RejectionLog, pacer: Pacer, now_s: Callable[[], float] = time.monotonic
     ) -> None:
-        self._rejections = rejections
+        self._rejection_log = rejections
         self._pacer = pacer
         self._now_s = now_s
         self._listening_sockets: list[socket.socket] = []
         self._opening_tasks: set[asyncio.Task[None]] = set()
-        self._shortage = ""
-        self._shortage_ends_s = 0.0
+        self._last_refusal_reason = ""
+        self._alarm_until_s = 0.0
 
     def start(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         """Accept clients on a socket that is bound already. It belongs to the acceptor from now on."""
@@ -56,7 +56,11 @@ class Acceptor:
 
     def alarm(self) -> str | None:
         """The text of the alarm; None unless a client was recently refused for lack of descriptors."""
-        return f"clients are refused: {self._shortage}" if self._now_s() < self._shortage_ends_s else None
+        return (
+            f"clients are refused: {self._last_refusal_reason}"
+            if self._now_s() < self._alarm_until_s
+            else None
+        )
 
     def _add_reader(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         if listening in self._listening_sockets:
@@ -77,7 +81,7 @@ class Acceptor:
 
     def _accept(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         loop, shares = asyncio.get_running_loop(), budget()
-        for _ in range(ACCEPTED_MAX):
+        for _ in range(ACCEPTS_PER_TURN_MAX):
             try:
                 client, peer = listening.accept()
             except BlockingIOError:
@@ -99,8 +103,8 @@ class Acceptor:
             task.add_done_callback(self._opening_tasks.discard)
 
     def _refuse(self, who: str, reason: str) -> None:
-        self._shortage, self._shortage_ends_s = reason, self._now_s() + ALARM_S
-        self._rejections.log(who, reason)
+        self._last_refusal_reason, self._alarm_until_s = reason, self._now_s() + ALARM_DURATION_S
+        self._rejection_log.log(who, reason)
 
 
 async def _open(client: socket.socket, peer: tuple[str, int], factory: ProtocolFactory) -> None:

@@ -17,15 +17,15 @@ from node.session.frontend import Frontend
 SLOTS_MAX: Final = 512
 """With a whole core. Logins that proceed together share their rounds of consensus."""
 SLOTS_MIN: Final = 32
-HOLD_S: Final = 1.0
+SLOT_HOLD_S: Final = 1.0
 """With a whole core. A login that takes longer waits for its client or for a backend, and goes on without a slot."""
-BUSY_HOLD_S: Final = 30.0
+BUSY_SLOT_HOLD_S: Final = 30.0
 """The same for a login that waits for a busy cluster."""
 POLL_S: Final = 0.02
 """Slots are handed on in cohorts, so often."""
 
 
-class Newcomer(Protocol):
+class NewClient(Protocol):
     conn: int  # 0 while its layers shake hands
 
     def flush(self) -> None:
@@ -35,37 +35,40 @@ class Newcomer(Protocol):
 class LoginAdmission:
     def __init__(self, pacer: Pacer, load: Overload, frontend: Frontend) -> None:
         self._pacer = pacer
-        self._load = load
+        self._overload = load
         self._frontend = frontend
-        self._admitted_s: dict[Newcomer, float] = {}  # slots are freed only when somebody needs one
-        self._waiting = HandshakeQueue[Newcomer]()
+        self._admitted_s: dict[NewClient, float] = {}  # slots are freed only when somebody needs one
+        self._waiting = HandshakeQueue[NewClient]()
         self._is_polling = False
 
-    def try_admit(self, client: Newcomer) -> bool:
+    def try_admit(self, client: NewClient) -> bool:
         """Sessions that exist go first: while any of them waits, a new client must `wait`."""
-        if self._waiting or self._pacer.waiting or len(self._admitted_s) >= self._slots:
+        if self._waiting or self._pacer.waiting or len(self._admitted_s) >= self._slot_limit:
             return False
         self._admitted_s[client] = monotonic()
         return True
 
-    def wait(self, client: Newcomer, address: str) -> None:
+    def wait(self, client: NewClient, address: str) -> None:
         self._waiting.add(address, client)
         if not self._is_polling:
             self._is_polling = True
             self._pacer.defer(self._poll)
 
-    def remove(self, client: Newcomer) -> None:
+    def remove(self, client: NewClient) -> None:
         self._admitted_s.pop(client, None)
         self._waiting.discard(client)
 
     @property
-    def _slots(self) -> int:
-        return max(SLOTS_MIN, round(SLOTS_MAX * self._load.processor_share))
+    def _slot_limit(self) -> int:
+        return max(SLOTS_MIN, round(SLOTS_MAX * self._overload.processor_share))
 
     def _poll(self) -> None:
-        now_s, slots = monotonic(), self._slots
+        now_s, slots = monotonic(), self._slot_limit
         slowness = SLOTS_MAX / slots
-        holds_s = {HANDSHAKE: HOLD_S * slowness, LOGGING_IN: BUSY_HOLD_S if self._load.is_busy else HOLD_S}
+        holds_s = {
+            HANDSHAKE: SLOT_HOLD_S * slowness,
+            LOGGING_IN: BUSY_SLOT_HOLD_S if self._overload.is_busy else SLOT_HOLD_S,
+        }
         self._admitted_s = {
             client: since_s
             for client, since_s in self._admitted_s.items()

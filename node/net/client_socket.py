@@ -8,8 +8,8 @@ from typing import Final, Protocol, cast
 from node.auth.client_address import is_loopback
 from node.config.addresses import Address
 from node.net.paced_input import PacedInput, paced_input_of
-from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
-from node.net.remains import remains_of
+from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY_TEXT
+from node.net.remains import salvage_input
 from node.net.sockets import unsent_bytes
 from node.session.clients.client import Row, SessionFactory
 from node.session.flow_control.unread_deliveries import SocketBacklog
@@ -21,18 +21,18 @@ READ_BYTES_MAX = 1 << 20
 READ_S_MAX = 0.05
 """Most time that the reads of one client take in a turn: 1 MiB can be 50,000 small requests. After a single read that
 takes longer, the client is not read for as long again, because the request of another client needs several turns."""
-BEHIND_BYTES = 64 << 10
+WRITE_HIGH_WATER_BYTES = 64 << 10
 """If more bytes than this wait for a client to read them, the client is behind. A fast client has less in one turn."""
 PING_BYTES = 2
 """Answered without a turn. Idle devices send nothing else, and a turn for each would cost as much as its IO."""
-GRACE_S = 3.0
+CLOSE_GRACE_S = 3.0
 """After close-ok, the client has so much time to close the socket before it sees the end of the stream. The reader of
 amqp091-go takes an end that comes before its own close for a broken connection."""
 LINGER_S = 5.0
 """After a close, the client has so much time to read the output and to close its side. Then the socket is aborted."""
-POLL_S: Final = 5.0
+RATE_WINDOW_S: Final = 5.0
 """With frequent polling, the rate is the average over one to two such intervals."""
-AGE_S_MIN: Final = 1.0
+RATE_WINDOW_S_MIN: Final = 1.0
 
 
 @lru_cache(maxsize=256)
@@ -58,15 +58,15 @@ class SocketEvents(Protocol):
 
 class ClientSocket(asyncio.Protocol):
     __slots__ = (
+        "_bytes_since_pause",
         "_close_timer",
         "_has_eof",
-        "_is_behind",
         "_is_ending",
-        "_large_writes",
+        "_is_slow_reader",
+        "_large_write_ranges",
         "_listener",
         "_pause_timer",
-        "_read_bytes",
-        "_read_s",
+        "_read_work_s",
         "_received",
         "_sent",
         "_transport",
@@ -84,10 +84,11 @@ class ClientSocket(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._is_ending = False  # True: the node sends no more, and drops what still comes
         self._has_eof = False  # True: the client has closed its side
-        self._is_behind = False  # True: more than `BEHIND_BYTES` wait for the client to read
-        self._large_writes: tuple[range, ...] = ()  # while it is behind: their places in all that was sent
-        self._read_bytes = 0
-        self._read_s = 0.0
+        self._is_slow_reader = False  # True: more than `WRITE_HIGH_WATER_BYTES` wait for the client to read
+        # While it is behind: their places in all that was sent.
+        self._large_write_ranges: tuple[range, ...] = ()
+        self._bytes_since_pause = 0
+        self._read_work_s = 0.0
         self._pause_timer: asyncio.TimerHandle | None = None  # see `pause_for`
         start = (asyncio.get_running_loop().time(), 0)
         self._received, self._sent = ByteCounter(start), ByteCounter(start)
@@ -109,7 +110,7 @@ class ClientSocket(asyncio.Protocol):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # A cast and no isinstance, because the transports of uvloop do not derive from those of asyncio.
         self._transport = transport = cast("asyncio.Transport", transport)
-        transport.set_write_buffer_limits(high=BEHIND_BYTES)
+        transport.set_write_buffer_limits(high=WRITE_HIGH_WATER_BYTES)
         if (paced := self.paced_input) is not None:
             paced.conn = self.conn
         peer = transport.get_extra_info("peername") or (paced.accepted_from if paced else ("", 0))
@@ -135,7 +136,7 @@ class ClientSocket(asyncio.Protocol):
             return
         received = self._received
         if not received.count and data.startswith(PROXY_SIGNATURES):
-            self._listener.refuse(self, UNTRUSTED_PROXY)
+            self._listener.refuse(self, UNTRUSTED_PROXY_TEXT)
             return
         size_bytes = len(data)
         received.total += size_bytes
@@ -146,9 +147,9 @@ class ClientSocket(asyncio.Protocol):
         began_s = perf_counter()
         self._listener.received(self.conn, data, began_s)
         spent_s = perf_counter() - began_s
-        self._read_bytes += size_bytes
-        self._read_s += spent_s
-        if self._read_bytes >= READ_BYTES_MAX or self._read_s >= READ_S_MAX:
+        self._bytes_since_pause += size_bytes
+        self._read_work_s += spent_s
+        if self._bytes_since_pause >= READ_BYTES_MAX or self._read_work_s >= READ_S_MAX:
             self.pause_for(spent_s if spent_s >= READ_S_MAX else 0.0)
 
     def socket_stats(self) -> Row | None:
@@ -181,7 +182,7 @@ class ClientSocket(asyncio.Protocol):
 
     def pause_for(self, pause_s: float) -> None:
         """Stop reading for a time, or until the next turn. Otherwise uvloop would read up to 32 times in a row."""
-        self._read_bytes, self._read_s = 0, 0.0
+        self._bytes_since_pause, self._read_work_s = 0, 0.0
         if self._transport is not None and not self.is_paused and not self._transport.is_closing():
             self._transport.pause_reading()
             if self._pause_timer is not None:
@@ -194,11 +195,11 @@ class ClientSocket(asyncio.Protocol):
             self._transport.resume_reading()
 
     def pause_writing(self) -> None:
-        self._is_behind = True
+        self._is_slow_reader = True
         self._listener.unread(self, self.unread_bytes)
 
     def resume_writing(self) -> None:
-        self._is_behind, self._large_writes = False, ()
+        self._is_slow_reader, self._large_write_ranges = False, ()
         self._listener.unread(self, 0)
 
     @property
@@ -210,7 +211,7 @@ class ClientSocket(asyncio.Protocol):
     def pinned_bytes(self) -> int:
         """Bytes that the kernel has taken and that are still in memory: a transport frees a write only as a whole."""
         taken_bytes = self._sent.total - self.unread_bytes
-        return sum([taken_bytes - write.start for write in self._large_writes if taken_bytes in write])
+        return sum([taken_bytes - write.start for write in self._large_write_ranges if taken_bytes in write])
 
     def backlog(self) -> SocketBacklog:
         """The kernel keeps megabytes for a client that reads slowly, so this asks it too."""
@@ -228,7 +229,7 @@ class ClientSocket(asyncio.Protocol):
     def connection_lost(self, exc: Exception | None) -> None:
         """A session that has bytes to handle outlasts its socket, until `close` or `abort`."""
         is_broken = exc is not None and not self._is_ending
-        if is_broken and (remains := remains_of(self._transport, self, is_paused=self.is_paused)):
+        if is_broken and (remains := salvage_input(self._transport, self, is_paused=self.is_paused)):
             self._transport = remains
             return
         for timer in (self._close_timer, self._pause_timer):
@@ -237,7 +238,7 @@ class ClientSocket(asyncio.Protocol):
         self._close_timer = self._pause_timer = self._transport = None
         if self._is_ending or not self._listener.hang_up(self.conn):
             self._listener.closed(self.conn)
-        elif self._is_behind:
+        elif self._is_slow_reader:
             self.resume_writing()
 
     def write(self, chunks: list[bytes]) -> None:
@@ -247,16 +248,16 @@ class ClientSocket(asyncio.Protocol):
             self._sent.total += size_bytes
             self._sent.count += 1
             self._transport.writelines(chunks)
-            if self._is_behind:
-                if size_bytes > BEHIND_BYTES:
+            if self._is_slow_reader:
+                if size_bytes > WRITE_HIGH_WATER_BYTES:
                     self._note_large_write(size_bytes)
                 self._listener.unread(self, self.unread_bytes)
 
     def _note_large_write(self, size_bytes: int) -> None:
         end = self._sent.total
         taken_bytes = end - self.unread_bytes
-        unfinished = [write for write in self._large_writes if write.stop > taken_bytes]
-        self._large_writes = (*unfinished, range(end - size_bytes, end))
+        unfinished = [write for write in self._large_write_ranges if write.stop > taken_bytes]
+        self._large_write_ranges = (*unfinished, range(end - size_bytes, end))
 
     def pause_reading(self) -> None:
         if self.is_paused or self._is_ending or self._transport is None:
@@ -276,7 +277,7 @@ class ClientSocket(asyncio.Protocol):
         resets the connection, and the client may never see the close-ok.
 
         Args:
-            client_first: this side stays open for `GRACE_S`, unless the client closes.
+            client_first: this side stays open for `CLOSE_GRACE_S`, unless the client closes.
         """
         if self._transport is None or self._transport.is_closing():
             self._end_without_socket()
@@ -284,11 +285,11 @@ class ClientSocket(asyncio.Protocol):
         self.resume_reading()
         self._is_ending = True
         if client_first and not self._has_eof:
-            self._close_timer = asyncio.get_running_loop().call_later(GRACE_S, self._end_stream)
+            self._close_timer = asyncio.get_running_loop().call_later(CLOSE_GRACE_S, self._half_close)
         else:
-            self._end_stream()
+            self._half_close()
 
-    def _end_stream(self) -> None:
+    def _half_close(self) -> None:
         assert self._transport is not None, "the timer ends with the socket"
         self._close_timer = asyncio.get_running_loop().call_later(LINGER_S, self.abort)
         if self._has_eof:
@@ -310,16 +311,16 @@ class ClientSocket(asyncio.Protocol):
 class ByteCounter:
     """One direction of a socket: `total` bytes in `count` reads or writes, and their rate."""
 
-    __slots__ = ("_newer", "_older", "count", "total")
+    __slots__ = ("_newer_sample", "_older_sample", "count", "total")
 
     def __init__(self, start: tuple[float, int]) -> None:
         """`start` is the time in seconds, and 0. Both directions share it, to save memory."""
         self.total = self.count = 0
-        self._older = self._newer = start
+        self._older_sample = self._newer_sample = start
 
     def rate(self, now_s: float) -> float:
         """Bytes a second since an earlier call; at the first call, since the socket was opened."""
-        if now_s - self._newer[0] >= POLL_S:
-            self._older, self._newer = self._newer, (now_s, self.total)
-        since_s, before = self._older
-        return (self.total - before) / max(now_s - since_s, AGE_S_MIN)
+        if now_s - self._newer_sample[0] >= RATE_WINDOW_S:
+            self._older_sample, self._newer_sample = self._newer_sample, (now_s, self.total)
+        since_s, before = self._older_sample
+        return (self.total - before) / max(now_s - since_s, RATE_WINDOW_S_MIN)

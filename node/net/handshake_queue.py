@@ -16,32 +16,33 @@ Item = TypeVar("Item")
 
 class HandshakeQueue(Generic[Item]):
     def __init__(self) -> None:
-        self._items: OrderedDict[str, dict[Item, None]] = OrderedDict()  # by network, the next first
-        self._networks: dict[Item, str] = {}
+        # By network, the next first.
+        self._items_by_network: OrderedDict[str, dict[Item, None]] = OrderedDict()
+        self._network_by_item: dict[Item, str] = {}
 
     def __len__(self) -> int:
-        return len(self._networks)
+        return len(self._network_by_item)
 
     def add(self, address: str, item: Item) -> None:
-        network = self._networks[item] = network_of(address)
-        if network not in self._items:
-            self._items[network] = {}
-            self._items.move_to_end(network, last=False)
-        self._items[network][item] = None
+        network = self._network_by_item[item] = network_of(address)
+        if network not in self._items_by_network:
+            self._items_by_network[network] = {}
+            self._items_by_network.move_to_end(network, last=False)
+        self._items_by_network[network][item] = None
 
     def take(self) -> Item:
         """The queue must not be empty."""
-        network, items = next(iter(self._items.items()))
+        network, items = next(iter(self._items_by_network.items()))
         item, _ = items.popitem()
-        del self._networks[item]
+        del self._network_by_item[item]
         if items:
-            self._items.move_to_end(network)
+            self._items_by_network.move_to_end(network)
         else:
-            del self._items[network]
+            del self._items_by_network[network]
         return item
 
     def discard(self, item: Item) -> None:
-        if (network := self._networks.pop(item, None)) is not None:
-            del self._items[network][item]
-            if not self._items[network]:
-                del self._items[network]
+        if (network := self._network_by_item.pop(item, None)) is not None:
+            del self._items_by_network[network][item]
+            if not self._items_by_network[network]:
+                del self._items_by_network[network]

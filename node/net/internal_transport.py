@@ -3,11 +3,11 @@
 import asyncio
 
 from node.net.byte_queue import ByteQueue
-from node.net.socketless import Socketless
+from node.net.socketless import NullTransport
 from node.session.interfaces import ClientKind
 
 
-class InternalTransport(Socketless):
+class InternalTransport(NullTransport):
     """The transport of `peer`, the node's side of a connection. `host`: the caller's address.
 
     A subclass is the client. It gets the node's bytes in `writelines`.

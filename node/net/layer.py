@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
-from node.net.remains import remains_of
+from node.net.remains import salvage_input
 from node.net.socketless import LOST_SOCKET
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 
@@ -61,7 +61,7 @@ class Layer(asyncio.Protocol, asyncio.Transport):
 
     def connection_lost(self, exc: Exception | None) -> None:
         is_broken = exc is not None and self._client is not None and not self._has_ended
-        if is_broken and (remains := remains_of(self._socket, self, is_paused=self._is_paused)):
+        if is_broken and (remains := salvage_input(self._socket, self, is_paused=self._is_paused)):
             self._socket = remains
             return
         self._socket = LOST_SOCKET

@@ -20,7 +20,7 @@ from node.net.admission import LoginAdmission
 from node.net.client_socket import READ_BYTES_MAX, ClientSocket
 from node.net.layer import ProtocolFactory
 from node.net.paced_input import PacedInput, Pacing
-from node.net.proxy_protocol import Proxies
+from node.net.proxy_protocol import TrustedProxies
 from node.session.access.remote_grant import Answers
 from node.session.clients.client import Row, SessionFactory
 from node.session.flow_control.unread_deliveries import SocketBacklog
@@ -48,25 +48,30 @@ logger = logging.getLogger(__name__)
 
 OVERFULL_PAUSE_S = 0.05
 """A node over its bound reads `READ_BYTES_MAX` of all clients together in this time."""
-OVERDRAFT_BYTES = 4 << 20
+OVERDRAFT_PER_PAUSE_BYTES = 4 << 20
 """For each so much beyond the bound, a user beyond its share pauses once more: its reads may grow thirtyfold."""
 OVERFULL_PAUSES_MAX = 10
 """A longer pause could make a client miss its heartbeats."""
-CLOSED = "%d clients are closed, and told: %s. Check the network, and whether this machine is short of processor time"
-PORT_CLOSED = "the plugin of this port was disabled"
-FAULT = "internal error (%s): %s, and the node goes on. Please report it with this traceback"
-ENDS = {
+CLIENTS_CLOSED_TEXT = (
+    "%d clients are closed, and told: %s. Check the network, and whether this "
+    "machine is short of processor time"
+)
+PORT_CLOSED_TEXT = "the plugin of this port was disabled"
+FAULT_TEXT = "internal error (%s): %s, and the node goes on. Please report it with this traceback"
+FAULT_OUTCOMES = {
     "connection": "a client's connection ends",
     "link": "a link starts again",
     "request": "a request fails",
     "node": "a task of the node ends",
 }
-FAULT_PERIOD_S = 3600.0
+FAULT_LOG_PERIOD_S = 3600.0
 """A bug is logged once in this time, however often clients meet it."""
-MOVED = "queue %r in vhost %r has moved from shard %d to shard %d"
-NOT_MOVED = "queue %r in vhost %r did not switch from shard %d to shard %d in time, and its clients go on"
-GIVEN_UP = "queue %r in vhost %r stays in shard %d: its move to shard %d is given up, because %s"
-OVERSIZED = (
+QUEUE_MOVED_TEXT = "queue %r in vhost %r has moved from shard %d to shard %d"
+CUTOVER_TIMEOUT_TEXT = (
+    "queue %r in vhost %r did not switch from shard %d to shard %d in time, and its clients go on"
+)
+MOVE_GIVEN_UP_TEXT = "queue %r in vhost %r stays in shard %d: its move to shard %d is given up, because %s"
+OVERSIZED_DELIVERY_TEXT = (
     "the client %s is sent the message at offset %d of stream %r, although it exceeds the client's frame size of %d "
     "bytes: if the client fails, raise its frame size"
 )
@@ -97,26 +102,26 @@ class Listener:
             check_lease: ends a sleep of the node, and lets the metadata lease lapse if the clock says so.
         """
         self._check_lease = check_lease
-        self._check_due_s = 0.0
+        self._lease_check_due_s = 0.0
         self._frontend = frontend
-        self._notice = notice
+        self._schedule_turn = notice
         self._check_login = check_login
         self._connections_max = connections_max
         self._sockets: dict[int, ClientSocket] = {}
         self._failed_logins = FailedLoginLog()
         self._slow_readers: dict[int, ClientSocket] = {}  # clients that are behind with reading
         self._closed_ports: WeakValueDictionary[int, SessionFactory] = WeakValueDictionary()  # by `id`
-        self._count = 0
+        self._last_conn_id = 0
         self._read_bytes = 0  # since the last look at the node's bound
-        self._rejections = RejectionLog("clients")
-        self._refusals = RejectionLog("requests")
+        self._refused_client_log = RejectionLog("clients")
+        self._refused_request_log = RejectionLog("requests")
         self._oversized_log = RateLimitedLog(logger, "oversized deliveries", PERIOD_S)
-        self._faults = RateLimitedLog(logger, "internal errors", FAULT_PERIOD_S, level=logging.ERROR)
+        self._fault_log = RateLimitedLog(logger, "internal errors", FAULT_LOG_PERIOD_S, level=logging.ERROR)
         self.pacer = pacer = pacer or Pacer()
         self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend))
-        self._acceptor = Acceptor(self._rejections, pacer)
-        self._proxies = Proxies(proxies, self._rejections)
-        frontend.watch_sockets(self._backlog_of, self._has_unread)
+        self._acceptor = Acceptor(self._refused_client_log, pacer)
+        self._proxies = TrustedProxies(proxies, self._refused_client_log)
+        frontend.watch_sockets(self._backlog_of, self._has_pending_input)
 
     async def start(
         self,
@@ -142,8 +147,8 @@ class Listener:
         self._closed_ports[id(new_session)] = new_session
         self.check_lease(perf_counter())
         for conn in [conn for conn, client in self._sockets.items() if client.new_session is new_session]:
-            self._frontend.close(conn, PORT_CLOSED)
-        self._notice()
+            self._frontend.close(conn, PORT_CLOSED_TEXT)
+        self._schedule_turn()
 
     def alarm(self) -> str | None:
         return self._acceptor.alarm()
@@ -155,8 +160,8 @@ class Listener:
             client.abort()
 
     def accept(self, new_session: SessionFactory) -> ClientSocket:
-        self._count += 1
-        return ClientSocket(self, self._count, new_session)
+        self._last_conn_id += 1
+        return ClientSocket(self, self._last_conn_id, new_session)
 
     def opened(self, client: ClientSocket, peer: str, *, loopback: bool, certified_user: str | None) -> None:
         """Register a new client, or refuse it. `certified_user` is the user that its certificate names."""
@@ -164,7 +169,7 @@ class Listener:
             self.refuse(client, f"this node has {self._connections_max} connections: raise connections_max")
             return
         if id(client.new_session) in self._closed_ports:
-            self.refuse(client, PORT_CLOSED)
+            self.refuse(client, PORT_CLOSED_TEXT)
             return
         self._sockets[client.conn] = client
         self.check_lease(perf_counter())
@@ -180,22 +185,22 @@ class Listener:
 
     def refuse(self, client: ClientSocket, reason: str) -> None:
         """Abort a connection before its handshake, and log why."""
-        self._rejections.log(f"a client from {client.peer}", reason)
+        self._refused_client_log.log(f"a client from {client.peer}", reason)
         client.abort()
 
-    def lease_checked(self, at_s: float) -> None:
+    def note_lease_checked(self, at_s: float) -> None:
         """The lease was compared with the clock, which was read after this `time.perf_counter`."""
-        self._check_due_s = at_s + CLOCK_AGE_MS_MAX / 1000
+        self._lease_check_due_s = at_s + CLOCK_AGE_MS_MAX / 1000
 
     def check_lease(self, read_s: float) -> None:
         """Compare the lease with the clock, unless that was done just before this `time.perf_counter`."""
-        if read_s > self._check_due_s:
-            self.lease_checked(read_s)
+        if read_s > self._lease_check_due_s:
+            self.note_lease_checked(read_s)
             self._check_lease()
 
     def received(self, conn: int, data: bytes, read_s: float = 0.0) -> None:
         """`read_s`: a `time.perf_counter` after the read. After a pause, sockets are served before the next tick."""
-        if read_s > self._check_due_s:
+        if read_s > self._lease_check_due_s:
             self.check_lease(read_s)
         self._frontend.receive(conn, data)
         self._read_bytes += len(data)
@@ -203,14 +208,14 @@ class Listener:
             self._read_bytes = 0
             if (overdraft_bytes := self._frontend.overdraft_bytes) > 0:
                 self._pause_all(conn, overdraft_bytes)
-        self._notice()
+        self._schedule_turn()
 
     def _pause_all(self, last_read: int, overdraft_bytes: int) -> None:
         """Back-pressure stops a publisher only after a read, and one read of each of thousands is more than a node has.
 
         The sockets resume in the order of their pauses, so those after `last_read` are read first.
         """
-        pauses = min(1 + overdraft_bytes // OVERDRAFT_BYTES, OVERFULL_PAUSES_MAX)
+        pauses = min(1 + overdraft_bytes // OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSES_MAX)
         for client in sorted(self._sockets.values(), key=lambda client: client.conn <= last_read):
             client.pause_for(
                 OVERFULL_PAUSE_S * (1 if self._frontend.is_within_share(client.conn) else pauses)
@@ -227,13 +232,13 @@ class Listener:
         else:
             self._slow_readers.pop(client.conn, None)
         self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
-        self._notice()
+        self._schedule_turn()
 
     def _backlog_of(self, conn: int) -> SocketBacklog:
         client = self._sockets.get(conn)
         return client.backlog() if client is not None else SocketBacklog()
 
-    def _has_unread(self, conn: int) -> bool:
+    def _has_pending_input(self, conn: int) -> bool:
         client = self._sockets.get(conn)
         return client is not None and (paced := client.paced_input) is not None and paced.has_unread
 
@@ -262,7 +267,7 @@ class Listener:
         self._slow_readers.pop(conn, None)
         if self._sockets.pop(conn, None) is not None:
             self._frontend.disconnect(conn)
-            self._notice()
+            self._schedule_turn()
 
     def execute(self, outputs: list[Output]) -> None:
         for output in outputs:
@@ -271,17 +276,19 @@ class Listener:
                     client.write(output.chunks)
                 continue
             if isinstance(output, CheckLogin | CheckAccess):
-                self._check(output)
+                self._start_auth_check(output)
                 continue
             if isinstance(output, EventsDropped | ClientsClosed | QueueMoved | CopyOutrun):
                 _log(output)
                 continue
             if isinstance(output, Fault):
-                self._faults.warn(FAULT % (output.place, ENDS[output.owner_kind]), output.place, output.error)
+                self._fault_log.warn(
+                    FAULT_TEXT % (output.place, FAULT_OUTCOMES[output.owner_kind]), output.place, output.error
+                )
                 continue
             client = self._sockets.get(output.conn)
             if client is None:
-                self._log_without_client(output)
+                self._log_refused_will(output)
                 continue
             match output:
                 case Close():
@@ -296,7 +303,9 @@ class Listener:
                 case LoginRefused() | RequestRefused():
                     self._log_refusal(client, output)
                 case OversizedDelivery(_, stream, offset, frame_max):
-                    self._oversized_log.warn(OVERSIZED % (client.peer, offset, stream, frame_max))
+                    self._oversized_log.warn(
+                        OVERSIZED_DELIVERY_TEXT % (client.peer, offset, stream, frame_max)
+                    )
                 case _:
                     assert_never(output)
 
@@ -312,7 +321,7 @@ class Listener:
         if not client.is_paused or client.paced_input is None:
             self.received(client.conn, b"", perf_counter())
 
-    def _check(self, request: CheckLogin | CheckAccess) -> None:
+    def _start_auth_check(self, request: CheckLogin | CheckAccess) -> None:
         if isinstance(request, CheckLogin):
             self._check_login(request)
         else:
@@ -321,17 +330,17 @@ class Listener:
 
     def _on_access_checked(self, request_id: int, answers: Answers, valid_ms: int) -> None:
         self._frontend.access_result(request_id, answers, valid_ms)
-        self._notice()
+        self._schedule_turn()
 
-    def _log_without_client(self, output: Output) -> None:
+    def _log_refused_will(self, output: Output) -> None:
         if isinstance(output, RequestRefused) and not output.conn:
-            self._refusals.log("a will", output.reason)
+            self._refused_request_log.log("a will", output.reason)
 
     def _log_refusal(self, client: ClientSocket, output: LoginRefused | RequestRefused) -> None:
         if isinstance(output, LoginRefused):
             self._failed_logins.note(output.user, client.peer, output.reason)
         else:
-            self._refusals.log(f"a request from {client.peer}", output.reason)
+            self._refused_request_log.log(f"a request from {client.peer}", output.reason)
 
 
 def _log(output: EventsDropped | ClientsClosed | QueueMoved | CopyOutrun) -> None:
@@ -351,9 +360,9 @@ def _log(output: EventsDropped | ClientsClosed | QueueMoved | CopyOutrun) -> Non
                 output.bytes_per_s,
             )
         case ClientsClosed():
-            logger.warning(CLOSED, output.clients, output.reason)
+            logger.warning(CLIENTS_CLOSED_TEXT, output.clients, output.reason)
         case QueueMoved(vhost, queue, source, target, given_up_because=cause) if cause:
-            logger.warning(GIVEN_UP, queue, vhost, source, target, cause)
+            logger.warning(MOVE_GIVEN_UP_TEXT, queue, vhost, source, target, cause)
         case QueueMoved():
-            text = MOVED if output.is_done else NOT_MOVED
+            text = QUEUE_MOVED_TEXT if output.is_done else CUTOVER_TIMEOUT_TEXT
             logger.info(text, output.queue, output.vhost, output.source, output.target)

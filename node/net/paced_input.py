@@ -18,13 +18,13 @@ from node.net.sockets import unread_bytes
 
 logger = logging.getLogger(__name__)
 
-KEPT_BYTES_MAX: Final = 64 << 10
+BUFFERED_BYTES_MAX: Final = 64 << 10
 """Of one client. One that sends more is served at once, because only then can back-pressure stop it."""
-ALL_KEPT_BYTES_MAX: Final = 32 << 20
+ALL_BUFFERED_BYTES_MAX: Final = 32 << 20
 """The same for all clients together: 20,000 hellos of TLS with post-quantum keys."""
-GIVEN_UP_S: Final = 1.0
+ABANDONED_AFTER_S: Final = 1.0
 """A client that closes behind a bare handshake, after it has waited so long to be admitted, has given up."""
-GIVEN_UP: Final = (
+ABANDONED_LOGIN_TEXT: Final = (
     "clients have hung up while their logins waited for this busy node, and had sent nothing else: "
     "let them wait longer, or add nodes"
 )
@@ -54,13 +54,13 @@ class PacedInput(asyncio.Protocol):
     """
 
     __slots__ = (
-        "_arrived_s",
+        "_awaits_first_bytes",
         "_buffered",
         "_has_eof",
-        "_is_new",
         "_pacing",
         "_socket",
         "_upper_protocol",
+        "_waiting_since_s",
         "accepted_from",
         "conn",
     )  # fmt: skip
@@ -71,8 +71,8 @@ class PacedInput(asyncio.Protocol):
         self._socket: asyncio.Transport = LOST_SOCKET
         self._buffered = b""
         self._has_eof = False  # behind `_buffered`
-        self._is_new = True  # nothing has come yet
-        self._arrived_s = 0.0  # while it waits to be admitted
+        self._awaits_first_bytes = True  # nothing has come yet
+        self._waiting_since_s = 0.0  # while it waits to be admitted
         self.accepted_from = ("", 0)
         self.conn = 0
 
@@ -95,8 +95,8 @@ class PacedInput(asyncio.Protocol):
 
     def data_received(self, data: bytes) -> None:
         pacer = self._pacing.pacer
-        if self._is_new:
-            self._arrive(data)
+        if self._awaits_first_bytes:
+            self._on_first_bytes(data)
         elif self._buffered:
             self._buffer_input(data)
         elif pacer.left_s > 0:
@@ -107,24 +107,24 @@ class PacedInput(asyncio.Protocol):
             pacer.defer(self.flush)
             self._buffer_input(data)
 
-    def _arrive(self, data: bytes) -> None:
-        self._is_new = False
+    def _on_first_bytes(self, data: bytes) -> None:
+        self._awaits_first_bytes = False
         admission = self._pacing.admission
         if admission.try_admit(self):
             self.data_received(data)
             return
-        self._arrived_s = perf_counter()
+        self._waiting_since_s = perf_counter()
         admission.wait(self, (self._socket.get_extra_info("peername") or ("",))[0])
         self._buffer_input(data)
 
     def _buffer_input(self, data: bytes) -> None:
         self._buffered += data
         self._pacing.kept_bytes += len(data)
-        if len(self._buffered) > KEPT_BYTES_MAX or self._pacing.kept_bytes > ALL_KEPT_BYTES_MAX:
+        if len(self._buffered) > BUFFERED_BYTES_MAX or self._pacing.kept_bytes > ALL_BUFFERED_BYTES_MAX:
             self.flush()
 
     def _take_buffered(self) -> bytes:
-        data, self._buffered, self._arrived_s = self._buffered, b"", 0.0
+        data, self._buffered, self._waiting_since_s = self._buffered, b"", 0.0
         self._pacing.kept_bytes -= len(data)
         return data
 
@@ -143,12 +143,12 @@ class PacedInput(asyncio.Protocol):
             raise
 
     def eof_received(self) -> bool:
-        if self._has_given_up:
+        if self._is_login_abandoned:
             self._discard()
             self._pacing.admission.remove(self)
         self._has_eof = True
-        if self._arrived_s:  # a device that connects anew for each message must not overtake itself
-            self._arrived_s = 0.0
+        if self._waiting_since_s:  # a device that connects anew for each message must not overtake itself
+            self._waiting_since_s = 0.0
             self._pacing.admission.remove(self)
             self._pacing.pacer.defer(self.flush)
         elif not self._buffered:
@@ -156,22 +156,22 @@ class PacedInput(asyncio.Protocol):
         return True
 
     @property
-    def _has_given_up(self) -> bool:
+    def _is_login_abandoned(self) -> bool:
         """A client that has sent more than its handshake may have wanted no answer, and its messages count."""
         return (
-            self._arrived_s > 0
-            and perf_counter() - self._arrived_s >= GIVEN_UP_S
+            self._waiting_since_s > 0
+            and perf_counter() - self._waiting_since_s >= ABANDONED_AFTER_S
             and cast("Handshaker", self._upper_protocol).is_bare_handshake(self._buffered)
             and not self._has_bytes_in_kernel
         )
 
     def _discard(self) -> None:
         self._take_buffered()
-        self._pacing.given_up.warn(GIVEN_UP, key=GIVEN_UP)
+        self._pacing.given_up.warn(ABANDONED_LOGIN_TEXT, key=ABANDONED_LOGIN_TEXT)
 
     def connection_lost(self, exc: Exception | None) -> None:
         """This cannot wait: only now can the rest of a broken socket be read (remains.py)."""
-        if self._has_given_up:
+        if self._is_login_abandoned:
             exc = None
             self._discard()
         self._socket = LOST_SOCKET

@@ -12,14 +12,14 @@ from node.config.addresses import Address
 
 PROXY_SIGNATURES = (b"PROXY ", b"\r\n\r\n\x00\r\nQUIT\n")
 """How a header of the PROXY protocol begins, in version 1 and in version 2."""
-UNTRUSTED_PROXY = (
+UNTRUSTED_PROXY_TEXT = (
     "it sends a PROXY protocol header: if it is a proxy of yours, add its address to proxy_protocol_from"
 )
 V1_BYTES_MAX: Final = 107
 V2_BYTES_MAX: Final = 16 << 10
 """The format allows 64 KiB. Proxies send some hundred bytes at most, unless they add a certificate."""
 
-_V1, _V2 = PROXY_SIGNATURES
+_V1_SIGNATURE, _V2_SIGNATURE = PROXY_SIGNATURES
 _V1_TCP: Final = re.compile(rb"PROXY TCP([46]) ([0-9a-fA-F:.]+) ([0-9a-fA-F:.]+) (0|[1-9]\d*) (0|[1-9]\d*)")
 _V2_FIXED: Final = struct.Struct(">12sBBH")
 _V2_LOCAL, _V2_PROXY = 0x20, 0x21
@@ -27,7 +27,7 @@ _V2_TCP: Final[dict[int, tuple[type[IPv4Address] | type[IPv6Address], struct.Str
     0x11: (IPv4Address, struct.Struct(">4s4sHH")),
     0x21: (IPv6Address, struct.Struct(">16s16sHH")),
 }
-_V2_OTHERS: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
+_V2_NON_TCP: Final = (0x00, 0x12, 0x22, 0x31, 0x32)
 """Unspecified, UDP and Unix sockets: they are valid, and name no client of TCP."""
 _PORT_MAX: Final = 65535
 
@@ -53,11 +53,11 @@ def parse_header(data: bytes | bytearray) -> ProxyHeader | None:
     Raises:
         BadHeaderError: no further bytes can make it a header.
     """
-    if data.startswith(_V1):
+    if data.startswith(_V1_SIGNATURE):
         return _parse_v1(bytes(data[:V1_BYTES_MAX]))
-    if data.startswith(_V2):
+    if data.startswith(_V2_SIGNATURE):
         return _parse_v2(data)
-    if _V1.startswith(data) or _V2.startswith(data):
+    if _V1_SIGNATURE.startswith(data) or _V2_SIGNATURE.startswith(data):
         return None
     raise BadHeaderError(
         "it sends no PROXY protocol header, but its address is in proxy_protocol_from: "
@@ -101,7 +101,7 @@ def _parse_v2(data: bytes | bytearray) -> ProxyHeader | None:
         )
     if len(data) < size_bytes:
         return None
-    if command == _V2_LOCAL or protocol in _V2_OTHERS:
+    if command == _V2_LOCAL or protocol in _V2_NON_TCP:
         return ProxyHeader(size_bytes, None)
     if protocol not in _V2_TCP:
         raise BadHeaderError(

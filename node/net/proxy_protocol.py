@@ -16,7 +16,7 @@ from node.net.proxy_header import BadHeaderError, parse_header
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 
 
-class Proxies:
+class TrustedProxies:
     """The trusted proxies of a node, and the connections that still owe their header."""
 
     def __init__(self, networks: Sequence[Network], rejections: RejectionLog) -> None:
@@ -42,7 +42,7 @@ class _HeaderReader(asyncio.Protocol):
     transport: asyncio.Transport
     peer: Address
 
-    def __init__(self, proxies: Proxies, factory: ProtocolFactory) -> None:
+    def __init__(self, proxies: TrustedProxies, factory: ProtocolFactory) -> None:
         self._proxies = proxies
         self._factory = factory
         self._data = bytearray()
@@ -67,7 +67,7 @@ class _HeaderReader(asyncio.Protocol):
             self._proxies.unfinished.abort(self.transport, str(error))
             return
         if header is None:
-            self._proxies.unfinished.note_begun(self.transport)
+            self._proxies.unfinished.note_partly_received(self.transport)
             return
         self._proxies.unfinished.remove(self.transport)
         transport = self.transport

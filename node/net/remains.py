@@ -9,19 +9,19 @@ import logging
 import os
 from typing import Any, Final
 
-from node.net.socketless import Socketless
+from node.net.socketless import NullTransport
 
 logger = logging.getLogger(__name__)
 
 READ_BYTES: Final = 64 << 10
 """In one pass of the event loop. The first read ignores a pause, so most sockets end at once."""
-REMAINS_S_MAX: Final = 10.0
+SALVAGE_S_MAX: Final = 10.0
 """The rest obeys back-pressure for so long. Until then the session keeps its deliveries and exclusive queues."""
 
 
-def remains_of(
+def salvage_input(
     broken: asyncio.BaseTransport | None, protocol: asyncio.Protocol, *, is_paused: bool
-) -> "Remains | None":
+) -> "BrokenSocketReader | None":
     """Call this in `connection_lost`, while the socket is still open. None: nothing is left to read."""
     socket = broken.get_extra_info("socket") if broken is not None else None
     if broken is None or socket is None or not (first := _read(socket.fileno())):
@@ -31,10 +31,10 @@ def remains_of(
     except OSError:
         descriptor = -1
     ends = {name: broken.get_extra_info(name) for name in ("peername", "sockname")}
-    return Remains(protocol, first, descriptor, ends, is_paused=is_paused)
+    return BrokenSocketReader(protocol, first, descriptor, ends, is_paused=is_paused)
 
 
-class Remains(Socketless):
+class BrokenSocketReader(NullTransport):
     """Stands in for the broken transport until its bytes are read, and then calls `connection_lost` again.
 
     Nothing more can arrive, so it never waits for the socket. What is written to it goes nowhere.
@@ -53,10 +53,10 @@ class Remains(Socketless):
         loop = asyncio.get_running_loop()
         self._descriptor = descriptor
         self._is_paused = is_paused
-        self._next_step_handle: asyncio.Handle | None = loop.call_soon(self._pass_on, first)
-        self._deadline = loop.call_later(REMAINS_S_MAX, self._give_up)
+        self._next_step_handle: asyncio.Handle | None = loop.call_soon(self._feed_protocol, first)
+        self._deadline_timer = loop.call_later(SALVAGE_S_MAX, self._give_up)
 
-    def _pass_on(self, data: bytes) -> None:
+    def _feed_protocol(self, data: bytes) -> None:
         self._next_step_handle = None
         self._protocol.data_received(data)
         if self._descriptor < 0 or len(data) < READ_BYTES:
@@ -72,7 +72,7 @@ class Remains(Socketless):
     def _read_next(self) -> None:
         self._next_step_handle = None
         if data := _read(self._descriptor):
-            self._pass_on(data)
+            self._feed_protocol(data)
         else:
             self.abort()
 
@@ -80,12 +80,12 @@ class Remains(Socketless):
         logger.warning(
             "the client at %s has gone while it was blocked, and what the node has not read of it in %d s is lost",
             (self.get_extra_info("peername") or ("an unknown address",))[0],
-            REMAINS_S_MAX,
+            SALVAGE_S_MAX,
         )
         self.abort()
 
     def _on_abort(self) -> None:
-        self._deadline.cancel()
+        self._deadline_timer.cancel()
         if self._next_step_handle is not None:
             self._next_step_handle.cancel()
         if self._descriptor >= 0:

@@ -5,7 +5,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 
-class Socketless(asyncio.Transport):
+class NullTransport(asyncio.Transport):
     """As it is, it brings `protocol` nothing, and drops what is written. Every way to close it is an abort."""
 
     def __init__(
@@ -55,5 +55,5 @@ class Socketless(asyncio.Transport):
     close = write_eof = abort
 
 
-LOST_SOCKET: Final = Socketless(asyncio.Protocol(), {}, is_closed=True)
+LOST_SOCKET: Final = NullTransport(asyncio.Protocol(), {}, is_closed=True)
 """In place of a socket that is lost. A call to that one might raise."""

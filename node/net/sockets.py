@@ -14,9 +14,9 @@ from node.storage.data_directory import StartupError, describe
 
 logger = logging.getLogger(__name__)
 
-_EVERYWHERE: dict[int, str] = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}  # noqa: S104 - only if a setting says so
+_WILDCARD_ADDRESSES: dict[int, str] = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}  # noqa: S104 - only if a setting says so
 _SIOCOUTQNSD = 0x894B
-_Target = tuple[int, tuple[Any, ...]]
+_BindAddress = tuple[int, tuple[Any, ...]]
 
 
 def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[socket.socket]:
@@ -41,8 +41,8 @@ def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[s
         infos = socket.getaddrinfo(
             address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE
         )
-        named: list[_Target] = list(dict.fromkeys([(family, target) for family, *_, target in infos]))
-        for family, target in named + _other_family(named):
+        named: list[_BindAddress] = list(dict.fromkeys([(family, target) for family, *_, target in infos]))
+        for family, target in named + _other_family_wildcard(named):
             try:
                 sockets.append(_bind_socket(family, target, is_shared=is_shared))
             except OSError as error:
@@ -64,12 +64,14 @@ def listen(address: Address, purpose: str, *, is_shared: bool = False) -> list[s
     return sockets
 
 
-def _other_family(named: list[_Target]) -> list[_Target]:
+def _other_family_wildcard(named: list[_BindAddress]) -> list[_BindAddress]:
     """If a host means every address of one family: every address of the other one."""
     family, (host, port, *_) = named[0]
-    if len(named) > 1 or host != _EVERYWHERE.get(family):
+    if len(named) > 1 or host != _WILDCARD_ADDRESSES.get(family):
         return []
-    return [(other, (everywhere, port)) for other, everywhere in _EVERYWHERE.items() if other != family]
+    return [
+        (other, (everywhere, port)) for other, everywhere in _WILDCARD_ADDRESSES.items() if other != family
+    ]
 
 
 def _bind_socket(family: int, target: tuple[Any, ...], *, is_shared: bool) -> socket.socket:
@@ -77,7 +79,7 @@ def _bind_socket(family: int, target: tuple[Any, ...], *, is_shared: bool) -> so
     try:
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         server.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEPORT, is_shared)
-        if target[0] == _EVERYWHERE[socket.AF_INET6]:
+        if target[0] == _WILDCARD_ADDRESSES[socket.AF_INET6]:
             server.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
         server.bind(target)
     except OSError:

@@ -16,7 +16,7 @@ from node.net.paced_input import paced_input_of
 
 WAITING_MAX: Final = 10_000
 """In each list. As many may come at once after a restart, and one that is evicted returns and evicts the next."""
-BEGUN_MAX: Final = 2_000
+PARTLY_RECEIVED_MAX: Final = 2_000
 """Those of them that have sent a part. Only these take much memory: up to 40 KiB each."""
 TIMEOUT_S: Final = HANDSHAKE_TIMEOUT_MS / 1000
 
@@ -29,8 +29,8 @@ class UnfinishedHandshakes:
     """
 
     def __init__(self, rejections: RejectionLog, *, evicted: str, late: str) -> None:
-        self._rejections = rejections
-        self._evicted = evicted
+        self._rejection_log = rejections
+        self._eviction_text = evicted
         self._timeout_text = late.format(seconds=round(TIMEOUT_S))
         self._waiting: dict[asyncio.Transport, tuple[float, asyncio.TimerHandle]] = {}  # the oldest first
         self._partly_received: dict[asyncio.Transport, None] = {}
@@ -39,18 +39,20 @@ class UnfinishedHandshakes:
     def add(self, client: asyncio.Transport, waited_s: float = 0.0) -> None:
         """Wait for a client until `remove`. `waited_s` is what the earlier steps of its handshake have taken."""
         if len(self._waiting) >= WAITING_MAX:
-            self._expire(next(iter(self._waiting)), self._evicted.format(count=WAITING_MAX))
+            self._expire(next(iter(self._waiting)), self._eviction_text.format(count=WAITING_MAX))
         loop = asyncio.get_running_loop()
         self._waiting[client] = (
             loop.time(),
             loop.call_later(TIMEOUT_S - waited_s, self._expire, client, self._timeout_text),
         )
 
-    def note_begun(self, client: asyncio.Transport) -> None:
+    def note_partly_received(self, client: asyncio.Transport) -> None:
         """The node keeps a part of this client's handshake, and waits for the rest."""
         self._partly_received[client] = None
-        if len(self._partly_received) > BEGUN_MAX:
-            self.abort(next(iter(self._partly_received)), self._evicted.format(count=BEGUN_MAX))
+        if len(self._partly_received) > PARTLY_RECEIVED_MAX:
+            self.abort(
+                next(iter(self._partly_received)), self._eviction_text.format(count=PARTLY_RECEIVED_MAX)
+            )
 
     def remove(self, client: asyncio.Transport) -> float:
         """Wait no longer. Returns how long the wait was; 0 if the client is not in the list."""
@@ -81,7 +83,7 @@ class UnfinishedHandshakes:
         client.abort()
 
     def log(self, client: asyncio.Transport, reason: str) -> None:
-        self._rejections.log(f"a client from {peer_of(client)}", reason)
+        self._rejection_log.log(f"a client from {peer_of(client)}", reason)
 
     def close(self) -> None:
         """Abort all that wait, without a line in the log."""

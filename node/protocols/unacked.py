@@ -16,8 +16,8 @@ Run: TypeAlias = tuple[int, int, int, int]
 Deliveries: TypeAlias = list[tuple[int, int, int]]
 """(consumer, first_id, last_id), both ends included."""
 
-_FIRST_TAG: Final = itemgetter(0)
-_LAST_TAG: Final = itemgetter(1)
+_FIRST_TAG_KEY: Final = itemgetter(0)
+_LAST_TAG_KEY: Final = itemgetter(1)
 _SETTLED_RUNS_MAX: Final = 64
 
 
@@ -107,7 +107,7 @@ class UnackedWindow:
         self.count -= sum(last_id - first_id + 1 for _, first_id, last_id in taken)
         self._head = at
         first, _, consumer, first_id = self._runs[at]
-        self._cut(at, first, tag)
+        self._remove_tags(at, first, tag)
         taken.append((consumer, first_id, first_id + tag - first))
         return merge_adjacent(taken)
 
@@ -134,7 +134,7 @@ class UnackedWindow:
                 return merge_adjacent(taken), tag
             first, last, consumer, first_id = self._runs[at]
             until = min(last, last_tag)
-            self._cut(at, tag, until)
+            self._remove_tags(at, tag, until)
             taken.append((consumer, first_id + tag - first, first_id + until - first))
             tag = until + 1
         return merge_adjacent(taken), None
@@ -150,25 +150,25 @@ class UnackedWindow:
             tag = last + 1
         self.count -= tag - first_tag
         self._head += len(taken)
-        self._drop_head()
+        self._drop_settled_runs()
         return tag
 
     def take_within(self, first_tag: int, last_tag: int) -> Deliveries:
         """Take those deliveries in a range that are unacknowledged. The work does not depend on its width."""
         runs = self._runs
-        start = bisect_left(runs, first_tag, lo=self._head, key=_LAST_TAG)
-        stop = bisect_right(runs, last_tag, lo=start, key=_FIRST_TAG)
+        start = bisect_left(runs, first_tag, lo=self._head, key=_LAST_TAG_KEY)
+        stop = bisect_right(runs, last_tag, lo=start, key=_FIRST_TAG_KEY)
         taken: Deliveries = []
         for first, last, consumer, first_id in runs[start:stop]:
             low, high = max(first, first_tag), min(last, last_tag)
-            self._cut(bisect_left(runs, low, lo=self._head, key=_LAST_TAG), low, high)
+            self._remove_tags(bisect_left(runs, low, lo=self._head, key=_LAST_TAG_KEY), low, high)
             taken.append((consumer, first_id + low - first, first_id + high - first))
         return merge_adjacent(taken)
 
     def runs_within(self, first_tag: int, last_tag: int) -> list[Run]:
         """The runs that `take_within` would take from. They stay, and may reach beyond the range."""
-        start = bisect_left(self._runs, first_tag, lo=self._head, key=_LAST_TAG)
-        return self._runs[start : bisect_right(self._runs, last_tag, lo=start, key=_FIRST_TAG)]
+        start = bisect_left(self._runs, first_tag, lo=self._head, key=_LAST_TAG_KEY)
+        return self._runs[start : bisect_right(self._runs, last_tag, lo=start, key=_FIRST_TAG_KEY)]
 
     def retain(self, consumers: Container[int]) -> None:
         """Forget the deliveries to all other consumers."""
@@ -187,10 +187,10 @@ class UnackedWindow:
         return merge_adjacent(taken)
 
     def _index_of(self, tag: int) -> int | None:
-        at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG) - 1
+        at = bisect_right(self._runs, tag, lo=self._head, key=_FIRST_TAG_KEY) - 1
         return None if at < self._head or self._runs[at][1] < tag else at
 
-    def _cut(self, at: int, first_tag: int, last_tag: int) -> None:
+    def _remove_tags(self, at: int, first_tag: int, last_tag: int) -> None:
         """Remove tags from the run at index `at`. The tags before and after them stay."""
         runs = self._runs
         first, last, consumer, first_id = runs[at]
@@ -206,11 +206,11 @@ class UnackedWindow:
             runs[at] = rest
         elif at == self._head:
             self._head += 1
-            self._drop_head()
+            self._drop_settled_runs()
         else:
             del runs[at]
 
-    def _drop_head(self) -> None:
+    def _drop_settled_runs(self) -> None:
         if self._head == len(self._runs) or self._head > max(_SETTLED_RUNS_MAX, len(self._runs) // 2):
             del self._runs[: self._head]
             self._head = 0

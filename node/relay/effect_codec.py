@@ -31,7 +31,18 @@ from node.broker.effects import (
     TracedDelivery,
 )
 
-DONE, COUNT, REJECTED, OVERFLOWED, GOT, STATE, DELIVER, CANCELLED, RECALL, REWOUND = range(10)
+(
+    EMPTY_REPLY,
+    COUNT_REPLY,
+    REJECTED,
+    OVERFLOWED,
+    GET_REPLY,
+    QUEUE_STATE_REPLY,
+    DELIVER,
+    CANCELLED,
+    RECALL,
+    REWOUND,
+) = range(10)
 (
     SESSION_OPENED,
     TAKEN_OVER,
@@ -92,12 +103,12 @@ def _encode_reply(
     request_id: int, value: object, numbers: list[int], slices: list[Slice], blobs: list[bytes]
 ) -> None:
     if isinstance(value, int):
-        numbers += (COUNT, request_id, value)
+        numbers += (COUNT_REPLY, request_id, value)
     elif value is None:
-        numbers += (DONE, request_id)
+        numbers += (EMPTY_REPLY, request_id)
     elif isinstance(value, GetResult):
         got = (value.slice, *value.ahead)
-        numbers += (GOT, request_id, value.remaining, len(got))
+        numbers += (GET_REPLY, request_id, value.remaining, len(got))
         _encode_slices(got, numbers)
         slices += got
     elif isinstance(value, Overflowed):
@@ -105,7 +116,7 @@ def _encode_reply(
         numbers += (tag, request_id, len(value.ranges), *chain.from_iterable(value.ranges))
         numbers += (len(value.refusals), *chain.from_iterable(value.refusals)) if value.refusals else ()
     elif isinstance(value, QueueState):
-        numbers += (STATE, request_id, *value)
+        numbers += (QUEUE_STATE_REPLY, request_id, *value)
     elif isinstance(value, SessionOpened):
         numbers += (SESSION_OPENED_WITH_STALE_IDS, *value.stale_ids) if value.stale_ids else (SESSION_OPENED,)
         numbers += (request_id, *value[:4], len(value.received), *chain.from_iterable(value.received))
@@ -131,13 +142,13 @@ def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> l
     for index in numbers:
         for _ in range(take()):
             tag = take()
-            effect = _DECODERS[tag](take) if tag in _DECODERS else _WITH_BLOBS[tag](take, blobs)
+            effect = _DECODERS[tag](take) if tag in _DECODERS else _BLOB_DECODERS[tag](take, blobs)
             if index > after:
                 effects.append(effect)
     return effects
 
 
-def _slices(take: ReadInteger) -> list[Slice]:
+def _decode_slices(take: ReadInteger) -> list[Slice]:
     slices = []
     for _ in range(take()):
         place, flag, attempts = (take(), take(), take(), take(), take()), take(), take()
@@ -147,28 +158,28 @@ def _slices(take: ReadInteger) -> list[Slice]:
     return slices
 
 
-def _deliver(take: ReadInteger) -> Deliver:
+def _decode_deliver(take: ReadInteger) -> Deliver:
     consumer, flags = take(), take()
-    return Deliver(consumer, _slices(take), bool(flags & IS_LATE), bool(flags & IS_ORDERED))
+    return Deliver(consumer, _decode_slices(take), bool(flags & IS_LATE), bool(flags & IS_ORDERED))
 
 
-def _deliver_many(take: ReadInteger) -> DeliverMany:
+def _decode_deliver_many(take: ReadInteger) -> DeliverMany:
     each = range(take())
-    return DeliverMany([take() for _ in each], [take() for _ in each], _slices(take))
+    return DeliverMany([take() for _ in each], [take() for _ in each], _decode_slices(take))
 
 
-def _got(take: ReadInteger) -> Reply:
+def _decode_get_reply(take: ReadInteger) -> Reply:
     request_id, remaining = take(), take()
-    first, *ahead = _slices(take)
+    first, *ahead = _decode_slices(take)
     return Reply(request_id, GetResult(first, remaining, tuple(ahead)))
 
 
 def _decode_session_opened(take: ReadInteger, stale_ids: StaleIds | None = None) -> Reply:
     request_id, head = take(), (take(), bool(take()), take(), take())
-    received = _pairs(take)
+    received = _decode_pairs(take)
     released = tuple([take() for _ in range(take())])
     opened = SessionOpened(
-        *head, received, released, bool(take()), take(), _pairs(take), take() - 1, stale_ids
+        *head, received, released, bool(take()), take(), _decode_pairs(take), take() - 1, stale_ids
     )
     return Reply(request_id, opened)
 
@@ -180,11 +191,11 @@ def _decode_traced(take: ReadInteger, blobs: Sequence[bytes]) -> TracedDelivery:
     )
 
 
-def _refusals(take: ReadInteger) -> tuple[Refusal, ...]:
+def _decode_refusals(take: ReadInteger) -> tuple[Refusal, ...]:
     return tuple([(take(), take(), take(), bool(take())) for _ in range(take())])
 
 
-def _pairs(take: ReadInteger) -> tuple[tuple[int, int], ...]:
+def _decode_pairs(take: ReadInteger) -> tuple[tuple[int, int], ...]:
     return tuple([(take(), take()) for _ in range(take())])
 
 
@@ -198,20 +209,20 @@ _PLAIN_TAGS: Final[dict[type, int]] = {
     TakeoverRequested: TAKEOVER_REQUESTED,
     ActiveConsumerChanged: ACTIVE_CONSUMER_CHANGED,
 }
-_WITH_BLOBS: Final[dict[int, Callable[[ReadInteger, Sequence[bytes]], QueueEffect]]] = {
+_BLOB_DECODERS: Final[dict[int, Callable[[ReadInteger, Sequence[bytes]], QueueEffect]]] = {
     BLOB: lambda take, blobs: Reply(take(), blobs[take()]),
     TRACED: _decode_traced,
 }
 _DECODERS: Final[dict[int, Callable[[ReadInteger], QueueEffect]]] = {
-    DONE: lambda take: Reply(take(), None),
-    COUNT: lambda take: Reply(take(), take()),
+    EMPTY_REPLY: lambda take: Reply(take(), None),
+    COUNT_REPLY: lambda take: Reply(take(), take()),
     REJECTED: lambda take: Reply(take(), REJECTIONS[take()]),
-    OVERFLOWED: lambda take: Reply(take(), Overflowed(_pairs(take))),
-    REFUSED: lambda take: Reply(take(), Overflowed(_pairs(take), _refusals(take))),
-    GOT: _got,
-    STATE: lambda take: Reply(take(), QueueState(take(), take())),
-    DELIVER: _deliver,
-    DELIVER_MANY: _deliver_many,
+    OVERFLOWED: lambda take: Reply(take(), Overflowed(_decode_pairs(take))),
+    REFUSED: lambda take: Reply(take(), Overflowed(_decode_pairs(take), _decode_refusals(take))),
+    GET_REPLY: _decode_get_reply,
+    QUEUE_STATE_REPLY: lambda take: Reply(take(), QueueState(take(), take())),
+    DELIVER: _decode_deliver,
+    DELIVER_MANY: _decode_deliver_many,
     CANCELLED: lambda take: Cancelled(take()),
     RECALL: lambda take: Recall(take(), bool(take()), bool(take())),
     REWOUND: lambda take: Rewound(take()),
@@ -223,6 +234,6 @@ _DECODERS: Final[dict[int, Callable[[ReadInteger], QueueEffect]]] = {
     LIVENESS_CHALLENGE: lambda take: LivenessChallenge(take(), take(), take()),
     LIVENESS_CONFIRMED: lambda take: LivenessConfirmed(take()),
     TAKEOVER_REQUESTED: lambda take: TakeoverRequested(take(), take(), take(), take()),
-    DELIVERY_TIMES: lambda take: DeliveryTimes(take(), take(), list(_pairs(take))),
+    DELIVERY_TIMES: lambda take: DeliveryTimes(take(), take(), list(_decode_pairs(take))),
     ACTIVE_CONSUMER_CHANGED: lambda take: ActiveConsumerChanged(take(), bool(take())),
 }

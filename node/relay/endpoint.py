@@ -23,7 +23,7 @@ from node.relay.frames import DECODE_ERRORS, PUSHED_BYTES_MAX, FrameCodec, read_
 from node.relay.payload import Span
 
 FETCH_SPANS_MAX = 1_024
-WAITING_MAX = 256
+WAITING_REQUESTS_MAX = 256
 """Requests that wait for this node's disk, or for the next tick. Their senders repeat any further ones."""
 FETCH_RETRY_MS = 500
 """Doubles with each attempt that gets no answer: on a slow link, a repeated answer only delays the first."""
@@ -61,14 +61,14 @@ class RelayEndpoint:
         self._budget_bytes = budget_bytes
         self._answered_bytes = 0  # since the last tick
         self.unsent_bytes: Callable[[], int] = lambda: 0
-        self._large: dict[_RequestKey, RecordsRequest] = {}  # those that wait for their turn
+        self._waiting_large_requests: dict[_RequestKey, RecordsRequest] = {}  # those that wait for their turn
         self._unsent_answers: set[_RequestKey] = set()  # their large answers may not have left yet
         self.frames, self.cache = frames, frames.cache
-        self.fetches = 0  # for the metrics
+        self.fetch_count = 0  # for the metrics
         messenger.on(RecordsRequest, self._receive_request)
         messenger.on(RecordsReply, self._receive_reply)
         # By group and first span: the leader that was asked, and when to ask again.
-        self._fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
+        self._pending_fetches: dict[tuple[int, Span], tuple[int, Backoff]] = {}
         self._waiting_for_disk: dict[_RequestKey, RecordsRequest] = {}
 
     @property
@@ -78,26 +78,28 @@ class RelayEndpoint:
             self.cache.size_bytes
             or self._answered_bytes
             or self._unsent_answers
-            or self._large
-            or self._fetches
+            or self._waiting_large_requests
+            or self._pending_fetches
         )
 
     def tick(self) -> None:
         now_ms = self._clock.now_ms
         self.cache.budget_bytes = self._budget_bytes()
         self.cache.expire(now_ms)
-        was_spent, self._answered_bytes = self._is_spent, 0
+        was_spent, self._answered_bytes = self._is_tick_budget_spent, 0
         if self._unsent_answers and not self.unsent_bytes():
             self._unsent_answers.clear()
-        while self._large and self._has_room_for_large:
-            key = next(iter(self._large))
+        while self._waiting_large_requests and self._has_room_for_large:
+            key = next(iter(self._waiting_large_requests))
             with suppress(PeerProtocolError):
-                self._answer(key, self._large.pop(key), is_its_turn=True)
+                self._answer(key, self._waiting_large_requests.pop(key), is_its_turn=True)
         if was_spent:
             self.serve_waiting()
-        if self._fetches:
-            self._fetches = {
-                key: each for key, each in self._fetches.items() if now_ms < each[1].due_ms + each[1].delay_ms
+        if self._pending_fetches:
+            self._pending_fetches = {
+                key: each
+                for key, each in self._pending_fetches.items()
+                if now_ms < each[1].due_ms + each[1].delay_ms
             }
 
     def serve_waiting(self) -> None:
@@ -108,10 +110,10 @@ class RelayEndpoint:
                 self._receive_request(node, request)
 
     @property
-    def _is_spent(self) -> bool:
+    def _is_tick_budget_spent(self) -> bool:
         return 2 * self._answered_bytes > self._budget_bytes()
 
-    def _is_cold(self, group: int, index: int) -> bool:
+    def _waits_for_disk(self, group: int, index: int) -> bool:
         """Why an entry gave no excerpt. If it can be read now, only a block of it had to wait for the disk."""
         try:
             self._read(group, index)
@@ -125,7 +127,7 @@ class RelayEndpoint:
 
     def _receive_request(self, node: int, request: RecordsRequest) -> None:
         key = (node, request.group, Span._make(request.spans[0]))
-        if key not in self._large and key not in self._unsent_answers:
+        if key not in self._waiting_large_requests and key not in self._unsent_answers:
             self._answer(key, request, is_its_turn=False)
 
     def _answer(self, key: _RequestKey, request: RecordsRequest, *, is_its_turn: bool) -> None:
@@ -137,7 +139,7 @@ class RelayEndpoint:
         try:
             excerpts = (
                 []
-                if self._is_spent
+                if self._is_tick_budget_spent
                 else list(read_excerpts(self._read, group, spans, self.frames.block_indexes))
             )
         except DECODE_ERRORS as error:
@@ -146,18 +148,18 @@ class RelayEndpoint:
             ) from error
         if self.frames.block_indexes is not None and spans[len(excerpts) :]:
             self.frames.block_indexes.prefetch(group, spans[len(excerpts) :])
-        if self._is_spent or (not excerpts and self._is_cold(group, spans[0].index)):
-            if len(self._waiting_for_disk) < WAITING_MAX:
+        if self._is_tick_budget_spent or (not excerpts and self._waits_for_disk(group, spans[0].index)):
+            if len(self._waiting_for_disk) < WAITING_REQUESTS_MAX:
                 self._waiting_for_disk[key] = request
             return
         if excerpts and len(excerpts[-1][1]) > PUSHED_BYTES_MAX:
             if len(excerpts) > 1:
                 excerpts.pop()  # those before it need not wait
-            elif is_its_turn or (not self._large and self._has_room_for_large):
+            elif is_its_turn or (not self._waiting_large_requests and self._has_room_for_large):
                 self._unsent_answers.add(key)
             else:
-                if len(self._large) < WAITING_MAX:
-                    self._large[key] = request
+                if len(self._waiting_large_requests) < WAITING_REQUESTS_MAX:
+                    self._waiting_large_requests[key] = request
                 return
         reply = RecordsReply(group, () if excerpts else spans[0], payload.pack((), excerpts))
         self.frames.sent_bytes += len(reply.payload)
@@ -169,18 +171,21 @@ class RelayEndpoint:
             excerpts = payload.unpack(reply.payload)[1]
         except DECODE_ERRORS as error:
             raise PeerProtocolError(f"malformed records of group {reply.group}: {error!r}") from error
-        self._receive_pending(node, reply.group, reply.repairing)
+        self._on_span_in_repair(node, reply.group, reply.repairing)
         if excerpts:
             self.frames.received_bytes += len(reply.payload)
-            self._fetches.pop((reply.group, excerpts[0][0]), None)
+            self._pending_fetches.pop((reply.group, excerpts[0][0]), None)
             self.cache.add(reply.group, reply.payload, excerpts, self._clock.now_ms)
             self._on_records()
 
-    def _receive_pending(self, node: int, group: int, numbers: Sequence[int]) -> None:
+    def _on_span_in_repair(self, node: int, group: int, numbers: Sequence[int]) -> None:
         """An answer names a span while its entry is repaired. A repair goes on only while it is asked for."""
-        if len(numbers) == len(Span._fields) and (key := (group, Span._make(numbers))) in self._fetches:
+        if (
+            len(numbers) == len(Span._fields)
+            and (key := (group, Span._make(numbers))) in self._pending_fetches
+        ):
             due_ms = self._clock.now_ms + FETCH_RETRY_MS
-            self._fetches[key] = (
+            self._pending_fetches[key] = (
                 node,
                 Backoff(FETCH_RETRY_MS, NEVER_MS, delay_ms=FETCH_RETRY_MS // 2, due_ms=due_ms),
             )
@@ -199,13 +204,13 @@ class RelayEndpoint:
         leader, now_ms = self._replicas.handles[group].leader, self._clock.now_ms
         spans = (Span._make(piece[:4]) for piece in slices)
         first = next(spans)
-        asked, backoff = self._fetches.get((group, first), (0, None))
+        asked, backoff = self._pending_fetches.get((group, first), (0, None))
         if backoff is None or leader != asked:
             backoff = Backoff(FETCH_RETRY_MS, NEVER_MS)
         if not leader or not backoff.is_due(now_ms) or self.cache.has(group, first):
             return
         backoff.start(now_ms)
-        self._fetches[group, first] = (leader, backoff)
+        self._pending_fetches[group, first] = (leader, backoff)
         lacking = [span for span in islice(spans, FETCH_SPANS_MAX - 1) if not self.cache.has(group, span)]
-        self.fetches += 1
+        self.fetch_count += 1
         self._messenger.send(leader, RecordsRequest(group, (first, *lacking)))

@@ -8,7 +8,7 @@ from typing import Any
 from cluster.interfaces import RepairPending
 from cluster.replication.envelope import PeerProtocolError
 from cluster.replication.hollow import MAGIC
-from cluster.replication.outbox import Item
+from cluster.replication.outbox import EntryEffects
 from cluster.replication.relay import ReadEntry
 from cluster.types import UncachedEntry
 from node.broker.queues import commands
@@ -36,7 +36,7 @@ class FrameCodec:
         self.cache = RecordCache()
         self.sent_bytes = self.received_bytes = 0
 
-    def pack(self, group: int, items: list[Item], read: ReadEntry | None) -> bytes:
+    def pack(self, group: int, items: list[EntryEffects], read: ReadEntry | None) -> bytes:
         numbers, slices, blobs = effect_codec.encode(items)
         excerpts: Iterable[Excerpt] = ()
         if slices and read is not None:

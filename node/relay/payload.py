@@ -3,8 +3,9 @@
 count u32, numbers u64 ...
 for each excerpt: index u64, command offset u32, first record u32, count u32, bytes u32, its records
 
-An excerpt of index 0 is a blob: the bytes of a reply. If its command offset is `_TIMES`, it is the last one, and has a
-u64 for each excerpt: when its messages were due. Release 0.5 does not send it, and takes it for an unused blob.
+An excerpt of index 0 is a blob: the bytes of a reply. If its command offset is `_DUE_TIMES_MARKER`, it is the last one,
+and has a u64 for each excerpt: when its messages were due. Release 0.5 does not send it, and takes it for an unused
+blob.
 """
 
 import struct
@@ -15,8 +16,8 @@ from typing import NamedTuple
 from node.message import codec
 
 _COUNT = struct.Struct(">I")
-_EXCERPT = struct.Struct(">QIIII")
-_TIMES = 1
+_EXCERPT_HEADER = struct.Struct(">QIIII")
+_DUE_TIMES_MARKER = 1
 
 
 class Span(NamedTuple):
@@ -36,13 +37,15 @@ def pack(numbers: Sequence[int], excerpts: Iterable[Excerpt] = (), blobs: Iterab
     parts: list[bytes | memoryview] = [struct.pack(f">I{len(numbers)}Q", len(numbers), *numbers)]
     times: list[int] = []
     for span, records, due_ms in excerpts:
-        parts += (_EXCERPT.pack(*span, len(records)), records)
+        parts += (_EXCERPT_HEADER.pack(*span, len(records)), records)
         times += (due_ms,)
     for blob in blobs:
-        parts += (_EXCERPT.pack(0, 0, 0, 0, len(blob)), blob)
+        parts += (_EXCERPT_HEADER.pack(0, 0, 0, 0, len(blob)), blob)
     if times and any(times):
         count = len(times)
-        parts += (struct.pack(f"{_EXCERPT.format}{count}Q", 0, _TIMES, 0, 0, 8 * count, *times),)
+        parts += (
+            struct.pack(f"{_EXCERPT_HEADER.format}{count}Q", 0, _DUE_TIMES_MARKER, 0, 0, 8 * count, *times),
+        )
     return b"".join(parts)
 
 
@@ -58,11 +61,11 @@ def unpack(payload: bytes) -> tuple[tuple[int, ...], list[tuple[Span, int, int]]
     times: Iterable[int] = ()
     offset = _COUNT.size + 8 * count
     while offset < len(payload):
-        index, command_offset, first, count, size = _EXCERPT.unpack_from(payload, offset)
-        offset += _EXCERPT.size
+        index, command_offset, first, count, size = _EXCERPT_HEADER.unpack_from(payload, offset)
+        offset += _EXCERPT_HEADER.size
         if offset + size > len(payload):
             raise ValueError("a truncated excerpt")
-        if not index and command_offset == _TIMES:
+        if not index and command_offset == _DUE_TIMES_MARKER:
             times = struct.unpack_from(f">{size // 8}Q", payload, offset)
         elif not index:
             blobs.append(payload[offset : offset + size])

@@ -13,14 +13,14 @@ BYTES_MAX = 32 << 20
 EXCERPT_OVERHEAD_BYTES = 400
 AGE_MS_MAX = 2_000
 
-_first = attrgetter("first")
+_first_record_key = attrgetter("first")
 RunKey = tuple[int, int, int]
 """Group, index and command offset."""
 
 
 @dataclass(slots=True, eq=False)
 class _Excerpt:
-    """Records `first` to `end` - 1 of a run, from `offset` in `payload`. Record `at` begins at `at_offset`."""
+    """Records `first` to `end` - 1 of a run, from `offset` in `payload`. Record `at` begins at `cursor_offset`."""
 
     key: RunKey
     first: int
@@ -28,7 +28,7 @@ class _Excerpt:
     payload: bytes
     offset: int
     at: int
-    at_offset: int
+    cursor_offset: int
     due_ms: int
 
 
@@ -50,7 +50,7 @@ class RecordCache:
             excerpt = _Excerpt(
                 (group, index, command_offset), first, first + count, payload, offset, first, offset, due_ms
             )
-            insort(self._runs.setdefault(excerpt.key, []), excerpt, key=_first)
+            insort(self._runs.setdefault(excerpt.key, []), excerpt, key=_first_record_key)
             excerpts.append(excerpt)
         self._payloads.append((now_ms, size_bytes, excerpts))
         self.size_bytes += size_bytes
@@ -67,11 +67,11 @@ class RecordCache:
             raise LostEntry
         record = span[2]
         if record < excerpt.at:
-            excerpt.at, excerpt.at_offset = excerpt.first, excerpt.offset
+            excerpt.at, excerpt.cursor_offset = excerpt.first, excerpt.offset
         if record > excerpt.at:
-            excerpt.at_offset = codec.skip(excerpt.payload, excerpt.at_offset, record - excerpt.at)
+            excerpt.cursor_offset = codec.skip(excerpt.payload, excerpt.cursor_offset, record - excerpt.at)
             excerpt.at = record
-        return excerpt.payload, excerpt.at_offset, excerpt.due_ms
+        return excerpt.payload, excerpt.cursor_offset, excerpt.due_ms
 
     def first_part(self, group: int, span: Span) -> int:
         """Of a span that `locate` misses: after how many records lost ones begin or end. 0: that is not known."""
@@ -95,7 +95,7 @@ class RecordCache:
         index, command_offset, first, count = span
         excerpts = self._runs.get((group, index, command_offset))
         if excerpts is not None:
-            for position in range(bisect_right(excerpts, first, key=_first) - 1, -1, -1):
+            for position in range(bisect_right(excerpts, first, key=_first_record_key) - 1, -1, -1):
                 if excerpts[position].end >= first + count:
                     return excerpts[position]
         return None

@@ -58,7 +58,7 @@ class AddressBook:
         return current if configured is None or configured in left or has_predecessor else configured
 
 
-def telling_hosts(roster: Roster, hosts: Iterable[str]) -> list[str]:
+def route_hint_hosts(roster: Roster, hosts: Iterable[str]) -> list[str]:
     """Of the hosts in a roster. That a single node has used loopback does not say where others would reach it."""
     return [host for host in hosts if not (roster.is_one_node and is_loopback(host))]
 

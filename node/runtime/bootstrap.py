@@ -9,15 +9,15 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
-from cluster.backup.restore import FOUNDER
-from cluster.membership.bootstrap import NO_STORE, DiscoveryReply, offered_store
+from cluster.backup.restore import FOUNDER_NODE_ID
+from cluster.membership.bootstrap import NO_STORE, DiscoveryReply, advertised_store_id
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configurations
 from cluster.multiraft.host import Host
-from cluster.replication.checkpoint import Loaded
+from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.roster import Formation, Profile, State
 from cluster.transport.discovery import Discovery
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Answers, Seeds
 from cluster.types import METADATA_GROUP
@@ -29,7 +29,7 @@ from node.net.tls.contexts import TlsContexts
 from node.runtime.address_book import advertised_address
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.core_factory import load_checkpoints
-from node.runtime.default_user import FIRST_START
+from node.runtime.default_user import FIRST_START_FILE
 from node.runtime.discovery import (
     Discoverer,
     DiscoveryResult,
@@ -39,13 +39,13 @@ from node.runtime.discovery import (
     stale_store_error,
 )
 from node.runtime.local_roster import LocalRoster
-from node.runtime.removal import set_store_aside, wait_until_welcome
+from node.runtime.removal import set_store_aside, wait_until_may_rejoin
 from node.runtime.restored_start import RestoredStart
-from node.runtime.resync import TRUST, ResyncTask, history_of, rebuild_store
+from node.runtime.resync import TRUST_FILE, ResyncTask, directory_history_of, rebuild_store
 from node.runtime.standby.blank_node import Promoted, Standby
 from node.storage import fsync, standby_copy
 from node.storage.cluster_records import ClusterRecords
-from node.storage.crash_marker import FAULTS
+from node.storage.crash_marker import CRASH_FILE
 from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError, describe
 from node.storage.disk_space import release_reserve
 from node.storage.environment import Environment
@@ -56,7 +56,7 @@ from node.storage.site_record import end_promotion
 
 logger = logging.getLogger(__name__)
 
-REOPEN_S = 2.0
+DISK_FULL_RETRY_S = 2.0
 """Between two attempts to open a store on a full disk."""
 MARK_GAP = 1 << 36
 """A new store begins so far above the marks that peers remember: one that is down may have seen later records."""
@@ -78,15 +78,15 @@ class Bootstrap:
         self._config = config
         self._directory = directory
         self._tls = tls
-        self._path = config.data / "store"
-        self._restored = RestoredStart(config, directory)
-        self._restored.resume()
-        self._history = history_of(directory)
+        self._store_directory = config.data / "store"
+        self._restored_start = RestoredStart(config, directory)
+        self._restored_start.resume()
+        self._directory_history = directory_history_of(directory)
         self.local = LocalRoster(config, directory)
-        if self._history.member_of:
-            self.local.recall(self._history.member_of, 0)
+        if self._directory_history.member_of:
+            self.local.recall(self._directory_history.member_of, 0)
         if (
-            self._history.member_of is None
+            self._directory_history.member_of is None
             and not config.standby_of
             and (config.data / STANDBY_COPY).exists()
         ):
@@ -94,25 +94,25 @@ class Bootstrap:
                 f"data directory {config.data} has the copy of a standby, and this node would start empty beside it: "
                 f"set standby_of again, and run `warren standby promote` to use the copy; or delete {STANDBY_COPY}"
             )
-        self._is_open = False
+        self._is_store_open = False
         self._standby: Standby | None = None
         self.peer_states: Mapping[int, Peer] = {}
         self.is_new = False
-        self.loaded: dict[int, Loaded] = {}
+        self.loaded: dict[int, StagedCheckpoint] = {}
         self._address: Address | None = None
-        self._reached: Callable[[], int] = lambda: 0  # highest version that a group has reached
+        self._reached_version: Callable[[], int] = lambda: 0  # highest version that a group has reached
         self._newest_boot: Callable[[int], int] = lambda _: 0
 
     @property
     def is_standby(self) -> bool:
         """Whether the node forms no cluster: it has the setting, and has never been a member."""
-        return bool(self._config.standby_of) and self._history.member_of is None
+        return bool(self._config.standby_of) and self._directory_history.member_of is None
 
-    def is_stranded(self) -> bool:
+    def needs_peer_to_start(self) -> bool:
         """Whether it has been a member, and cannot run without the help of one."""
-        if not self._is_open or self._history.member_of is None:
+        if not self._is_store_open or self._directory_history.member_of is None:
             return False
-        return self._records.bootstrap_record is None or self.local.is_removed
+        return self._cluster_records.bootstrap_record is None or self.local.is_removed
 
     async def join(
         self,
@@ -132,15 +132,17 @@ class Bootstrap:
         """
         self._standby, api = standby, standby.api.answer if standby is not None else None
         admin = AdminServer(build(status, trusts_loopback=self._config.trust_loopback, standby_api=api))
-        await admin.start([each.dup() for each in http], [each.dup() for each in https], self._tls.for_http)
+        await admin.start(
+            [each.dup() for each in http], [each.dup() for each in https], self._tls.wrap_for_http
+        )
         try:
             while (result := await self._find_cluster(status.set_reason, stop)) and self.local.is_removed:
                 seeds, has_data = Seeds(self.identity()), self._has_metadata
-                if not await wait_until_welcome(
+                if not await wait_until_may_rejoin(
                     self.local, seeds, status.set_reason, stop, has_data=has_data
                 ):
                     return False
-                self._leave()
+                self._give_up_membership()
             if result is not None:
                 status.set_loading()
                 self.loaded = await load_checkpoints(self.local.node, self.store)
@@ -154,21 +156,21 @@ class Bootstrap:
     def attach(self, host: Host) -> ResyncTask:
         """Take peers and versions from the running host from now on. Returns the task that completes a resync."""
         self.peer_states = host.peers
-        self._reached = lambda: host.upgrade.reached
+        self._reached_version = lambda: host.upgrade.reached
         self._newest_boot = host.newest_boot
-        return ResyncTask(host.replicas, host.peers, host.repair, self.store, self._records)
+        return ResyncTask(host.replicas, host.peers, host.repair, self.store, self._cluster_records)
 
-    def identity(self) -> PeerIdentity:
+    def identity(self) -> LocalIdentity:
         config, local = self._config, self.local
-        return PeerIdentity(
+        return LocalIdentity(
             _formation_text(config.cluster_name, local.roster.formation),
             local.node,
             self.environment.boot,
             lambda: self.store.mark,
             self._discovery_reply,
             NEWEST,
-            self._reached,
-            self._tls.for_peers,
+            self._reached_version,
+            self._tls.peer_certificate,
             secret=config.cluster_secret.encode(),
             former_secret=config.former_cluster_secret.encode(),
             cluster_name=config.cluster_name,
@@ -187,15 +189,15 @@ class Bootstrap:
     ) -> DiscoveryResult | None:
         if not await self._open_when_there_is_space(set_reason, stop):
             return None
-        if (record := self._records.bootstrap_record) is not None:
+        if (record := self._cluster_records.bootstrap_record) is not None:
             return DiscoveryResult(record, await self._query_members())
         result = await self._discover(set_reason, stop)
         if isinstance(result, Promoted):
-            return self._found_from_backup(result.cluster)
-        if result is not None and self._restored.is_pending:
-            if result.record.is_founder(FOUNDER, self.environment.uuid):
-                return self._found_from_backup(result.record.cluster)
-            self._restored.discard()
+            return self._bootstrap_from_backup(result.cluster)
+        if result is not None and self._restored_start.is_pending:
+            if result.record.is_founder(FOUNDER_NODE_ID, self.environment.uuid):
+                return self._bootstrap_from_backup(result.record.cluster)
+            self._restored_start.discard()
         if result is None or result.is_complete:
             return result
         return replace(result, replies=result.replies + await self._query_members())
@@ -211,7 +213,7 @@ class Bootstrap:
             self.local,
             store=self.environment.uuid,
             set_reason=set_reason,
-            history=self._history,
+            history=self._directory_history,
         )
         if standby is not None:
             return await standby.run(discoverer, Seeds(identity), stop)
@@ -226,13 +228,13 @@ class Bootstrap:
         except OSError as error:
             logger.warning("what this node had as a standby stays until its next start: %s", describe(error))
 
-    def _found_from_backup(self, cluster: str) -> DiscoveryResult:
+    def _bootstrap_from_backup(self, cluster: str) -> DiscoveryResult:
         """The node bootstraps alone, with the restored store, and the others join."""
         self.environment.close()
-        record = self._restored.found(cluster)
-        self._history = history_of(self._directory)
+        record = self._restored_start.found(cluster)
+        self._directory_history = directory_history_of(self._directory)
         self.local = LocalRoster(self._config, self._directory)
-        self._take(self._open())
+        self._adopt_store(self._open())
         return DiscoveryResult(record, [], is_complete=True)
 
     async def _query_members(self) -> list[DiscoveryReply]:
@@ -241,7 +243,9 @@ class Bootstrap:
         replies = {} if local.is_removed else await self._query(local.peers)
         if not replies and not local.is_removed and await self._learn_from_seeds():
             replies = await self._query(local.peers)
-        is_checked = self._records.bootstrap_record is not None and not self._history.is_trusted
+        is_checked = (
+            self._cluster_records.bootstrap_record is not None and not self._directory_history.is_trusted
+        )
         for node, reply in replies.items():
             if is_checked and not local.is_removed and reply.mark > self.store.mark:
                 raise stale_store_error(local.name_of(node))
@@ -271,19 +275,25 @@ class Bootstrap:
         groups = self.environment.groups()
         return METADATA_GROUP in groups and not self.store.view(METADATA_GROUP).initial_state()[0].recovering
 
-    def _leave(self) -> None:
+    def _give_up_membership(self) -> None:
         """Give up the store and the id of a removed member."""
         self.environment.close()
-        set_store_aside(self._path, self.local, is_empty=self._records.bootstrap_record is None)
-        self._history = replace(history_of(self._directory), member_of=self.local.cluster, is_trusted=False)
+        set_store_aside(
+            self._store_directory, self.local, is_empty=self._cluster_records.bootstrap_record is None
+        )
+        self._directory_history = replace(
+            directory_history_of(self._directory), member_of=self.local.cluster, is_trusted=False
+        )
         self.local.give_up_id()
 
     def _discovery_reply(self, node: int) -> DiscoveryReply:
         peer = self.peer_states.get(node, Peer())
-        store, record = self.environment.uuid, self._records.bootstrap_record
+        store, record = self.environment.uuid, self._cluster_records.bootstrap_record
         if record is None:
             # No peer that lacks the setting may form an empty cluster with a standby.
-            store = NO_STORE if self.is_standby else offered_store(store, self._history.member_of)
+            store = (
+                NO_STORE if self.is_standby else advertised_store_id(store, self._directory_history.member_of)
+            )
         return DiscoveryReply(store, record, peer.mark, self._newest_boot(node))
 
     @property
@@ -296,42 +306,44 @@ class Bootstrap:
         while not stop.is_set():
             try:
                 with ThreadPoolExecutor(1) as pool:  # it replays the journal, which can take seconds
-                    self._take(await asyncio.wrap_future(pool.submit(self._open)))
+                    self._adopt_store(await asyncio.wrap_future(pool.submit(self._open)))
             except DiskFull as error:
-                if self._history.member_of is None:
+                if self._directory_history.member_of is None:
                     raise
                 set_reason(f"waits for disk space: {error}")
-                await pause(stop, REOPEN_S)
+                await pause(stop, DISK_FULL_RETRY_S)
             else:
                 return True
         return False
 
     def _open(self) -> LmdbStore:
-        for directory in quarantined(self._path):
+        for directory in quarantined(self._store_directory):
             with contextlib.suppress(OSError):
                 release_reserve(directory)
-        rebuild_store(self._path, self._open_environment, self.local.roster)
-        if self._history.is_trusted:
-            logger.warning("%s is used as it is, because it has the file %r", self._path, TRUST)
-            (self._path / FAULTS).unlink(missing_ok=True)
+        rebuild_store(self._store_directory, self._open_environment, self.local.roster)
+        if self._directory_history.is_trusted:
+            logger.warning(
+                "%s is used as it is, because it has the file %r", self._store_directory, TRUST_FILE
+            )
+            (self._store_directory / CRASH_FILE).unlink(missing_ok=True)
             trusted = self._open_store().environment
             trusted.close_and_drop_journal(trusted.mark + TRUSTED_MARK_GAP)
         return self._open_store()
 
-    def _take(self, store: LmdbStore) -> None:
+    def _adopt_store(self, store: LmdbStore) -> None:
         self.store, self.environment = store, store.environment
-        self._records, self._is_open = ClusterRecords(self.environment), True
-        self.peer_states = {node: Peer(mark=mark) for node, mark in self._records.marks().items()}
-        if (record := self._records.bootstrap_record) is not None:
-            self.local.recall(record.cluster, self._records.node)
+        self._cluster_records, self._is_store_open = ClusterRecords(self.environment), True
+        self.peer_states = {node: Peer(mark=mark) for node, mark in self._cluster_records.marks().items()}
+        if (record := self._cluster_records.bootstrap_record) is not None:
+            self.local.recall(record.cluster, self._cluster_records.node)
             self.local.has_id = True
             if not self.local.node:
                 raise StartupError(
-                    f"{self._path} has data of a member: start it with its former name and peers"
+                    f"{self._store_directory} has data of a member: start it with its former name and peers"
                 )
 
     def _open_store(self) -> LmdbStore:
-        return LmdbStore(self._open_environment(self._path), self._config.cache_bytes_max)
+        return LmdbStore(self._open_environment(self._store_directory), self._config.cache_bytes_max)
 
     def _open_environment(self, path: Path) -> Environment:
         config = self._config
@@ -340,7 +352,7 @@ class Bootstrap:
             cluster=config.cluster_name,
             node=self._directory.identity.store_name,
             map_bytes=config.store_size_bytes_max,
-            is_unclaimed=self._history.member_of is None,
+            is_unclaimed=self._directory_history.member_of is None,
         )
 
     async def _apply_discovery(self, result: DiscoveryResult) -> None:
@@ -349,22 +361,22 @@ class Bootstrap:
         local.enter(result.record.cluster, local.node, local.roster)
         local.check()
         self._address = result.address or await advertised_address(self._config, local.hosts)
-        environment.begin_above(max((reply.boot for reply in result.replies), default=0))
+        environment.raise_boot_epoch(max((reply.boot for reply in result.replies), default=0))
         mark = max((reply.mark for reply in result.replies), default=0) + MARK_GAP
         is_initial_member = result.record.is_founder(local.node, environment.uuid)
-        if self._history.is_trusted:
+        if self._directory_history.is_trusted:
             self.store.skip_to(mark)
-            fsync.remove(self._path / TRUST)
+            fsync.remove(self._store_directory / TRUST_FILE)
         local.save()  # first, so that a store never belongs to a cluster of which the directory knows nothing
-        if self._records.bootstrap_record is None:
+        if self._cluster_records.bootstrap_record is None:
             # A former member's empty store may be a copy of its initial store, from before all that it promised.
-            is_initial_member = is_initial_member and self._history.member_of is None
+            is_initial_member = is_initial_member and self._directory_history.member_of is None
             if is_initial_member:
                 with contextlib.suppress(OSError):  # the next write reports the disk
-                    fsync.write(self._path / FIRST_START, b"")
+                    fsync.write(self._store_directory / FIRST_START_FILE, b"")
             else:
                 self.store.skip_to(mark)
-            self._records.set_bootstrap_record(result.record, local.node)
+            self._cluster_records.set_bootstrap_record(result.record, local.node)
             self.is_new = is_initial_member
             if local.node in local.roster.ids(State.JOINING):
                 logger.info("node %s joins the cluster with the id %d", self._config.name, local.node)
@@ -372,10 +384,10 @@ class Bootstrap:
                 logger.warning(
                     "the store is empty, but the cluster is not new: this node resyncs from the others"
                 )
-        elif not self._records.node:
+        elif not self._cluster_records.node:
             with contextlib.suppress(DiskFull):  # the directory has the id too
-                self._records.set_bootstrap_record(result.record, local.node)
-        self._directory.keep_identity(result.record.cluster, local.roster.formation)
+                self._cluster_records.set_bootstrap_record(result.record, local.node)
+        self._directory.write_identity(result.record.cluster, local.roster.formation)
         for group, configuration in enumerate(first_configurations(local.roster.formation)):
             self.store.form(group, configuration, recovering=not is_initial_member)
 

@@ -21,18 +21,18 @@ class BootstrapStatus:
         self._config = config
         self._siblings = siblings
         self._started_s = time.monotonic()
-        self._text = "is discovering the other nodes"
+        self._waiting_reason = "is discovering the other nodes"
         self._since_ms = time.time_ns() // 1_000_000
 
     def set_reason(self, text: str) -> None:
         """Set what the node waits for. Each new text is logged once."""
-        if text != self._text:
-            self._text = text
+        if text != self._waiting_reason:
+            self._waiting_reason = text
             logger.warning("node %s %s", self._config.name, text)
             self._siblings.report(Report(text))
 
     def set_loading(self) -> None:
-        self._text = "is loading its data"
+        self._waiting_reason = "is loading its data"
 
     def status(self) -> NodeStatus:
         members = [
@@ -47,7 +47,7 @@ class BootstrapStatus:
             is_ready=False,
             members=members,
             shards=[],
-            alarms=[AlarmStatus("waiting", f"this node {self._text}", self._since_ms)],
+            alarms=[AlarmStatus("waiting", f"this node {self._waiting_reason}", self._since_ms)],
             queue_count=0,
             connections=0,
             channels=0,
@@ -67,7 +67,7 @@ class BootstrapStatus:
         return [], 0
 
     def unready_reason(self) -> str:
-        return self._text
+        return self._waiting_reason
 
     def unstoppable_reason(self) -> None:
         """A node that has not joined is part of no majority."""

@@ -45,7 +45,7 @@ class ClientPorts:
         self._tls = tls
         # A factory imports its protocol. Once the node runs, that would hold up its peers and its health checks.
         self._sessions = {port: sessions_of(config, port) for port, _ in configured_ports(config)}
-        self._sessions_of = sessions_of
+        self._session_factory_of = sessions_of
         # Empty while the node accepts nobody.
         self._listening_sockets: dict[ClientPort, list[socket.socket]] = {}
         self._websockets = WebSockets()
@@ -79,7 +79,7 @@ class ClientPorts:
                 self._tls.configure_clients(config)
             self._config = config
             for port in added:
-                self._sessions[port] = self._sessions_of(config, port)
+                self._sessions[port] = self._session_factory_of(config, port)
                 logger.info("node %s opens %s (%s)", config.name, wanted[port], port.setting)
             if self._listening_sockets:
                 sockets.pop_all()
@@ -125,6 +125,6 @@ class ClientPorts:
                 factory = self._websockets.wrap(factory, endpoint)
             if not port.has_tls:
                 return factory
-            return self._tls.for_clients(factory) if asks else self._tls.for_http(factory)
+            return self._tls.wrap_for_clients(factory) if asks else self._tls.wrap_for_http(factory)
 
         return wrap

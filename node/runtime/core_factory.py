@@ -10,9 +10,9 @@ from functools import partial
 
 from cluster.cluster_time import TICK_MS
 from cluster.multiraft.host import HostOptions
-from cluster.replication.checkpoint import Loaded
+from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.steps import TURN_NS, TurnBudget
-from cluster.replication.version import is_dropped
+from cluster.replication.version import is_retired_dev_version
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
@@ -21,7 +21,7 @@ from node.config.auth_backends import REMOTE_BACKENDS
 from node.config.settings import Config
 from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
-from node.limits import MEMORY_SHARES, SUBMITTED_BYTES_MAX
+from node.limits import ASSEMBLY_MEMORY_DIVISOR, SUBMITTED_BYTES_MAX
 from node.runtime.local_roster import LocalRoster
 from node.runtime.protocols import services_of
 from node.session.context import SessionOptions
@@ -31,14 +31,18 @@ from node.system.memory import usable_bytes
 from node.system.processor import processor_ms
 
 
-async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, Loaded]:
+async def load_checkpoints(node: int, store: LmdbStore) -> dict[int, StagedCheckpoint]:
     """Do the slow part of `make_core` in time slices. That refuses the versions which are left out here."""
     by_group = {}
     for group in store.groups():
         meta = store.view(group).snapshot_meta()
-        if meta.index and meta.machine_version <= NEWEST and not is_dropped(meta.machine_version, NEWEST):
+        if (
+            meta.index
+            and meta.machine_version <= NEWEST
+            and not is_retired_dev_version(meta.machine_version, NEWEST)
+        ):
             machine = MetadataMachine(node) if group == METADATA_GROUP else QueueMachine(node)
-            loaded = by_group[group] = Loaded(meta, machine)
+            loaded = by_group[group] = StagedCheckpoint(meta, machine)
             steps, budget = loaded.read(store.rows(group)), TurnBudget(time.perf_counter_ns)
             while not budget.run(group, steps, TURN_NS):
                 await yield_to_loop()
@@ -53,7 +57,7 @@ def make_core(
     boot: int,
     marks: Mapping[int, int],
     now_ms: int,
-    loaded: dict[int, Loaded],
+    loaded: dict[int, StagedCheckpoint],
 ) -> NodeCore:
     """`boot` is the epoch of this process, `marks` the last known high-water marks of the peers' stores."""
     host = HostOptions(
@@ -68,7 +72,7 @@ def make_core(
         version=NEWEST,
         copy_bytes_per_s_max=config.copy_bytes_per_s_max,
         processor_ms=processor_ms,
-        work_ns=time.perf_counter_ns,
+        work_clock_ns=time.perf_counter_ns,
         loaded=loaded,
     )
     rng = random.SystemRandom()
@@ -81,7 +85,9 @@ def make_core(
         now_ms=now_ms,
         services=partial(services_of, config),
         disk=DiskGauges(
-            store.log_bytes, partial(_spare_bytes, config, store), partial(_headroom_bytes, store)
+            store.log_bytes,
+            partial(_bytes_until_disk_alarm, config, store),
+            partial(_move_headroom_bytes, store),
         ),
         moves_queues=config.move_queues,
     )
@@ -90,7 +96,8 @@ def make_core(
 def session_options(config: Config) -> SessionOptions:
     # However small the node is, two messages of the greatest size fit.
     share_bytes = max(
-        (config.memory_bytes_max or usable_bytes()) // MEMORY_SHARES, 2 * config.message_size_bytes_max
+        (config.memory_bytes_max or usable_bytes()) // ASSEMBLY_MEMORY_DIVISOR,
+        2 * config.message_size_bytes_max,
     )
     return SessionOptions(
         node_bytes_max=min(share_bytes, SUBMITTED_BYTES_MAX),
@@ -104,13 +111,13 @@ def session_options(config: Config) -> SessionOptions:
     )
 
 
-def _spare_bytes(config: Config, store: LmdbStore) -> int:
+def _bytes_until_disk_alarm(config: Config, store: LmdbStore) -> int:
     """How far the disk alarm was at the last measurement; negative while it is on."""
     space = store.environment.space
     return space.free_bytes - max(config.disk_free_bytes_min, space.low_bytes)
 
 
-def _headroom_bytes(store: LmdbStore) -> int:
+def _move_headroom_bytes(store: LmdbStore) -> int:
     """A move stops well before the store is full, for then it would hollow no entries."""
     space = store.environment.space
     return space.free_bytes - space.low_bytes // 2

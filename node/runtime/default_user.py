@@ -25,13 +25,13 @@ from node.core import NodeCore
 from node.management.administration import Administration
 from node.management.interfaces import UnansweredError
 from node.storage import fsync
-from node.storage.data_directory import OPEN_TO_GUEST, write_file
+from node.storage.data_directory import REMOTE_GUEST_MARKER, write_file
 
 logger = logging.getLogger(__name__)
 
 ADMINISTRATOR = "administrator"
 ALL_PERMISSIONS = Permission(".*", ".*", ".*")
-FIRST_START = "first-start"
+FIRST_START_FILE = "first-start"
 """This file is in a founder's store until its cluster has the configured user."""
 
 
@@ -42,11 +42,11 @@ class DefaultUser:
         self._config = config
         self._core = core
         self._administration = administration
-        self._first_start = config.data / "store" / FIRST_START
+        self._first_start_file = config.data / "store" / FIRST_START_FILE
 
     @property
     def is_pending(self) -> bool:
-        return self._first_start.exists()
+        return self._first_start_file.exists()
 
     async def create(self, imported_users: Set[str] = frozenset()) -> None:
         """Replace guest with the configured user in a new cluster.
@@ -66,7 +66,7 @@ class DefaultUser:
             secret = config.cluster_secret.encode() or secrets.token_bytes(SALT_SIZE_BYTES)
             await self._store(hmac.digest(secret, config.default_user.encode(), "sha256")[:SALT_SIZE_BYTES])
         elif config.default_vhost != "/":
-            self._permit()
+            self._grant_all_permissions()
         # In a cluster, another node may have imported its guest already.
         if (is_replaced or config.default_user != "guest") and (is_alone or "guest" not in imported_users):
             self._administration.send(changes.delete_user(0, "guest"))
@@ -76,7 +76,7 @@ class DefaultUser:
             except UnansweredError:
                 return  # the disk is too slow; these data will be closed to guest from the next start on
         if self._is_open_to_guest and config.data.is_dir():
-            write_file(config.data / OPEN_TO_GUEST, "")
+            write_file(config.data / REMOTE_GUEST_MARKER, "")
 
     async def finish(self, imported_users: Set[str], *, is_resumed: bool) -> None:
         """Wait until `create` is committed. After a crash, repeat it, unless that could undo a later change."""
@@ -88,18 +88,18 @@ class DefaultUser:
             await self.create(imported_users)
             await self._administration.catch_up_eventually()
         with contextlib.suppress(OSError):  # the next start tries again
-            await asyncio.to_thread(fsync.remove, self._first_start)
+            await asyncio.to_thread(fsync.remove, self._first_start_file)
 
     async def compare(self) -> None:
         """Warn if the configured password differs from the stored one, or reset the stored one."""
-        self.close_to_guest()
+        self.revoke_remote_guest()
         if "default_password" in self._config.model_fields_set or self._config.reset_default_user:
             await self._administration.catch_up_eventually()  # until then, the stored password is unknown
-            await self._compare()
+            await self._check_or_reset_password()
 
-    def close_to_guest(self) -> None:
+    def revoke_remote_guest(self) -> None:
         """Unless the node is alone and open to guest, make its data forget that they once were."""
-        marker = self._config.data / OPEN_TO_GUEST
+        marker = self._config.data / REMOTE_GUEST_MARKER
         if not self._is_open_to_guest and marker.exists():
             with contextlib.suppress(OSError):  # the roster keeps guest out too
                 fsync.remove(marker)
@@ -112,7 +112,7 @@ class DefaultUser:
     def _is_open_to_guest(self) -> bool:
         return self._core.host.roster.is_one_node and "guest" not in self._config.loopback_users
 
-    async def _compare(self) -> None:
+    async def _check_or_reset_password(self) -> None:
         name, metadata = self._config.default_user, self._core.metadata
         user = metadata.accounts.user(name)
         is_correct = await asyncio.to_thread(verify_password, user, self._config.default_password)
@@ -137,9 +137,9 @@ class DefaultUser:
         name = self._config.default_user
         digest = await asyncio.to_thread(hash_password, self._config.default_password, salt)
         self._administration.send(changes.add_user(0, name, salt, digest, (ADMINISTRATOR,)))
-        self._permit()
+        self._grant_all_permissions()
 
-    def _permit(self) -> None:
+    def _grant_all_permissions(self) -> None:
         for vhost in dict.fromkeys(("/", self._config.default_vhost)):
             self._administration.send(
                 changes.set_permissions(0, self._config.default_user, vhost, *ALL_PERMISSIONS)

@@ -11,12 +11,12 @@ import uuid
 from collections.abc import AsyncIterator, Callable, Collection
 from dataclasses import dataclass
 
-from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, decide
+from cluster.membership.bootstrap import NO_STORE, BootstrapRecord, DiscoveryReply, choose_cluster
 from cluster.roster import Profile, Roster
 from cluster.transport.discovery import Discovery
-from cluster.transport.hello import ANYBODY, PeerIdentity, TransportError
-from cluster.transport.join import NO_JOIN_CALL, JoinReply
-from cluster.transport.seeds import NO_ADDRESS, NO_ANSWER, Answers, Seed, Seeds
+from cluster.transport.hello import ANY_NODE_ID, LocalIdentity, TransportError
+from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
+from cluster.transport.seeds import NO_ADDRESS_TEXT, NO_ANSWER_TEXT, Answers, Seed, Seeds
 from node.config.addresses import Address
 from node.config.settings import Config
 from node.runtime.address_book import advertised_address, is_loopback, source_ip
@@ -25,11 +25,11 @@ from node.storage.data_directory import DirectoryHistory
 from node.storage.errors import DamagedStore
 
 RETRY_S = 0.3
-GRACE_S = 1.0
+CLOSE_GRACE_S = 1.0
 """For the answer to a promotion, which is on its way to another node when the discovery of a standby ends."""
-NAMED_MAX = 8
+LOGGED_SEEDS_MAX = 8
 """Seeds that one line of the log names."""
-OTHER_FORMATION = "refuses this node: it is of cluster"
+FORMATION_MISMATCH_PREFIX = "refuses this node: it is of cluster"
 """How every release begins to say that peers, shards or replicas differ."""
 
 Replies = dict[int, DiscoveryReply | str]
@@ -58,13 +58,13 @@ class Discoverer:
         history: what the data directory shows of earlier memberships.
 
     Attributes:
-        silent_peers: the names of those that did not answer the last `find_living`.
+        silent_peers: the names of those that did not answer the last `find_running_cluster`.
     """
 
     def __init__(
         self,
         config: Config,
-        identity: PeerIdentity,
+        identity: LocalIdentity,
         local: LocalRoster,
         *,
         store: str,
@@ -76,7 +76,7 @@ class Discoverer:
         self._local = local
         self._store = store
         self._set_reason = set_reason
-        self._history = history
+        self._directory_history = history
         self._peers = local.peers if local.node else {}
         self._names = {node: local.name_of(node) for node in self._peers}
         self._discovery = Discovery(identity, self._peers)
@@ -100,7 +100,7 @@ class Discoverer:
 
     @contextlib.asynccontextmanager
     async def listening(self) -> AsyncIterator[None]:
-        """For `find_living`. A single node can do without its port. Raises TransportError for any other."""
+        """For `find_running_cluster`. A single node can do without its port. Raises TransportError for any other."""
         try:
             try:
                 if self._config.cluster_secret:
@@ -110,9 +110,9 @@ class Discoverer:
                     raise
             yield
         finally:
-            await self._discovery.close(GRACE_S)
+            await self._discovery.close(CLOSE_GRACE_S)
 
-    async def find_living(self, left: Collection[str]) -> DiscoveryResult | str | None:
+    async def find_running_cluster(self, left: Collection[str]) -> DiscoveryResult | str | None:
         """One round of a node that bootstraps nothing, and shuns the clusters with the ids `left`.
 
         None: no node has another cluster. A text says why this node has not joined the one that there is.
@@ -143,7 +143,7 @@ class Discoverer:
             return await self._join(members)
         replies = await self._discovery.query()
         received = [reply for reply in replies.values() if isinstance(reply, DiscoveryReply)]
-        record = self._decide(replies)
+        record = self._decide_bootstrap(replies)
         is_existing = any(reply.record is not None for reply in received)
         if members and (record is None or not is_existing):
             return await self._join(members)
@@ -155,12 +155,16 @@ class Discoverer:
         local.enter(record.cluster, local.node, local.roster)
         return DiscoveryResult(record, received, is_complete=True)
 
-    def _decide(self, replies: Replies) -> BootstrapRecord | None:
+    def _decide_bootstrap(self, replies: Replies) -> BootstrapRecord | None:
         received = {
             node: each if isinstance(each, DiscoveryReply) else None for node, each in replies.items()
         }
-        return decide(
-            self._local.node, self._store, received, lambda: str(uuid.uuid4()), self._history.member_of
+        return choose_cluster(
+            self._local.node,
+            self._store,
+            received,
+            lambda: str(uuid.uuid4()),
+            self._directory_history.member_of,
         )
 
     async def _inquire(self) -> Answers:
@@ -171,7 +175,7 @@ class Discoverer:
 
     def _members_among(self, answers: Answers) -> dict[Seed, JoinReply]:
         """The seeds of a cluster that this node may join, those with the newest roster first."""
-        wanted = self._history.member_of
+        wanted = self._directory_history.member_of
         members = [
             (seed, reply)
             for seed, reply in answers.items()
@@ -219,7 +223,7 @@ class Discoverer:
             seed: reply
             for seed, reply in answers.items()
             if (seed.host, seed.port) not in peers
-            and ((seed.ip, seed.port) not in cleared if seed.ip else reply != NO_ADDRESS)
+            and ((seed.ip, seed.port) not in cleared if seed.ip else reply != NO_ADDRESS_TEXT)
         }
 
     def _waiting_reason(self, replies: Replies, answers: Answers) -> str:
@@ -232,22 +236,22 @@ class Discoverer:
                 foreign.append(f"{name} belongs to another cluster of the same name")
             elif reply.store == NO_STORE:
                 former.append(f"{name} has been a member of a cluster and has lost its store")
-        if self._history.member_of is not None:
+        if self._directory_history.member_of is not None:
             others = (
                 "; ".join(silent + foreign + former) or describe_answers(answers) or "no other node has them"
             )
             return (
                 "has been a member of a cluster, bootstraps no new one, "
-                f"and waits for a node with its data ({others}): {self._history.advice}"
+                f"and waits for a node with its data ({others}): {self._directory_history.advice}"
             )
-        if self._identity.node == ANYBODY:
+        if self._identity.node == ANY_NODE_ID:
             hint = "; a seed needs a cluster_secret, and listens at the address in its setting cluster"
-            is_silent = all(answer == NO_ANSWER for answer in answers.values())
+            is_silent = all(answer == NO_ANSWER_TEXT for answer in answers.values())
             return (
                 f"waits for a seed that has a cluster: {describe_answers(answers)}{hint if is_silent else ''}"
             )
-        older: Answers = {seed: answer for seed, answer in answers.items() if answer == NO_JOIN_CALL}
-        if older and any(str(reply).startswith(OTHER_FORMATION) for reply in replies.values()):
+        older: Answers = {seed: answer for seed, answer in answers.items() if answer == JOIN_UNSUPPORTED_TEXT}
+        if older and any(str(reply).startswith(FORMATION_MISMATCH_PREFIX) for reply in replies.values()):
             return f"cannot join: {describe_answers(older)}; or correct the settings: {silent[0]}"
         if silent:
             return (
@@ -270,7 +274,7 @@ def no_seeds_alarm(config: Config, roster: Roster) -> str | None:
         return None
     return (
         f"{config.name} would create a second cluster if it lost its disk: {'remove peers, ' if config.peers else ''}"
-        f'set seeds = "{",".join(others[:NAMED_MAX])}", and restart it'
+        f'set seeds = "{",".join(others[:LOGGED_SEEDS_MAX])}", and restart it'
     )
 
 
@@ -282,15 +286,15 @@ def describe_answers(answers: Answers) -> str:
     """One clause for each kind of answer, with the seeds that gave it."""
     seeds: dict[str, list[str]] = {}
     for seed in sorted(answers):
-        seeds.setdefault(_predicate(answers[seed]), []).append(str(seed))
+        seeds.setdefault(_describe_answer(answers[seed]), []).append(str(seed))
     return "; ".join(
-        f"{'each of ' if len(names) > 1 else ''}{', '.join(names[:NAMED_MAX])}"
-        f"{' ...' if len(names) > NAMED_MAX else ''} {text}"
+        f"{'each of ' if len(names) > 1 else ''}{', '.join(names[:LOGGED_SEEDS_MAX])}"
+        f"{' ...' if len(names) > LOGGED_SEEDS_MAX else ''} {text}"
         for text, names in seeds.items()
     )
 
 
-def _predicate(answer: JoinReply | str) -> str:
+def _describe_answer(answer: JoinReply | str) -> str:
     if isinstance(answer, str):
         return answer
     if answer.cluster:

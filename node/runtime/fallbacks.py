@@ -11,7 +11,7 @@ from node.protocols.amqp10.wire import codec as amqp10_codec
 from node.protocols.stream.wire import codec as stream_codec
 from node.session.publishing import sorter
 
-NOT_COMPILED = (
+NOT_COMPILED_TEXT = (
     "the compiled codec is missing: the slower reference codec is used; "
     "install a wheel of the release, or install again with a C compiler and Python's headers"
 )
@@ -24,5 +24,5 @@ def fallback_warnings() -> tuple[WarningStatus, ...]:
     if text := describe_fallback(GRPCIO_RELEASE, experiments=EXPERIMENTS):
         warnings.append(WarningStatus("slow_transport", text))
     if not all(each.COMPILED for each in (peer_codec, amqp091_codec, amqp10_codec, stream_codec, sorter)):
-        warnings.append(WarningStatus("slow_codec", NOT_COMPILED))
+        warnings.append(WarningStatus("slow_codec", NOT_COMPILED_TEXT))
     return tuple(warnings)

@@ -21,12 +21,14 @@ POLL_S: Final = 1.0
 REPEAT_S: Final = 24 * 3600.0
 """The log has the warning again after so long."""
 ADVICE: Final = "add an administrator, then delete guest or change its password (docs/operations/security.md)"
-OPEN: Final = f"user 'guest' with the password 'guest' may log in from other machines: {ADVICE}"
-LOCAL: Final = (
+REMOTE_LOGIN_TEXT: Final = f"user 'guest' with the password 'guest' may log in from other machines: {ADVICE}"
+LOCAL_LOGIN_TEXT: Final = (
     "user 'guest' has the password 'guest', and a proxy, tunnel or sidecar on this machine can let anybody in with it: "
     f"{ADVICE}"
 )
-UNUSED: Final = f"user 'guest' has the password 'guest', although this node does not let it in: {ADVICE}"
+NO_LOGIN_TEXT: Final = (
+    f"user 'guest' has the password 'guest', although this node does not let it in: {ADVICE}"
+)
 
 
 class GuestWarning:
@@ -36,17 +38,24 @@ class GuestWarning:
     """
 
     def __init__(self, guest: Callable[[], UserRecord | None], admits: Callable[[str], bool]) -> None:
-        self._guest = guest
-        self._admits = admits
+        self._get_guest_user = guest
+        self._admits_guest_from = admits
         self._checked_user: UserRecord | None = None
         self._has_default_password = False
         self._log_at_s = 0.0
 
     def active(self) -> list[WarningStatus]:
-        if not self._has_default_password or self._guest() is None:
+        if not self._has_default_password or self._get_guest_user() is None:
             return []
         return [
-            WarningStatus("guest", OPEN if self._admits("") else LOCAL if self._admits("::1") else UNUSED)
+            WarningStatus(
+                "guest",
+                REMOTE_LOGIN_TEXT
+                if self._admits_guest_from("")
+                else LOCAL_LOGIN_TEXT
+                if self._admits_guest_from("::1")
+                else NO_LOGIN_TEXT,
+            )
         ]
 
     async def run(self, administration: Administration, *, is_logged: bool) -> None:
@@ -60,7 +69,7 @@ class GuestWarning:
 
     async def check(self) -> None:
         """Only a changed user costs a hash."""
-        if (guest := self._guest()) != self._checked_user:
+        if (guest := self._get_guest_user()) != self._checked_user:
             self._checked_user = guest
             self._has_default_password = guest is not None and await asyncio.to_thread(
                 verify_password, guest, "guest"

@@ -15,7 +15,7 @@ from node.system import logs
 from node.system.memory import CycleCollector, HeapTrimmer, trim
 
 INTERVAL_MS = 1_000
-COLLECT_MS = 600_000
+GC_INTERVAL_MS = 600_000
 IDLE_INTERVALS_PER_CHECK = 5
 """A node in deep rest looks for alarms only in one of so many intervals. Most of them would end its rest."""
 
@@ -29,7 +29,7 @@ class Housekeeping:
     listener: Listener
     monitor: ClusterMonitor
     status: CoreStatus
-    _trimmer: HeapTrimmer = field(init=False, default_factory=lambda: HeapTrimmer(trim))
+    _heap_trimmer: HeapTrimmer = field(init=False, default_factory=lambda: HeapTrimmer(trim))
     _skipped_intervals: int = field(init=False, default=0)
     _is_stopped: bool = field(init=False, default=False)
 
@@ -37,17 +37,17 @@ class Housekeeping:
         """Run all tasks now, and then every `INTERVAL_MS`."""
         self._run(driver)
         driver.repeat(INTERVAL_MS, partial(self._run, driver))
-        driver.repeat(COLLECT_MS, CycleCollector().poll)
+        driver.repeat(GC_INTERVAL_MS, CycleCollector().poll)
 
     def _run(self, driver: Driver) -> None:
         if self._is_stopped:
             return
         tls, frontend, rest = self.resources.tls, self.core.frontend, self.core.host.rest
         tls.reload()
-        levels = self.core.metadata.parameters.get("", "", logs.PARAMETER)
+        levels = self.core.metadata.parameters.get("", "", logs.LEVELS_PARAMETER)
         self.resources.levels.follow(levels.value if levels is not None else {})
         self.listener.poll()
-        self._trimmer.poll(
+        self._heap_trimmer.poll(
             frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes + tls.held_bytes
         )
         self._skipped_intervals = (

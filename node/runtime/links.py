@@ -20,17 +20,17 @@ from node.links.manager import TICK_MS, LinkManager, ManagerOptions, Report
 from node.management.link_alarm import stalled_text
 from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
-from node.runtime.protocols import internal_sessions
+from node.runtime.protocols import internal_session_factory
 from node.session.faults import LINK
 from node.system.memory import usable_bytes
 
 logger = logging.getLogger(__name__)
 
-HAND_OVER_S: Final = 3.0
+SHUTDOWN_WAIT_S: Final = 3.0
 """At shutdown, the longest wait for the links' confirms. Docker kills a container 10 s after its signal."""
 HELD_BYTES_MAX: Final = 64 << 20
 """The `Budget` of all links, unless that is more than a sixteenth of the process's memory."""
-LINK_TICKS: Final = TICK_MS // NODE_TICK_MS
+NODE_TICKS_PER_LINK_TICK: Final = TICK_MS // NODE_TICK_MS
 ALARM_CHECK_MS: Final = 8 * TICK_MS
 LOG_PERIOD_S: Final = 60.0
 
@@ -41,10 +41,10 @@ class LinkRunner:
     def __init__(
         self, config: Config, core: NodeCore, listener: Listener, notice: Callable[[], None]
     ) -> None:
-        self._notice = notice
+        self._schedule_turn = notice
         self._dialer = NetworkDialer(
             LinkTargets(config.link_targets),
-            lambda scheme: listener.accept(internal_sessions(config, core, scheme)),
+            lambda scheme: listener.accept(internal_session_factory(config, core, scheme)),
             listener.pacer,
         )
         options = ManagerOptions(
@@ -53,8 +53,8 @@ class LinkRunner:
             held_bytes_max=min(HELD_BYTES_MAX, (config.memory_bytes_max or usable_bytes()) // 16),
             check_lease=lambda: listener.check_lease(time.perf_counter()),
         )
-        self._changes = RateLimitedLog(logger, "links", LOG_PERIOD_S, level=logging.INFO)
-        self._warnings = RateLimitedLog(logger, "links", LOG_PERIOD_S)
+        self._info_log = RateLimitedLog(logger, "links", LOG_PERIOD_S, level=logging.INFO)
+        self._warning_log = RateLimitedLog(logger, "links", LOG_PERIOD_S)
         self._faults = core.frontend.context.faults
         self._is_running = False
         self._alarm_ticks = count(step=TICK_MS)
@@ -68,20 +68,20 @@ class LinkRunner:
     def tick(self) -> None:
         """Call this every `TICK_MS`, after a tick of the core. A node that sleeps calls it with its beats."""
         if self._is_running:
-            self._guarded(self.manager.tick)
+            self._call_logging_faults(self.manager.tick)
             if next(self._alarm_ticks) % ALARM_CHECK_MS == 0:
-                self._guarded(self._check_alarm)
+                self._call_logging_faults(self._check_alarm)
 
     async def hand_over(self) -> None:
         """Let the links finish what is under way. They need the driver and their local connections for that."""
-        self._guarded(self.manager.stop)
-        self._notice()
+        self._call_logging_faults(self.manager.stop)
+        self._schedule_turn()
         with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(HAND_OVER_S):
+            async with asyncio.timeout(SHUTDOWN_WAIT_S):
                 while self._is_running and not self.manager.is_stopped:
                     await asyncio.sleep(NODE_TICK_MS / 1000)
-                    self._guarded(self.manager.tick)
-                    self._notice()
+                    self._call_logging_faults(self.manager.tick)
+                    self._schedule_turn()
         self._abort()
 
     def close(self) -> None:
@@ -93,9 +93,9 @@ class LinkRunner:
 
     def _abort(self) -> None:
         self._is_running = False
-        self._guarded(self.manager.abort)
+        self._call_logging_faults(self.manager.abort)
 
-    def _guarded(self, call: Callable[[], None]) -> None:
+    def _call_logging_faults(self, call: Callable[[], None]) -> None:
         """Links are clients, so a fault in them leaves the core intact, and the node goes on."""
         try:
             call()
@@ -106,4 +106,4 @@ class LinkRunner:
         if report.fault is not None:
             self._faults.report(LINK, report.fault).add_note(report.text)
         else:
-            (self._warnings if report.is_warning else self._changes).warn(report.text)
+            (self._warning_log if report.is_warning else self._info_log).warn(report.text)

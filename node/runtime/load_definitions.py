@@ -164,7 +164,7 @@ async def _plan(core: NodeCore, administration: Administration, file: Definition
 async def _import(administration: Administration, file: DefinitionsFile, plan: ImportPlan) -> None:
     caller = Caller(INTERNAL_USER, ())
     text = f"definitions: {len(plan.steps)} objects of {file.path}"
-    await run_import(plan, partial(administration.change_all, caller, text))
+    await run_import(plan, partial(administration.commit_imports, caller, text))
     await administration.change(
         caller,
         "definitions: imported",

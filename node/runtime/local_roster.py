@@ -7,14 +7,14 @@ from pathlib import Path
 
 from cluster.membership.placement import first_roster
 from cluster.roster import Profile, Roster
-from cluster.transport.hello import ANYBODY
+from cluster.transport.hello import ANY_NODE_ID
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Answers
 from node.config.addresses import Address
 from node.config.settings import Config
-from node.runtime.address_book import AddressBook, telling_hosts
-from node.storage.data_directory import IDENTITY, DataDirectory, StartupError, describe
-from node.storage.quarantine import protect
+from node.runtime.address_book import AddressBook, route_hint_hosts
+from node.storage.data_directory import IDENTITY_FILE, DataDirectory, StartupError, describe
+from node.storage.quarantine import protect_from_deletion
 from node.storage.roster_file import ROSTER_FILE, StoredRoster, read_roster, write_roster
 
 logger = logging.getLogger(__name__)
@@ -22,30 +22,30 @@ logger = logging.getLogger(__name__)
 
 class LocalRoster:
     """Attributes:
-    node: the id. Until the node `has_id`, it is the one that it would get as a founder, or `ANYBODY`.
+    node: the id. Until the node `has_id`, it is the one that it would get as a founder, or `ANY_NODE_ID`.
     roster: until then, that of the cluster which its settings describe.
     cluster: identity of the cluster; empty if it is not known.
     """
 
     def __init__(self, config: Config, directory: DataDirectory) -> None:
         self._config = config
-        self._path: Path = directory.path
+        self._data_directory: Path = directory.path
         self._identity = identity = directory.identity
         self.addresses = AddressBook(config)
         self.cluster = identity.cluster_id
         is_founder = identity.store_name in identity.nodes
         self.has_id = is_founder and bool(identity.cluster_id)
         is_numbered = is_founder and (directory.has_identity or config.may_bootstrap)
-        self.node = identity.nodes.index(identity.store_name) + 1 if is_numbered else ANYBODY
+        self.node = identity.nodes.index(identity.store_name) + 1 if is_numbered else ANY_NODE_ID
         self.roster = self._first_roster({})
         self._stored: StoredRoster | None = None
-        self._error = ""
+        self._last_save_error = ""
         self._save_lock = threading.Lock()
 
     def recall(self, cluster: str, node: int) -> None:
         """Take up the membership of a former process. `node` is the id in the store, or 0 if that has none."""
         self.cluster = cluster
-        stored = read_roster(self._path)
+        stored = read_roster(self._data_directory)
         if stored is not None and stored.cluster == cluster:
             self._stored, self.has_id = stored, True
             self.node, self.roster = stored.node, stored.roster
@@ -60,7 +60,7 @@ class LocalRoster:
         self.cluster, self.node, self.roster, self.has_id = cluster, node, roster, True
 
     def give_up_id(self) -> None:
-        self.node, self.has_id = ANYBODY, False
+        self.node, self.has_id = ANY_NODE_ID, False
 
     @property
     def is_removed(self) -> bool:
@@ -76,7 +76,7 @@ class LocalRoster:
         own = self.roster.members.get(self.node)
         listed = [own.profile.address.rpartition(":")[0].strip("[]")] if own and own.profile.store else []
         listed += [address.host for address in self.peers.values()]
-        return telling_hosts(self.roster, listed) + [seed.host for seed in self._config.seeds]
+        return route_hint_hosts(self.roster, listed) + [seed.host for seed in self._config.seeds]
 
     def name_of(self, node: int) -> str:
         member = self.roster.members.get(node)
@@ -117,25 +117,29 @@ class LocalRoster:
         stored = StoredRoster(self.cluster, self.node, self.roster)
         try:
             if stored.roster.generation > self.saved_generation:
-                protect(self._path / "store")
-            write_roster(self._path, stored)
+                protect_from_deletion(self._data_directory / "store")
+            write_roster(self._data_directory, stored)
         except OSError as error:
-            if describe(error) != self._error:
-                logger.warning("the roster is not stored in %s for now: %s", self._path, describe(error))
-            self._error = describe(error)
+            if describe(error) != self._last_save_error:
+                logger.warning(
+                    "the roster is not stored in %s for now: %s", self._data_directory, describe(error)
+                )
+            self._last_save_error = describe(error)
         else:
-            self._stored, self._error = stored, ""
+            self._stored, self._last_save_error = stored, ""
 
     def check(self) -> None:
         """Raises StartupError if the roster is only a guess from the settings, or another member has this name."""
         if self.node not in self.roster.members and not self._identity.cluster_id:
             raise StartupError(
-                f"data directory {self._path} has lost {IDENTITY} and {ROSTER_FILE}: set seeds to a running member"
+                f"data directory {self._data_directory} has lost {IDENTITY_FILE} and "
+                f"{ROSTER_FILE}: set seeds to a running member"
             )
         namesake = self.roster.named(self._config.name)
         if namesake is not None and namesake.id != self.node and self.node in self.roster.members:
             raise StartupError(
-                f"data directory {self._path} belongs to node {self.name_of(self.node)!r}, and another member has "
+                f"data directory {self._data_directory} belongs to node "
+                f"{self.name_of(self.node)!r}, and another member has "
                 f"the name {self._config.name!r}: correct the setting data or name"
             )
 

@@ -15,7 +15,7 @@ from node.session.access.token_scopes import Identity, TryLater
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 
 CATCHING_UP = TryLater("this node does not know the users of its cluster yet")
-STORED_USERS_OFF = "only clients with a token may log in: stored_user_login is false"
+STORED_USERS_OFF_TEXT = "only clients with a token may log in: stored_user_login is false"
 
 
 class LoginGate:
@@ -34,17 +34,17 @@ class LoginGate:
         self._authenticator = authenticator
 
     @property
-    def has_users(self) -> bool:
+    def has_synced_users(self) -> bool:
         return not self._host.groups[METADATA_GROUP].raft.recovering
 
     async def wait_for_users(self, stop: asyncio.Event) -> bool:
         """False: the node was stopped first."""
-        while not self.has_users and not stop.is_set():
+        while not self.has_synced_users and not stop.is_set():
             await pause(stop, TICK_MS / 1000)
-        return self.has_users
+        return self.has_synced_users
 
     async def identify(self, user: str, password: str, address: str) -> Identity | str:
-        if not self.has_users:
+        if not self.has_synced_users:
             return CATCHING_UP
         if self._local and (identity := self._local.identify(user, password, address)):
             return identity
@@ -79,7 +79,7 @@ def admit(config: Config, answer: Identity | str, address: str, *, is_alone: boo
     if isinstance(answer, str):
         return answer
     if answer.grant is None and not config.stored_user_login:
-        return STORED_USERS_OFF
+        return STORED_USERS_OFF_TEXT
     is_closed = answer.user == "guest" and not is_alone and config.opens_guest_while_alone
     must_be_local = answer.user in config.loopback_users or is_closed
     is_local = config.trust_loopback and is_loopback(address)

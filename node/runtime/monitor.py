@@ -4,26 +4,26 @@ import logging
 from collections.abc import Iterator, Mapping
 
 from cluster.replication.group import Handle
-from cluster.roster import Departure, Member, Roster, State
+from cluster.roster import LeaveReason, Member, Roster, State
 from node.management.interfaces import AlarmStatus
 
 logger = logging.getLogger(__name__)
 
-CAUSES = {
-    Departure.DRAINED: "was drained",
-    Departure.DEAD: "was silent for too long",
-    Departure.LOST: "was given up as lost in a recovery",
+DEPARTURE_TEXTS = {
+    LeaveReason.DRAINED: "was drained",
+    LeaveReason.DEAD: "was silent for too long",
+    LeaveReason.LOST: "was given up as lost in a recovery",
 }
 
 
 def log_roster_change(old: Roster, new: Roster) -> None:
     for node, member in new.members.items():
-        for event in _events(old.members.get(node), member):
+        for event in _member_change_texts(old.members.get(node), member):
             logger.info("node %s %s", member.name, event)
     for node, member in old.members.items():
         if node not in new.members:
             tombstone = new.tombstone(node)
-            cause = CAUSES[tombstone.departure] if tombstone is not None else "was removed"
+            cause = DEPARTURE_TEXTS[tombstone.departure] if tombstone is not None else "was removed"
             logger.info("node %s %s, and is no member any more", member.name, cause)
     if new.replicas != old.replicas:
         logger.info("the shards have %d replicas from now on, not %d", new.replicas, old.replicas)
@@ -35,7 +35,7 @@ def log_roster_change(old: Roster, new: Roster) -> None:
         logger.info("these groups get other voters or another leader: %s", ", ".join(changed))
 
 
-def _events(old: Member | None, new: Member) -> Iterator[str]:
+def _member_change_texts(old: Member | None, new: Member) -> Iterator[str]:
     if old is None:
         yield f"joins the cluster with the id {new.id}, at {new.profile.address}"
         old = Member(new.id, new.profile, State.JOINING)
@@ -44,7 +44,7 @@ def _events(old: Member | None, new: Member) -> Iterator[str]:
     if old.profile.store and old.profile.address != new.profile.address:
         yield f"has moved from {old.profile.address} to {new.profile.address}"
     if new.departure is not None and new.departure is not old.departure:
-        cause = "is being drained" if new.departure is Departure.DRAINED else CAUSES[new.departure]
+        cause = "is being drained" if new.departure is LeaveReason.DRAINED else DEPARTURE_TEXTS[new.departure]
         yield f"{cause}, and leaves the cluster"
     if new.state is State.ACTIVE and old.state is not State.ACTIVE:
         yield "has caught up, and is a full member" if old.state is State.JOINING else "stays in the cluster"
@@ -55,7 +55,7 @@ class ClusterMonitor:
 
     def __init__(self, groups: Mapping[int, Handle], names: Mapping[int, str]) -> None:
         self._groups = groups
-        self._names = names
+        self._node_names = names
         self._leaders: dict[int, int] = {}
         self._version = self._reached_version()
         self._active_alarms: dict[str, None] = {}  # alarms by name
@@ -71,7 +71,7 @@ class ClusterMonitor:
 
     def poll(self, alarms: list[AlarmStatus]) -> None:
         for (node, reason), count in self._expired_session_counts.items():
-            logger.info("the sessions of node %s end in %d groups: %s", self._names[node], count, reason)
+            logger.info("the sessions of node %s end in %d groups: %s", self._node_names[node], count, reason)
         self._expired_session_counts.clear()
         led: dict[int, list[str]] = {}
         for gid, group in self._groups.items():
@@ -80,7 +80,7 @@ class ClusterMonitor:
                 self._leaders[gid] = leader
                 led.setdefault(leader, []).append(str(gid))
         for leader, groups in sorted(led.items()):
-            logger.info("node %s leads groups %s from now on", self._names[leader], ", ".join(groups))
+            logger.info("node %s leads groups %s from now on", self._node_names[leader], ", ".join(groups))
         if self._reached_version() > self._version:
             self._version = self._reached_version()
             logger.info("the cluster has reached version %d: older programs are refused now", self._version)

@@ -31,8 +31,8 @@ HOLD_S_MAX: Final = 960
 STABLE_S: Final = 600
 """After so long without a hold, an end is no relapse."""
 
-CAUSE_FAILED: Final = "ran out of memory"
-CAUSE_LOW: Final = "ended during a memory alarm, probably killed for its memory"
+CAUSE_ALLOCATION_FAILED: Final = "ran out of memory"
+CAUSE_MEMORY_ALARM: Final = "ended during a memory alarm, probably killed for its memory"
 CAUSE_KILLED: Final = "was probably killed by the kernel for its memory"
 
 
@@ -47,7 +47,7 @@ class _Marker:
     ends: int = 0
 
 
-class OutOfMemory:
+class OomRecovery:
     """Reads the note of the last process, and writes that of this one. `kills` and `clock` are replaced in tests."""
 
     def __init__(
@@ -57,49 +57,53 @@ class OutOfMemory:
         kills: Callable[[], tuple[str, int]] = oom_kills,
         clock: Callable[[], float] = time.monotonic,
     ) -> None:
-        self._path, self._clock = directory / MARKER_FILE, clock
+        self._marker_path, self._clock = directory / MARKER_FILE, clock
         boot, count = kills()
         last = self._read()
         cause = last.cause or (CAUSE_KILLED if last.boot == boot and count > last.kills else "")
         self._marker = _Marker(boot, count, ends=last.ends + 1 if cause else 0)
         self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
-        self._ends_s: float | None = None  # of the hold
-        self._what = f"the last process of this node {cause}" if cause else ""
+        self._hold_until_s: float | None = None  # of the hold
+        self._last_crash_text = f"the last process of this node {cause}" if cause else ""
         if cause:
-            self._what += f", {self._marker.ends} times in a row" * (last.ends > 0)
-            self._what += f"; most was held by {last.holders}" * bool(last.holders)
-            logger.warning("%s", self._what)
+            self._last_crash_text += f", {self._marker.ends} times in a row" * (last.ends > 0)
+            self._last_crash_text += f"; most was held by {last.holders}" * bool(last.holders)
+            logger.warning("%s", self._last_crash_text)
         self.write()
 
     def serve(self) -> None:
         """Call this when the node takes clients: the time of the hold counts from then."""
-        self._ends_s = self._clock() + self._hold_s
+        self._hold_until_s = self._clock() + self._hold_s
 
     def alarm(self, holders: Callable[[], str]) -> str | None:
-        if not self._what:
+        if not self._last_crash_text:
             return None
         return (
-            f"{self._what}; most is now held by {holders()}. Its links wait, and the readers of streams get one "
+            f"{self._last_crash_text}; most is now held by {holders()}. Its links wait, and "
+            "the readers of streams get one "
             f"message at a time, for {self._hold_s} s and until it has room: pause or delete what holds most, "
             "or give the node more memory"
         )
 
     def poll(self, guard: MemoryGuard, holders: str | None) -> bool:
         """Call this after each measurement, with `holders` during a memory alarm. True: the note needs a `write`."""
-        before, past_s = self._marker, -1 if self._ends_s is None else self._clock() - self._ends_s
-        if self._what and past_s >= 0 and guard.available(LINK):
-            self._what, self._ends_s, past_s = "", self._clock(), 0
-        guard.is_holding_back = bool(self._what)
-        if before.cause != CAUSE_FAILED:
-            ends = 0 if past_s >= STABLE_S and not self._what else before.ends
+        before, past_s = (
+            self._marker,
+            -1 if self._hold_until_s is None else self._clock() - self._hold_until_s,
+        )
+        if self._last_crash_text and past_s >= 0 and guard.available(LINK):
+            self._last_crash_text, self._hold_until_s, past_s = "", self._clock(), 0
+        guard.is_recovering_from_oom = bool(self._last_crash_text)
+        if before.cause != CAUSE_ALLOCATION_FAILED:
+            ends = 0 if past_s >= STABLE_S and not self._last_crash_text else before.ends
             self._marker = replace(
-                before, cause="" if holders is None else CAUSE_LOW, holders=holders or "", ends=ends
+                before, cause="" if holders is None else CAUSE_MEMORY_ALARM, holders=holders or "", ends=ends
             )
         return self._marker != before
 
     def fail(self, holders: Callable[[], str]) -> str:
         """An allocation has failed, and the process ends. Returns the cause, for the log."""
-        self._marker = replace(self._marker, cause=CAUSE_FAILED)
+        self._marker = replace(self._marker, cause=CAUSE_ALLOCATION_FAILED)
         self.write()
         with contextlib.suppress(MemoryError):
             self._marker = replace(self._marker, holders=holders())
@@ -110,7 +114,7 @@ class OutOfMemory:
     def write(self) -> None:
         """It may wait for the disk. A node runs without its note, too."""
         with contextlib.suppress(OSError):
-            file = os.open(self._path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
+            file = os.open(self._marker_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
             try:
                 os.write(
                     file, json.dumps(asdict(self._marker), ensure_ascii=False).encode().ljust(MARKER_BYTES)
@@ -119,13 +123,13 @@ class OutOfMemory:
                 os.close(file)
 
     def close(self) -> None:
-        if self._marker.cause != CAUSE_FAILED:
+        if self._marker.cause != CAUSE_ALLOCATION_FAILED:
             with contextlib.suppress(OSError):
-                self._path.unlink()
+                self._marker_path.unlink()
 
     def _read(self) -> _Marker:
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
-            stored = json.loads(self._path.read_bytes())
+            stored = json.loads(self._marker_path.read_bytes())
             kills, ends = int(stored["kills"]), max(int(stored["ends"]), 0)
             return _Marker(str(stored["boot"]), kills, str(stored["cause"]), str(stored["holders"]), ends)
         return _Marker()

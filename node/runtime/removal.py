@@ -5,19 +5,19 @@ import logging
 from collections.abc import Callable
 from pathlib import Path
 
-from cluster.roster import Departure
+from cluster.roster import LeaveReason
 from cluster.transport.seeds import Seeds
 from node.runtime.discovery import describe_answers, pause
 from node.runtime.local_roster import LocalRoster
-from node.runtime.monitor import CAUSES
-from node.storage.quarantine import FORMER_SUFFIX, keep_for_ever, quarantine, quarantined
+from node.runtime.monitor import DEPARTURE_TEXTS
+from node.storage.quarantine import FORMER_SUFFIX, archive_removed_store, quarantine, quarantined
 
 logger = logging.getLogger(__name__)
 
 INQUIRY_S = 1.0
 
 
-async def wait_until_welcome(
+async def wait_until_may_rejoin(
     local: LocalRoster,
     seeds: Seeds,
     set_reason: Callable[[str], None],
@@ -38,10 +38,10 @@ async def wait_until_welcome(
         if (
             tombstone is not None
             and not tombstone.may_rejoin
-            and (has_data or tombstone.departure is not Departure.LOST)
+            and (has_data or tombstone.departure is not LeaveReason.LOST)
         ):
             set_reason(
-                f"{CAUSES[tombstone.departure]}, and is no member any more: "
+                f"{DEPARTURE_TEXTS[tombstone.departure]}, and is no member any more: "
                 f"stop it, or let it join again with `warren undrain {tombstone.name}`"
             )
         elif is_reached:
@@ -59,15 +59,15 @@ def set_store_aside(store: Path, local: LocalRoster, *, is_empty: bool) -> None:
     node whose tombstone has gone.
     """
     tombstone = local.roster.tombstone(local.node)
-    if tombstone is None or tombstone.departure is Departure.LOST:
+    if tombstone is None or tombstone.departure is LeaveReason.LOST:
         for each in quarantined(store) + ([] if is_empty else [store]):
-            kept = keep_for_ever(each, local.node)
+            kept = archive_removed_store(each, local.node)
             logger.warning(
                 "%s may have messages that the cluster has lost: delete it if nobody needs them", kept
             )
     elif not is_empty:
         logger.warning(
             "this node %s and was removed: it joins again, and keeps %s until it has caught up",
-            CAUSES[tombstone.departure],
+            DEPARTURE_TEXTS[tombstone.departure],
             quarantine(store, local.cluster, suffix=FORMER_SUFFIX),
         )

@@ -12,7 +12,7 @@ from node.config.settings import Config
 from node.control.alarms import blocking_shortages
 from node.core import NodeCore
 from node.management.memory_holders import MemoryHolders
-from node.runtime.out_of_memory import OutOfMemory
+from node.runtime.out_of_memory import OomRecovery
 from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import quarantined
@@ -41,12 +41,12 @@ class ResourceAlarms:
         store: LmdbStore,
         writer: Writer,
         *,
-        out_of_memory: OutOfMemory,
+        out_of_memory: OomRecovery,
         holders: MemoryHolders,
     ) -> None:
         self._core = core
-        self._out_of_memory = out_of_memory
-        self._holders = holders
+        self._oom_recovery = out_of_memory
+        self._memory_holders = holders
         self._store = store
         self._memory_reports = core.memory_reports
         self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
@@ -58,15 +58,15 @@ class ResourceAlarms:
         self._measured_ms = 0
         # Measuring fills the reserve up, and that waits for a disk that stalls.
         self._thread = ThreadPoolExecutor(1, "disk-space")
-        self._measurement: asyncio.Future[str | None] | None = None
+        self._disk_measurement: asyncio.Future[str | None] | None = None
         self.disk: str | None = None
-        self._shortage: str | None = None  # of memory
+        self._memory_alarm_text: str | None = None  # of memory
 
     def start(self, driver: Driver) -> None:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
         self._driver = driver
         self.disk = self._disk_alarm.poll(self._host.clock.now_ms)
-        self._holders.start()
+        self._memory_holders.start()
         self._poll()
         driver.repeat(POLL_MS, self._poll)
 
@@ -75,42 +75,46 @@ class ResourceAlarms:
             return
         rest, now_ms = self._host.rest, self._host.clock.now_ms
         pause_ms = DEEP_IDLE_DISK_CHECK_MS if rest.is_deep else IDLE_DISK_CHECK_MS if rest.is_on else 0
-        if now_ms - self._measured_ms > pause_ms - POLL_MS and self._measurement is None:
+        if now_ms - self._measured_ms > pause_ms - POLL_MS and self._disk_measurement is None:
             self._measured_ms = now_ms
-            self._measurement = asyncio.get_running_loop().run_in_executor(
+            self._disk_measurement = asyncio.get_running_loop().run_in_executor(
                 self._thread, self._disk_alarm.poll, now_ms
             )
-            self._measurement.add_done_callback(self._on_measured)
+            self._disk_measurement.add_done_callback(self._on_measured)
         shortage = self._memory_alarm.poll()
-        if shortage and not self._shortage:
-            self._holders.restart()
-        self._shortage = shortage
+        if shortage and not self._memory_alarm_text:
+            self._memory_holders.restart()
+        self._memory_alarm_text = shortage
         self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
         self._store.limit_cache(self._core.frontend.context.memory.own_room.budget_bytes)
         self._report_shortage()
-        if self._out_of_memory.poll(self._core.frontend.context.memory, shortage and self._holders.recent()):
-            self._thread.submit(self._out_of_memory.write)
+        if self._oom_recovery.poll(
+            self._core.frontend.context.memory, shortage and self._memory_holders.recent()
+        ):
+            self._thread.submit(self._oom_recovery.write)
 
     @property
     def memory(self) -> str | None:
         """The text of the alarm; None while it is off."""
-        return self._shortage and self._holders.alarm(self._shortage)
+        return self._memory_alarm_text and self._memory_holders.alarm(self._memory_alarm_text)
 
     def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
-        self._measurement = None
+        self._disk_measurement = None
         self.disk = measured.result()
         self._report_shortage()
 
     def _report_shortage(self) -> None:
         shortage = Health.LOW_ON_DISK if self.disk else Health(0)
-        self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self._shortage else shortage)
-        if (self.disk or self._shortage) and self._driver is not None:
+        self._host.health.set_shortage(
+            shortage | Health.LOW_ON_MEMORY if self._memory_alarm_text else shortage
+        )
+        if (self.disk or self._memory_alarm_text) and self._driver is not None:
             self._driver.rouse()
 
     def stop(self) -> None:
         """Afterwards, the store may be closed."""
         self._driver = None
-        self._holders.stop()
+        self._memory_holders.stop()
         self._thread.shutdown()
 
     def reclaim(self) -> None:
@@ -119,8 +123,8 @@ class ResourceAlarms:
         A full peer may wait for a snapshot of this node that omits the removed messages.
         """
         self._writer.flush_deletions()
-        self._store.sift_cache(partial(is_entry_needed, self._host.groups))
-        if self._shortage is not None:
+        self._store.prune_cache(partial(is_entry_needed, self._host.groups))
+        if self._memory_alarm_text is not None:
             reclaim_memory(self._store, self._writer)
         blocking = blocking_shortages(self._host.health, self._host.membership).values()
         if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
@@ -134,15 +138,15 @@ class DiskAlarm:
         self._environment = environment
         self._free_bytes_min = free_bytes_min
         self._text: str | None = None
-        self._low_ms = 0  # when too little was last free
+        self._last_low_ms = 0  # when too little was last free
 
     def poll(self, now_ms: int) -> str | None:
         """Measure. Returns the text of the last shortage, or None if the alarm is off."""
         text, space = disk_alarm(self._environment, self._free_bytes_min), self._environment.space
         ample_bytes = max(self._free_bytes_min, space.low_bytes) * (100 + CLEAR_MARGIN_PERCENT) // 100
         if text is not None:
-            self._text, self._low_ms = text, now_ms
-        elif space.free_bytes >= ample_bytes or now_ms - self._low_ms >= CLEAR_MS:
+            self._text, self._last_low_ms = text, now_ms
+        elif space.free_bytes >= ample_bytes or now_ms - self._last_low_ms >= CLEAR_MS:
             self._text = None
         return self._text
 

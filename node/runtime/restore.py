@@ -5,10 +5,16 @@ from contextlib import closing
 from datetime import UTC, datetime
 from pathlib import Path
 
-from cluster.backup.restore import FOUNDER, NODE_ROWS, RestoredGroup, first_rows, first_snapshot
+from cluster.backup.restore import (
+    FOUNDER_NODE_ID,
+    NODE_ROW_PREFIXES,
+    RestoredGroup,
+    first_snapshot,
+    restored_rows,
+)
 from cluster.backup.stream import Position
-from cluster.replication.checkpoint import MACHINE_ROWS
-from cluster.standby.copy import Instant
+from cluster.replication.checkpoint import MACHINE_ROW_PREFIX
+from cluster.standby.copy import RecoveryPoint
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.ancestors import Ancestor, ancestors_row
 from node.broker.metadata.founding import Founding
@@ -29,14 +35,14 @@ __all__ = [
     "RestoreRefused",
     "RestoredGroup",
     "check_restorable",
-    "founding_rows",
     "is_restore_target",
     "metadata_of",
+    "new_cluster_rows",
     "restore",
     "restore_copy",
 ]
 
-Change = Callable[[dict[bytes, bytes]], None]
+MetadataRowsEdit = Callable[[dict[bytes, bytes]], None]
 """Edits the rows of the metadata machine, by key."""
 
 
@@ -85,7 +91,7 @@ def restore(
         with closing(claim(config)):
             check_restorable(config, positions)  # a node or another restore may have come first
             with restored_store.writing(config.data) as path:
-                _load(
+                _load_groups(
                     config,
                     path,
                     groups,
@@ -98,7 +104,7 @@ def restore(
         raise RestoreRefused(f"{error.filename or config.data}: {describe(error)}") from error
 
 
-def _load(
+def _load_groups(
     config: Config,
     path: Path,
     groups: Sequence[RestoredGroup],
@@ -110,9 +116,9 @@ def _load(
     )
     with closing(environment):
         for gid, group in enumerate(groups):
-            rows: Iterable[tuple[bytes, bytes]] = first_rows(group.rows)
+            rows: Iterable[tuple[bytes, bytes]] = restored_rows(group.rows)
             if gid == METADATA_GROUP:
-                rows = founding_rows(rows, ancestors, founding=founding)
+                rows = new_cluster_rows(rows, ancestors, founding=founding)
             load_group(environment, gid, first_snapshot(group.position), rows, group.entries)
 
 
@@ -120,21 +126,22 @@ def metadata_of(copy: DiskCopy) -> MetadataMachine | None:
     """The metadata of a standby's copy; None if it has none yet. Raises StoreError."""
     if (instant := copy.instant) is None:
         return None
-    machine = MetadataMachine(FOUNDER)
+    machine = MetadataMachine(FOUNDER_NODE_ID)
     machine.version = instant.groups[METADATA_GROUP].version
     machine.restore(
-        (key.removeprefix(MACHINE_ROWS), value) for key, value in copy.rows(METADATA_GROUP, MACHINE_ROWS)
+        (key.removeprefix(MACHINE_ROW_PREFIX), value)
+        for key, value in copy.rows(METADATA_GROUP, MACHINE_ROW_PREFIX)
     )
     return machine
 
 
 def retirement_of(copy: DiskCopy) -> Retirement | None:
     """That of the primary, as a standby's copy has it. It reads one row. Raises StoreError."""
-    rows = copy.rows(METADATA_GROUP, MACHINE_ROWS + RETIREMENT_PREFIX)
+    rows = copy.rows(METADATA_GROUP, MACHINE_ROW_PREFIX + RETIREMENT_PREFIX)
     return read_retirement(rows[0][1]) if rows else None
 
 
-def restore_copy(config: Config, copy: DiskCopy, *, is_forced: bool, change: Change) -> None:
+def restore_copy(config: Config, copy: DiskCopy, *, is_forced: bool, change: MetadataRowsEdit) -> None:
     """Close a standby's copy, and make it the restored store. It reads no message. Raises RestoreRefused.
 
     After a crash, open the copy and call this again, unless the restored store is there. `change` has its effect once.
@@ -155,37 +162,37 @@ def restore_copy(config: Config, copy: DiskCopy, *, is_forced: bool, change: Cha
         raise RestoreRefused(str(error)) from error
 
 
-def _describe_copy(instant: Instant) -> str:
+def _describe_copy(instant: RecoveryPoint) -> str:
     at = f"{datetime.fromtimestamp(instant.time_ms // 1000, UTC):%Y-%m-%dT%H:%M:%SZ}"
     return f"from its copy of cluster {instant.cluster_name}, id {instant.cluster_id[:8]}, as of {at}"
 
 
 def _stage_first_rows(
-    copy: DiskCopy, instant: Instant, founding: Founding, *, is_forced: bool, change: Change
+    copy: DiskCopy, instant: RecoveryPoint, founding: Founding, *, is_forced: bool, change: MetadataRowsEdit
 ) -> None:
     for gid in range(len(instant.groups)):
-        prefixes = (b"",) if gid == METADATA_GROUP else NODE_ROWS
+        prefixes = (b"",) if gid == METADATA_GROUP else NODE_ROW_PREFIXES
         old = [row for prefix in prefixes for row in copy.rows(gid, prefix)]
-        new: Iterable[tuple[bytes, bytes]] = first_rows(old, is_rollback=is_forced)
+        new: Iterable[tuple[bytes, bytes]] = restored_rows(old, is_rollback=is_forced)
         if gid == METADATA_GROUP:
             ancestors = (*instant.ancestors, (instant.lineage, instant.groups[gid].index))
-            new = founding_rows(new, ancestors, founding=founding, pause_links=is_forced, change=change)
+            new = new_cluster_rows(new, ancestors, founding=founding, pause_links=is_forced, change=change)
         copy.stage_rows(gid, sorted((dict.fromkeys(dict(old)) | dict(new)).items()))
 
 
-def founding_rows(
+def new_cluster_rows(
     rows: Iterable[tuple[bytes, bytes]],
     ancestors: Sequence[Ancestor],
     *,
     founding: Founding | None = None,
     pause_links: bool = True,
-    change: Change = lambda _: None,
+    change: MetadataRowsEdit = lambda _: None,
 ) -> list[tuple[bytes, bytes]]:
-    """The rows of the metadata's group for a new cluster, from those that `first_rows` gives."""
+    """The rows of the metadata's group for a new cluster, from those that `restored_rows` gives."""
     others: list[tuple[bytes, bytes]] = []
     own: dict[bytes, bytes] = {}
     for key, value in rows:
-        if (row_key := key.removeprefix(MACHINE_ROWS)) == key:
+        if (row_key := key.removeprefix(MACHINE_ROW_PREFIX)) == key:
             others.append((key, value))
         elif not (is_last_backup_row(row_key, value) or is_site_row(row_key)):
             own[row_key] = with_links_paused(row_key, value) if pause_links else value
@@ -193,4 +200,4 @@ def founding_rows(
     if founding is not None:
         own.update([founding.row()])
     change(own)
-    return sorted([*others, *[(MACHINE_ROWS + key, value) for key, value in own.items()]])
+    return sorted([*others, *[(MACHINE_ROW_PREFIX + key, value) for key, value in own.items()]])

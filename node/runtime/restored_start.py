@@ -9,7 +9,7 @@ import logging
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from cluster.backup.restore import FOUNDER
+from cluster.backup.restore import FOUNDER_NODE_ID
 from cluster.membership.bootstrap import BootstrapRecord
 from cluster.membership.placement import first_roster
 from cluster.roster import Profile
@@ -31,7 +31,7 @@ class RestoredStart:
     def __init__(self, config: Config, directory: DataDirectory) -> None:
         self._config = config
         self._directory = directory
-        self._restored_path = config.data / restored_store.RESTORED
+        self._restored_path = config.data / restored_store.RESTORED_DIRECTORY
         self._store = config.data / "store"
 
     @property
@@ -41,7 +41,7 @@ class RestoredStart:
     def resume(self) -> None:
         """Before the store opens: refuse an interrupted or misplaced restore, and finish an interrupted `found`."""
         restored_store.empty_trash(self._config.data)
-        partial = self._config.data / restored_store.PARTIAL
+        partial = self._config.data / restored_store.PARTIAL_DIRECTORY
         if partial.exists():
             raise StartupError(
                 f"a restore into {self._config.data} was interrupted: run `warren restore` again, "
@@ -71,12 +71,12 @@ class RestoredStart:
             )
             with closing(environment):
                 record, shards = BootstrapRecord(cluster, (environment.uuid,)), len(environment.groups()) - 1
-                ClusterRecords(environment).set_bootstrap_record(record, FOUNDER)
+                ClusterRecords(environment).set_bootstrap_record(record, FOUNDER_NODE_ID)
             founder = Profile(config.name, str(config.members[0].address))
             roster = first_roster([founder], shards=shards, replicas=config.replicas)
-            write_roster(config.data, StoredRoster(cluster, FOUNDER, roster))
+            write_roster(config.data, StoredRoster(cluster, FOUNDER_NODE_ID, roster))
             restored_store.discard(self._store)
-            self._directory.keep_identity(cluster, roster.formation)
+            self._directory.write_identity(cluster, roster.formation)
             restored_store.activate(config.data, self._store)
         logger.info("node %s bootstraps a new cluster from the restored backup", config.name)
         return record

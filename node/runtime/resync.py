@@ -16,7 +16,7 @@ from pathlib import Path
 from typing import NoReturn
 
 from cluster.interfaces import LostEntry, RepairPending
-from cluster.membership.bootstrap import is_replaced
+from cluster.membership.bootstrap import may_delete_quarantined
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configuration_of
 from cluster.multiraft.replica_set import ReplicaSet
@@ -32,7 +32,7 @@ from node.storage.data_directory import DataDirectory, DirectoryHistory, Startup
 from node.storage.environment import Environment
 from node.storage.errors import DamagedStore, DiskFull, ReadError, StoreError
 from node.storage.log_store import LmdbStore
-from node.storage.quarantine import cluster_of, discard, protect, quarantine, quarantined
+from node.storage.quarantine import cluster_of, discard, protect_from_deletion, quarantine, quarantined
 from node.storage.salvage import salvage
 from node.system.restart import restart
 
@@ -42,9 +42,9 @@ RESYNC_INTERVAL_S_MIN = 30
 """A disk that damages a new store within this time damages the next one too."""
 SAVE_MARKS_POLLS = 10
 """The peers' high-water marks are persisted once in so many polls."""
-SALVAGED_MAX = 16
+SALVAGES_PER_POLL_MAX = 16
 """Damaged entries that one poll copies or reads: each may have megabytes."""
-TRUST = "trust"
+TRUST_FILE = "trust"
 """An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
 
@@ -63,32 +63,38 @@ class ResyncTask:
         self._peers = peers
         self._repair = repair
         self._store = store
-        self._path = store.environment.path
-        self._records = records
+        self._store_directory = store.environment.path
+        self._cluster_records = records
         self._salvaged: set[tuple[int, int]] = set()  # (group, index)
-        self._marks: dict[int, int] = {}  # as persisted
+        self._saved_peer_marks: dict[int, int] = {}  # as persisted
         self._polls = 0
-        self._is_recovering = bool(quarantined(self._path)) or any(
+        self._is_recovering = bool(quarantined(self._store_directory)) or any(
             group.raft.recovering for group in replicas.groups.values()
         )
-        self._work: asyncio.Future[None] | None = None
-        self._unrepaired = [key for each in quarantined(self._path) for key in rebuild.damaged_entries(each)]
+        self._background_job: asyncio.Future[None] | None = None
+        self._unrepaired = [
+            key for each in quarantined(self._store_directory) for key in rebuild.damaged_entries(each)
+        ]
         repair.former_entry = self._former_entry
 
     def poll(self) -> None:
         self._polls += 1
-        if self._work is not None and not self._work.done():
+        if self._background_job is not None and not self._background_job.done():
             return
         if self._unrepaired:
-            self._unrepaired[:SALVAGED_MAX] = [
-                key for key in self._unrepaired[:SALVAGED_MAX] if self._lacks(*key)
+            self._unrepaired[:SALVAGES_PER_POLL_MAX] = [
+                key for key in self._unrepaired[:SALVAGES_PER_POLL_MAX] if self._lacks(*key)
             ]
-        if self._is_recovering and not self._unrepaired and not (unrecovered := self._replicas.unrecovered()):
+        if (
+            self._is_recovering
+            and not self._unrepaired
+            and not (unrecovered := self._replicas.count_unrecovered())
+        ):
             self._is_recovering = False
             logger.info("all %d groups of this node have recovered", len(self._replicas.groups))
             self._run_in_thread(self._end_quarantines, unrecovered)
         elif rows := self._rows_to_salvage():
-            self._run_in_thread(salvage, self._path, rows)
+            self._run_in_thread(salvage, self._store_directory, rows)
         elif self._polls % SAVE_MARKS_POLLS == 0:
             self._run_in_thread(self._save_marks)
 
@@ -110,34 +116,35 @@ class ResyncTask:
         except LostEntry:
             pass
         if (gid, index) in self._repair.lost:
-            protect(self._path)
+            protect_from_deletion(self._store_directory)
         return False
 
     def _former_entry(self, gid: int, index: int) -> Entry | None:
         """A recovery may replace committed entries. It also takes the labels from the quarantines."""
-        record = self._records.bootstrap_record
+        record = self._cluster_records.bootstrap_record
         assert record is not None
-        own = (each for each in quarantined(self._path) if cluster_of(each) == record.cluster)
+        own = (each for each in quarantined(self._store_directory) if cluster_of(each) == record.cluster)
         return next(filter(None, (rebuild.kept_entry(each, gid, index) for each in own)), None)
 
     def _run_in_thread(self, work: Callable[..., None], *args: object) -> None:
-        self._work = asyncio.get_running_loop().run_in_executor(None, work, *args)
+        self._background_job = asyncio.get_running_loop().run_in_executor(None, work, *args)
 
     def _rows_to_salvage(self) -> dict[tuple[int, int], bytes]:
         """Rows of entries that are given up, or will be in some seconds, because every member lacks them."""
         unrepairable = [(each.group, each.index) for each in self._repair.overdue() if not each.away]
         new = (key for key in (*unrepairable, *self._repair.lost) if key not in self._salvaged)
         rows = {
-            (group, index): self._store.view(group).raw(index) for group, index in islice(new, SALVAGED_MAX)
+            (group, index): self._store.view(group).raw(index)
+            for group, index in islice(new, SALVAGES_PER_POLL_MAX)
         }
         self._salvaged.update(rows)
         return {key: row for key, row in rows.items() if row}
 
     def _end_quarantines(self, unrecovered: int) -> None:
-        record = self._records.bootstrap_record
+        record = self._cluster_records.bootstrap_record
         assert record is not None
-        for directory in quarantined(self._path):
-            if not is_replaced(cluster_of(directory), record, unrecovered):
+        for directory in quarantined(self._store_directory):
+            if not may_delete_quarantined(cluster_of(directory), record, unrecovered):
                 logger.warning(
                     "%s is kept: it may have data that this cluster lacks; delete it if nobody needs it",
                     directory,
@@ -150,13 +157,13 @@ class ResyncTask:
 
     def _save_marks(self) -> None:
         marks = {node: peer.mark for node, peer in self._peers.items()}
-        if marks != self._marks:
+        if marks != self._saved_peer_marks:
             with contextlib.suppress(DiskFull):  # the disk alarm reports it, and a later poll retries
-                self._records.set_marks(marks)
-                self._marks = marks
+                self._cluster_records.set_marks(marks)
+                self._saved_peer_marks = marks
 
 
-def history_of(directory: DataDirectory) -> DirectoryHistory:
+def directory_history_of(directory: DataDirectory) -> DirectoryHistory:
     """Find out whether the node of a directory has been a member of a cluster, whatever its store holds."""
     store = directory.path / "store"
     kept = quarantined(store)
@@ -168,7 +175,7 @@ def history_of(directory: DataDirectory) -> DirectoryHistory:
         f"start such a node; or stop this one and {remedy}; "
         "or give the data up and empty the data directories of all nodes (docs/operations/recovery.md)"
     )
-    return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST).exists())
+    return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST_FILE).exists())
 
 
 def restart_after_bus_error(store: Path, offset: int, *, is_supervised: bool) -> None:
@@ -218,7 +225,7 @@ def resync(config: Config, damage: DamagedStore, *, is_alone: bool) -> NoReturn:
     if not all((each / rebuild.DAMAGED_ENTRIES).exists() for each in recent):
         raise StartupError(f"{damage}, as it was a moment ago: check the disk of {config.data}") from damage
     try:
-        (store / TRUST).unlink(missing_ok=True)
+        (store / TRUST_FILE).unlink(missing_ok=True)
         directory = quarantine(store, stored_cluster_id(config.data))
     except (OSError, StoreError) as error:
         raise StartupError(f"{damage}; {error}") from error

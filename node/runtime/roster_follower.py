@@ -81,7 +81,9 @@ class RosterFollower:
                 backoff.start(polled_ms)
             if down and backoff.is_due(polled_ms):
                 backoff.start(polled_ms)
-                self._learn(await seeds.inquire(self._local.addresses.seeds(self._membership.roster)))
+                self._learn_from_seeds(
+                    await seeds.inquire(self._local.addresses.seeds(self._membership.roster))
+                )
 
     async def close(self) -> None:
         if self._save_future is not None:
@@ -89,7 +91,7 @@ class RosterFollower:
         if not self._local.is_saved:
             self._local.save()
 
-    def _learn(self, answers: Answers) -> None:
+    def _learn_from_seeds(self, answers: Answers) -> None:
         if self._local.learn(answers):
             self.adopt(self._local.roster)
             self._network.set_peers(self._local.peers)

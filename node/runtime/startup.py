@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from cluster.roster import node_name_of
 from node.auth.backend_chain import BackendChain, make_chain
 from node.auth.oauth.keys import KeysError
-from node.auth.oauth.tokens import TokenVerifier, make_tokens
+from node.auth.oauth.tokens import TokenVerifier, make_token_verifier
 from node.config.settings import Config, ConfigError
 from node.net.sockets import listen
 from node.net.tls.certificates import CertificateError
@@ -64,7 +64,7 @@ def claim_resources(config: Config, siblings: Siblings) -> Resources:
     raise_limit()
     definitions = read_definitions(config.definitions) if config.definitions is not None else None
     try:
-        tls, tokens = TlsContexts(config), make_tokens(config)
+        tls, tokens = TlsContexts(config), make_token_verifier(config)
     except (CertificateError, KeysError) as error:
         raise ConfigError(str(error)) from error
     chain = make_chain(config)

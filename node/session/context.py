@@ -11,7 +11,7 @@ from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.limits import AUDIT_AGE_S_MAX, AUDIT_BYTES_MAX, REQUEST_TIMEOUT_MS, SUBMITTED_BYTES_MAX
 from node.session.access.login_tickets import LoginTickets
 from node.session.access.readers import Readers
-from node.session.clients.closes import Closes
+from node.session.clients.closes import ClosePacer
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
 from node.session.delivery.consumer import Consumers
@@ -27,8 +27,8 @@ from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
-from node.session.flow_control.stream_names import StreamNames
-from node.session.flow_control.windows import Windows
+from node.session.flow_control.stream_names import StreamNameAdmission
+from node.session.flow_control.windows import WindowCaps
 from node.session.interfaces import NodeInterface, Output
 from node.session.leftovers import drop_leftovers
 from node.session.monitoring.counters import NodeCounters
@@ -100,7 +100,7 @@ class SessionContext:
         "firehose",
         "input_budget",
         "lag_control",
-        "local_transient",
+        "local_transient_groups",
         "locator",
         "memory",
         "metadata_sync",
@@ -136,10 +136,10 @@ class SessionContext:
         self.options = options
         self.node = node
         # The `RoutePlan.groups` of this node's transient queues.
-        self.local_transient = (transient_group_of(node.node_id),)
+        self.local_transient_groups = (transient_group_of(node.node_id),)
         self.outputs: list[Output] = []
         self.faults = Faults(node.now_ms, self.outputs)
-        self.closes = Closes(self.faults)
+        self.closes = ClosePacer(self.faults)
         self.timers = Timers(node, self.closes)
         self.tickets = LoginTickets(node)
         self.taps = Taps(node, self.timers)
@@ -182,19 +182,21 @@ class SessionContext:
             notes=notes,
             faults=self.faults,
         )
-        self.windows = Windows(self.consumers, self.memory)
+        self.windows = WindowCaps(self.consumers, self.memory)
         self.successions = Successions(self.consumers, options.request_timeout_ms)
         self.moves = MovingQueues(self.requests, self.consumers)
-        self.stream_names = StreamNames(self.requests, self.memory, self.moves)
+        self.stream_names = StreamNameAdmission(self.requests, self.memory, self.moves)
         self.batcher = RequestBatcher(node)
         self.queue_creator = QueueCreator(node)
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
-        self.events = EventPublisher(self._sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
-        self.firehose = Firehose(self._sender(TRACE_EXCHANGE), self.requests)
+        self.events = EventPublisher(
+            self._make_bounded_sender(EVENT_EXCHANGE), self.requests, self.metadata_sync
+        )
+        self.firehose = Firehose(self._make_bounded_sender(TRACE_EXCHANGE), self.requests)
 
-    def _sender(self, exchange: str) -> BoundedSender:
+    def _make_bounded_sender(self, exchange: str) -> BoundedSender:
         return BoundedSender(exchange, self.router, self.requests, self.pressure, self.outputs)
 
     def count_channel(self, user: str, change: int) -> None:

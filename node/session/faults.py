@@ -76,7 +76,7 @@ class Faults:
                 self.on_damage(root)
                 return error
             self.counts[owner_kind] += 1
-            self.last = self._now_ms(), _place_of(error.__cause__ or error)
+            self.last = self._now_ms(), _code_location(error.__cause__ or error)
             self._outputs.append(Fault(owner_kind, self.last[1], error))
         return error
 
@@ -89,7 +89,7 @@ def _internal_error(cause: Exception) -> InternalError:
     return error
 
 
-def _place_of(error: BaseException) -> str:
+def _code_location(error: BaseException) -> str:
     """Its text is left out, because that may quote a client."""
     places = [f" in {frame.f_code.co_qualname}, line {line}" for frame, line in walk_tb(error.__traceback__)]
     return type(error).__name__ + "".join(places[-1:])

@@ -35,8 +35,8 @@ from node.broker.queues import commands
 from node.broker.topics.subscriptions import SubscriptionsChanged
 from node.connection.lifecycle import CLOSED, State
 from node.errors import ConnectionForced
-from node.limits import OVERLOAD_EXTENSION_MS, RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
-from node.session.access.connection_limits import count_open
+from node.limits import OVERLOAD_EXTENSION_MS, REQUEUE_TIMEOUT_MS, SHUTDOWN_REQUEUE_TIMEOUT_MS
+from node.session.access.connection_limits import register_open_connections
 from node.session.access.remote_grant import Answers
 from node.session.access.revocation import Revocation
 from node.session.access.token_scopes import Grant, Identity
@@ -68,8 +68,8 @@ from node.session.interfaces import (
 from node.session.monitoring.counters import NodeCounters
 from node.session.service import Service
 
-CUT_OFF = "the node is cut off from its cluster; connect to another node"
-GROUP_RESET = "the node lost its place in the cluster; connect again"
+CUT_OFF_TEXT = "the node is cut off from its cluster; connect to another node"
+GROUP_RESET_TEXT = "the node lost its place in the cluster; connect again"
 STALLED_PER_TURN_MAX: Final = 1_000
 
 _ALL_GROUPS: Final = range(1 << 64)
@@ -91,13 +91,13 @@ class Frontend:
         "_held",
         "_is_cut_off",
         "_is_retired",
-        "_lapsed",
         "_lease",
         "_node",
         "_pending_close_reasons",
         "_revocation",
         "_sessions",
         "_undecided_clients",
+        "_unleased_groups",
         "_withheld_output",
         "effect_handlers",
         "is_draining",
@@ -124,7 +124,7 @@ class Frontend:
             Rewound: self._on_rewound,
             Cancelled: self._on_cancelled,
             TracedDelivery: self._context.consumers.notes.on_effect,
-            DeliveryTimes: partial(_tell_reader, self._context.consumers.by_id, ChunkReader.dated),
+            DeliveryTimes: partial(_pass_to_chunk_reader, self._context.consumers.by_id, ChunkReader.dated),
             ActiveConsumerChanged: self._on_active_consumer_changed,
         }
         self.left_over: tuple[Sized, ...] = (
@@ -134,7 +134,7 @@ class Frontend:
         )
         self.services: tuple[Service, ...] = ()
         self._is_cut_off = self._is_retired = False
-        self._lapsed: Collection[int] = ()
+        self._unleased_groups: Collection[int] = ()
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
     # The shell's side: sockets and time
@@ -215,13 +215,13 @@ class Frontend:
                 if session.has_hung_up:
                     session.touch()
             elif conn in self._undecided_clients:
-                self._receive_header(session, data)
+                self._receive_protocol_header(session, data)
             elif data:
                 session.receive(data)
         except Exception as error:  # noqa: BLE001 - also a MemoryError, which the event loop would only log
             self._context.faults.crash(session, error)
 
-    def _receive_header(self, session: ClientSession, data: bytes) -> None:
+    def _receive_protocol_header(self, session: ClientSession, data: bytes) -> None:
         conn = session.conn
         client = self._undecided_clients[conn]
         client.received += data
@@ -258,7 +258,7 @@ class Frontend:
         """Record how many bytes wait in the socket's write buffer, and how many sent ones they keep in memory."""
         session = self._sessions.get(conn)
         if session is not None:
-            session.set_unread(size_bytes, pinned_bytes)
+            session.set_unread_output(size_bytes, pinned_bytes)
 
     @property
     def context(self) -> SessionContext:
@@ -272,7 +272,7 @@ class Frontend:
         if self._held.waiting:
             self._held.release(is_leased=self._lease.is_valid)
         if self._withheld_output.conns:
-            self._settle_withheld()
+            self._release_or_revoke_withheld()
         context.memory.tick()
         if context.consumers.assigned_since_tick or self.lag_control.unread.by_uid:
             self.lag_control.watch(context.consumers.assigned_since_tick, now_ms)
@@ -301,7 +301,7 @@ class Frontend:
         )  # fmt: skip
         return 0 if is_busy else context.timers.due_ms
 
-    def set_busy(self, *, is_busy: bool) -> None:
+    def set_cluster_overloaded(self, *, is_busy: bool) -> None:
         """Deadlines wait for a cluster that is slow but works; see cluster/membership/overload.py."""
         self._context.requests.overload_extension_ms = OVERLOAD_EXTENSION_MS if is_busy else 0
 
@@ -338,7 +338,7 @@ class Frontend:
         self._context.pressure.is_low_on_memory = is_low_on_memory
         self._context.pressure.set_shortage(reason)
         if reason is None:
-            self._context.events.sender.shortage_bytes = self._context.firehose.sender.shortage_bytes = 0
+            self._context.events.sender.alarm_sent_bytes = self._context.firehose.sender.alarm_sent_bytes = 0
         if not is_low_on_memory:
             self._context.memory.alarm_ended.fire()
 
@@ -351,29 +351,29 @@ class Frontend:
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
-        if memory and not self._context.memory.is_low_here:
+        if memory and not self._context.memory.has_local_alarm:
             self._context.router.evict_all()
-        self._context.memory.is_low_here = memory
+        self._context.memory.has_local_alarm = memory
         self._context.events.set_alarms(disk=disk, memory=memory)
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
         if is_cut_off and not self._is_cut_off:
             self._revoke_withheld()
-            self._report_closes(self._sessions.values(), "cut_off", CUT_OFF)
+            self._report_closes(self._sessions.values(), "cut_off", CUT_OFF_TEXT)
         self._is_cut_off = is_cut_off
         if is_cut_off and self._sessions:
             self.lag_control.release_all()
-            self._force_close(self._sessions.values(), CUT_OFF)
+            self._force_close(self._sessions.values(), CUT_OFF_TEXT)
 
     def watch_leases(self, groups: Collection[int]) -> None:
         """Deliver no message of a group while it is among these. The caller keeps them up to date."""
-        self._lapsed = self._context.locator.lapsed = groups
+        self._unleased_groups = self._context.locator.lapsed = groups
 
     def set_retired(self, *, is_retired: bool) -> None:
         """A node of a retired cluster takes no new client of any kind, and delivers nothing from queues."""
         self._is_retired = is_retired
-        self._context.locator.lapsed = _ALL_GROUPS if is_retired else self._lapsed
+        self._context.locator.lapsed = _ALL_GROUPS if is_retired else self._unleased_groups
 
     def watch_sockets(
         self, backlog_of: Callable[[int], SocketBacklog], has_unread: Callable[[int], bool] = lambda _: False
@@ -391,9 +391,9 @@ class Frontend:
             self._sessions[conn].set_withheld(is_withheld=True)
         return self._withheld_output.filter(outputs)
 
-    def _settle_withheld(self) -> None:
+    def _release_or_revoke_withheld(self) -> None:
         requests = self._context.requests
-        if not self._lapsed:
+        if not self._unleased_groups:
             for session in filter(None, map(self._sessions.get, self._withheld_output.conns)):
                 session.set_withheld(is_withheld=False)
             self._context.outputs.extend(self._withheld_output.take())
@@ -409,10 +409,10 @@ class Frontend:
         self._context.outputs.extend(
             [each for each in self._withheld_output.take() if isinstance(each, Close)]
         )
-        self._report_closes(revoked, "session_expired", GROUP_RESET)
+        self._report_closes(revoked, "session_expired", GROUP_RESET_TEXT)
         for session in revoked:
             self._context.faults.guard(session, session.core.data_to_send)
-        self._fail_now(revoked, GROUP_RESET)
+        self._fail_now(revoked, GROUP_RESET_TEXT)
 
     def sessions(self) -> list[ClientSession]:
         return list(self._sessions.values())
@@ -427,13 +427,13 @@ class Frontend:
         """Close a connection with 320, once its messages are back in their queues. Confirms that wait go first."""
         self.lag_control.release_all()
         if conn in self._sessions:
-            self._context.closes.run(self._sessions[conn], partial(self._close, text, RELEASE_TIMEOUT_MS))
+            self._context.closes.run(self._sessions[conn], partial(self._close, text, REQUEUE_TIMEOUT_MS))
 
     def close_all(self, text: str) -> None:
         """`close` every connection, because the node stops or is retired."""
         self.lag_control.release_all()  # without its confirm, a publisher would send a stored message again
         for session in self.sessions():
-            self._context.closes.run(session, partial(self._close, text, SHUTDOWN_RELEASE_TIMEOUT_MS))
+            self._context.closes.run(session, partial(self._close, text, SHUTDOWN_REQUEUE_TIMEOUT_MS))
 
     def fail_all(self, text: str) -> None:
         """Close every connection with 320 in this turn, however many there are: none may get another answer."""
@@ -466,7 +466,7 @@ class Frontend:
     def consumer_count(self) -> int:
         return len(self._context.consumers.by_id)
 
-    def consumers_by_label(self) -> Counter[str]:
+    def consumers_by_protocol(self) -> Counter[str]:
         """Without those whose client is gone."""
         consumers = self._context.consumers.by_id.values()
         return Counter([each.writer.session.protocol_label for each in consumers if each.writer is not None])
@@ -531,7 +531,7 @@ class Frontend:
                     self._context.consumers.recall(group, effect)  # type: ignore[arg-type]
                 elif kind is QueueProbed:
                     answer_to = transient_group_of(effect.origin)  # type: ignore[attr-defined]
-                    self._node.submit(answer_to, commands.answer(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
+                    self._node.submit(answer_to, commands.answer_probe(effect.request_id, effect.is_here))  # type: ignore[attr-defined]
                 elif kind is LivenessChallenge or kind is LivenessConfirmed:
                     self._context.successions.receive(group, effect)  # type: ignore[arg-type]
                 elif group == METADATA_GROUP:
@@ -565,9 +565,9 @@ class Frontend:
         if consumer is not None and consumer.writer is not None:
             consumer.writer.cancelled(consumer)
 
-    def on_records(self) -> None:
+    def on_records_fetched(self) -> None:
         """Resume the deliveries and the scripts that wait for `NodeInterface.fetch_records`."""
-        self._context.consumers.resume_awaiting()
+        self._context.consumers.retry_pending_reads()
         self._context.requests.readable.fire()
 
     def on_lease(self) -> None:
@@ -585,7 +585,7 @@ class Frontend:
         waiters = self._context.requests.take_group(group)
         if group == METADATA_GROUP:
             self._context.metadata_sync.restart()
-        self._context.router.evict_creations()
+        self._context.router.forget_created_queues()
         affected: dict[int, ClientConnection] = {}
         for waiter in waiters:
             self._context.faults.guard(waiter.session, waiter.abandoned)
@@ -593,15 +593,15 @@ class Frontend:
                 affected[waiter.session.id] = waiter.session
         idle = []  # only these can wait: they have nothing under way that would go on in the next epoch
         for session in self._sessions.values():
-            if (group == METADATA_GROUP and session.may_own) or session.is_known_to(group):
+            if (group == METADATA_GROUP and session.has_metadata_state) or session.is_known_to(group):
                 has_request = session.id in self._context.requests.waits and session.waiting_login is None
                 if has_request or session.pending_bytes or session.id in affected:
                     affected[session.id] = session
                 else:
                     idle.append(session)
-        self._report_closes([*affected.values(), *idle], "session_expired", GROUP_RESET)
-        self._fail_now(affected.values(), GROUP_RESET)
-        self._force_close(idle, GROUP_RESET)
+        self._report_closes([*affected.values(), *idle], "session_expired", GROUP_RESET_TEXT)
+        self._fail_now(affected.values(), GROUP_RESET_TEXT)
+        self._force_close(idle, GROUP_RESET_TEXT)
 
     def on_group_lost(self, group: int) -> None:
         """Complete all requests to a transient group: its node has ended, and its queues are gone."""
@@ -659,7 +659,7 @@ class Frontend:
             if chunks:
                 outputs.append(_new(Write, (conn, chunks)))
                 if not session.writable:
-                    session.sent_unread(chunks)
+                    session.charge_unread_replies(chunks)
             is_over = core.state is CLOSED or (session.has_hung_up and not session.has_input)
             if is_over and not context.closes.defer(session, self._drop):
                 outputs.append(self._remove(session))
@@ -704,7 +704,7 @@ class Frontend:
             self._force_close(gone, f"user '{effect.name}' is deleted")
             self._context.throttles.changed(Scope.USER, effect.name)
         elif isinstance(effect, LimitsChanged):
-            count_open(session for session in self._sessions.values() if session.vhost)
+            register_open_connections(session for session in self._sessions.values() if session.vhost)
             self._context.throttles.changed(effect.scope, effect.name)
 
     def _report_closes(self, sessions: Iterable[ClientConnection], cause: str, text: str) -> None:
@@ -730,7 +730,7 @@ class Frontend:
             session.fail(ConnectionForced(text))
 
 
-def _tell_reader(
+def _pass_to_chunk_reader(
     consumers: Mapping[int, object], method: Callable[[ChunkReader, Any], None], effect: DeliveryTimes
 ) -> None:
     if isinstance(reader := consumers.get(effect.consumer), ChunkReader):

@@ -19,7 +19,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.streams.commands import Seek
 from node.config.addresses import Address
 from node.errors import InternalError
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 from node.session.delivery.block_indexes import BlockIndexes
 
 
@@ -189,7 +189,7 @@ class NodeInterface(Protocol):
     def fetch_records(self, group: int, slices: Iterable[Slice]) -> None:
         """The first slice could not be read, and the others are needed next. Call this again after each tick.
 
-        `Frontend.on_records` is called when messages have arrived.
+        `Frontend.on_records_fetched` is called when messages have arrived.
         """
 
     def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
@@ -307,7 +307,7 @@ class CheckAccess(NamedTuple):
     conn: int
     request_id: int
     principal: object
-    questions: Mapping[Question, bool]
+    questions: Mapping[AccessQuestion, bool]
 
 
 class Fault(NamedTuple):

@@ -14,7 +14,7 @@ from typing import Any, Concatenate, Final, ParamSpec, Protocol, TypeVar, TypeVa
 from cluster.types import METADATA_GROUP
 from node.broker.events import INTERNAL_USER
 from node.errors import AmqpError
-from node.limits import NEVER_MS, RECHECK_MS
+from node.limits import NEVER_MS, OVERLOAD_RECHECK_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import BUCKET_MS, Timers
 from node.session.faults import Faults, Owner
@@ -23,7 +23,7 @@ from node.session.interfaces import NodeInterface
 Script = Generator[None, Any, None]
 """A script submits a command, yields, and gets the value of the reply. It yields once for each open request."""
 
-SHELL: Final = -1
+SHELL_PSEUDO_GROUP: Final = -1
 """In place of a group: the request is an output for the shell."""
 
 Args = TypeVarTuple("Args")
@@ -99,7 +99,7 @@ class _Wait:
         elif not self._has_deadline:
             self.fire()
         elif now_ms < self.due_ms + self._task.requests.overload_extension_ms:
-            self._task.requests.timers.after(RECHECK_MS, self, self._task.owner)
+            self._task.requests.timers.after(OVERLOAD_RECHECK_MS, self, self._task.owner)
         elif self._signal.waits.pop(self, False) is None:
             self._task.expired()
 

@@ -18,11 +18,11 @@ class Worker:
     With `repeats=False` the backoff only ends `is_busy`. That is for a caller who looks in each turn what is due.
     """
 
-    __slots__ = ("_backoff", "_repeats", "_requests", "is_busy")
+    __slots__ = ("_backoff", "_requests", "_retries_on_failure", "is_busy")
 
     def __init__(self, requests: PendingRequests, *, repeats: bool = True) -> None:
         self._requests = requests
-        self._repeats = repeats
+        self._retries_on_failure = repeats
         self._backoff = Backoff(RETRY_MS_MIN, RETRY_MS_MAX)
         self.is_busy = False
 
@@ -42,5 +42,5 @@ class Worker:
 
     def _retry(self, script: Callable[..., Script], args: tuple[object, ...]) -> None:
         self.is_busy = False
-        if self._repeats:
+        if self._retries_on_failure:
             self.run(script, *args)

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
-LEFT_BYTES = 4 << 20
+UNRESERVED_BYTES = 4 << 20
 """The reserve leaves this much of the disk to small files and to the log."""
 
 _KEEP_SIZE, _PUNCH_HOLE = 1, 2  # linux/falloc.h
@@ -15,7 +15,7 @@ _fallocate.argtypes = (ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int6
 
 
 @contextmanager
-def opened(file: Path) -> Iterator[int]:
+def open_fd(file: Path) -> Iterator[int]:
     fd = os.open(file, os.O_RDWR | os.O_CLOEXEC)
     try:
         os.posix_fadvise(fd, 0, 0, os.POSIX_FADV_RANDOM)

@@ -8,7 +8,7 @@ import lmdb
 from cluster.types import Entry, HardState, SnapshotMeta
 from node.storage.checksum import Buffer
 from node.storage.environment import Environment
-from node.storage.errors import StoreError, described
+from node.storage.errors import StoreError, as_store_error
 from node.storage.lmdb import schema
 
 TRANSACTION_BYTES_MAX = 8 << 20
@@ -30,11 +30,13 @@ def load_group(
         environment.form(group, meta.configuration)
         put_all(environment, row_puts(environment, group, rows))
         put_all(
-            environment, entry_puts(environment, group, _in_order(group, meta, entries)), is_ascending=True
+            environment,
+            entry_puts(environment, group, _check_ascending(group, meta, entries)),
+            is_ascending=True,
         )
-        put_all(environment, position_puts(environment, group, meta))
+        put_all(environment, raft_state_puts(environment, group, meta))
     except lmdb.Error as error:
-        raise described(error, environment.path) from error
+        raise as_store_error(error, environment.path) from error
 
 
 def put_all(environment: Environment, puts: Iterator[_Put], *, is_ascending: bool = False) -> None:
@@ -59,7 +61,7 @@ def row_puts(environment: Environment, group: int, rows: Iterable[tuple[bytes, b
             yield environment.tables[b"row_pieces"], schema.row_piece_key(group, key, number), piece
 
 
-def _in_order(group: int, meta: SnapshotMeta, entries: Iterable[Entry]) -> Iterator[Entry]:
+def _check_ascending(group: int, meta: SnapshotMeta, entries: Iterable[Entry]) -> Iterator[Entry]:
     previous = 0
     for entry in entries:
         if not previous < entry.index <= meta.index:
@@ -75,7 +77,7 @@ def entry_puts(environment: Environment, group: int, entries: Iterable[Entry]) -
             yield log, schema.log_key(entry.index, number), piece
 
 
-def position_puts(environment: Environment, group: int, meta: SnapshotMeta) -> Iterator[_Put]:
+def raft_state_puts(environment: Environment, group: int, meta: SnapshotMeta) -> Iterator[_Put]:
     rows = {
         schema.SNAPSHOT: schema.encode_snapshot(group, meta),
         schema.HARD: schema.encode_hard_state(group, HardState(meta.term, 0, meta.index)),

@@ -14,7 +14,7 @@ from node.storage.lmdb import schema
 
 ENTRY_COST_BYTES = 200
 """What an entry takes in memory, beside its data."""
-DELETIONS_MAX = 4_096
+DELETIONS_PER_TXN_MAX = 4_096
 """About so many pieces of entries are deleted in one transaction, which keeps the pages that it changes in memory."""
 _INDEX_MAX = (1 << 64) - 1
 
@@ -94,8 +94,8 @@ def delete_entries(store: Environment, spans: Iterable[tuple[int, Span]]) -> Non
     txn, deleted = store.lmdb.begin(write=True), 0
     try:
         for group, (first, last) in spans:
-            while pieces := _delete_first(txn, store.log(group), first, last):
-                if (deleted := deleted + pieces) >= DELETIONS_MAX:
+            while pieces := _delete_first_entry(txn, store.log(group), first, last):
+                if (deleted := deleted + pieces) >= DELETIONS_PER_TXN_MAX:
                     txn.commit()
                     txn, deleted = store.lmdb.begin(write=True), 0
         txn.commit()
@@ -108,12 +108,12 @@ def replace_entries(store: Environment, group: int, entries: Iterable[Entry]) ->
     """Those that the store does not have are left out."""
     with store.lmdb.begin(write=True) as txn:
         for entry in entries:
-            if _delete_first(txn, store.log(group), entry.index, entry.index):
+            if _delete_first_entry(txn, store.log(group), entry.index, entry.index):
                 for table, key, piece in bulk_load.entry_puts(store, group, [entry]):
                     txn.put(key, piece, db=table)
 
 
-def _delete_first(txn: Any, log: Any, first: int, last: int) -> int:
+def _delete_first_entry(txn: Any, log: Any, first: int, last: int) -> int:
     """Delete the first entry of a span. Returns its number of pieces; 0: the span is empty."""
     pieces = 0
     with txn.cursor(log) as cursor:

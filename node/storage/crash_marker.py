@@ -15,16 +15,16 @@ import re
 import shutil
 from pathlib import Path
 
-from node.storage.allocation import LEFT_BYTES
+from node.storage.allocation import UNRESERVED_BYTES
 from node.storage.bus_errors import BUS_ERRORS
 from node.storage.errors import damaged, unreadable
 
-FAULTS = "faults"
-FAULTS_MAX = 2
+CRASH_FILE = "faults"
+CRASHES_MAX = 2
 """This many faults count as damage. A single one may come from the machine's memory, or from a disk that recovers."""
 
 _logger = logging.getLogger(__name__)
-_FAULT = re.compile(r'Fatal Python error: (.+)\n\n.+\n  File "(.+)", line (\d+)')
+_TRACEBACK_PATTERN = re.compile(r'Fatal Python error: (.+)\n\n.+\n  File "(.+)", line (\d+)')
 _BUS_ERROR = re.compile(r"Bus error at byte (\d+) of data\.mdb")
 
 
@@ -37,12 +37,12 @@ class CrashMarker:
     """
 
     def __init__(self, path: Path) -> None:
-        self._path = path / FAULTS
+        self._path = path / CRASH_FILE
         text = self._path.read_text(errors="replace") if self._path.exists() else ""
         package = Path(__file__).parent
         crashes = [
             f"{signal} in {Path(file).name}, line {line}"
-            for signal, file, line in _FAULT.findall(text)
+            for signal, file, line in _TRACEBACK_PATTERN.findall(text)
             if Path(file).is_relative_to(package)
         ]
         for found in _BUS_ERROR.finditer(text):
@@ -56,7 +56,7 @@ class CrashMarker:
             os.truncate(self._path, 0)
         elif crashes:
             what = f"the process that used it ended by a signal ({crashes[-1]})"
-            if len(crashes) >= FAULTS_MAX:
+            if len(crashes) >= CRASHES_MAX:
                 raise damaged(path, f"{what}, {len(crashes)} times")
             _logger.warning("data directory %s may be damaged: %s", path, what)
         self._file = self._path.open("a")
@@ -80,7 +80,7 @@ class CrashMarker:
 def record_bus_error(path: Path, offset: int) -> bool:
     """Returns whether the next start counts it. Only then a restart cannot go on for ever."""
     try:
-        with (path / FAULTS).open("a") as file:
+        with (path / CRASH_FILE).open("a") as file:
             file.write(f"Bus error at byte {offset} of data.mdb\n")
         return not _is_full(path) or _read_error(path, offset) is not None
     except OSError:
@@ -88,7 +88,7 @@ def record_bus_error(path: Path, offset: int) -> bool:
 
 
 def _is_full(path: Path) -> bool:
-    return shutil.disk_usage(path).free <= LEFT_BYTES
+    return shutil.disk_usage(path).free <= UNRESERVED_BYTES
 
 
 def _read_error(path: Path, offset: int) -> OSError | None:

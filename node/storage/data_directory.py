@@ -22,11 +22,11 @@ from node.storage import fsync
 logger = logging.getLogger(__name__)
 
 FORMAT = 1
-IDENTITY = "identity.json"
-OPEN_TO_GUEST = "warren.open-to-guest"
+IDENTITY_FILE = "identity.json"
+REMOTE_GUEST_MARKER = "warren.open-to-guest"
 """In the directory of a single node that has let guest in from other machines ever since its first start."""
 STANDBY_COPY = "standby.copy"
-NO_SPACE = (errno.ENOSPC, errno.EDQUOT)
+NO_SPACE_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
 
 
 class StartupError(Exception):
@@ -68,7 +68,7 @@ class DirectoryHistory:
     """What the data directory knows about its node's past, apart from the store.
 
     Args:
-        member_of: see `cluster.membership.bootstrap.decide`.
+        member_of: see `cluster.membership.bootstrap.choose_cluster`.
         advice: what an operator can do if no node has the data of that cluster.
         is_trusted: an operator wants the store to be used, even if other nodes remember a newer one.
     """
@@ -90,9 +90,9 @@ class DataDirectory:
     @property
     def has_identity(self) -> bool:
         """Whether a node has been a member of a cluster with this directory. A damaged file proves that, too."""
-        return (self.path / IDENTITY).exists()
+        return (self.path / IDENTITY_FILE).exists()
 
-    def keep_identity(self, cluster_id: str, formation: Formation) -> None:
+    def write_identity(self, cluster_id: str, formation: Formation) -> None:
         """From now on the directory belongs to this node of this cluster.
 
         Raises:
@@ -107,9 +107,9 @@ class DataDirectory:
         )
         fields_set = {key: value for key, value in asdict(self.identity).items() if value != ""}
         try:
-            write_file(self.path / IDENTITY, json.dumps(fields_set, indent=1) + "\n")
+            write_file(self.path / IDENTITY_FILE, json.dumps(fields_set, indent=1) + "\n")
         except OSError as error:
-            if error.errno not in NO_SPACE or not self.has_identity:
+            if error.errno not in NO_SPACE_ERRNOS or not self.has_identity:
                 raise StartupError(f"data directory {self.path}: {describe(error)}") from error
 
     def close(self) -> None:
@@ -129,8 +129,8 @@ def claim(config: Config) -> DataDirectory:
     lock = lock_directory(path)
     try:
         identity = _verify_identity(path, config)
-        write_pid(path, is_needed=not (path / IDENTITY).exists())
-        _check_disk(path, config.disk_free_bytes_min)
+        write_pid(path, is_needed=not (path / IDENTITY_FILE).exists())
+        _warn_if_disk_too_small(path, config.disk_free_bytes_min)
     except OSError as error:
         os.close(lock)
         raise StartupError(f"data directory {path}: {describe(error)}") from error
@@ -153,7 +153,7 @@ def write_pid(path: Path, *, is_needed: bool) -> None:
     try:
         write_file(path / "warren.pid", f"{os.getpid()}\n")
     except OSError as error:
-        if is_needed or error.errno not in NO_SPACE:
+        if is_needed or error.errno not in NO_SPACE_ERRNOS:
             raise
         (path / "warren.pid").unlink(missing_ok=True)  # it names a process that has ended
 
@@ -181,7 +181,7 @@ def lock_directory(path: Path) -> int:
     return lock
 
 
-def _check_disk(path: Path, free_bytes_min: int) -> None:
+def _warn_if_disk_too_small(path: Path, free_bytes_min: int) -> None:
     """Warn of a minimum of free space that the disk can never have. Consumers can still empty the queues."""
     disk = os.statvfs(path)
     size_bytes = disk.f_blocks * disk.f_frsize
@@ -202,7 +202,7 @@ def _verify_identity(path: Path, config: Config) -> DirectoryIdentity:
     """
     stored = _stored_identity(path)
     if stored is None:
-        has_store = (path / "store").exists() and (path / IDENTITY).exists()
+        has_store = (path / "store").exists() and (path / IDENTITY_FILE).exists()
         return replace(DirectoryIdentity.of(config), first_name=config.former_name if has_store else "")
     if stored.cluster_name != config.cluster_name or stored.name not in (config.name, config.former_name):
         rename = f"; to rename the node, set former_name to {stored.name}"
@@ -218,11 +218,11 @@ def _verify_identity(path: Path, config: Config) -> DirectoryIdentity:
 
 def _stored_identity(path: Path) -> DirectoryIdentity | None:
     """None if the directory is new, or if the file is damaged: the store has the identity too."""
-    file = path / IDENTITY
+    file = path / IDENTITY_FILE
     if file.exists():
         with contextlib.suppress(ValueError, TypeError, KeyError):
             return _read_identity(file)
-    own = ("warren.", "lost+found", ".", "store", IDENTITY, STANDBY_COPY)
+    own = ("warren.", "lost+found", ".", "store", IDENTITY_FILE, STANDBY_COPY)
     foreign_files = [entry for entry in sorted(os.listdir(path)) if not entry.startswith(own)]
     if foreign_files:
         raise StartupError(
@@ -246,7 +246,7 @@ def _read_identity(file: Path) -> DirectoryIdentity:
 def has_data(path: Path) -> bool:
     """Whether a node has used a directory. One that exists and may not be read counts as used."""
     try:
-        return any(name.startswith(("store", IDENTITY, STANDBY_COPY)) for name in os.listdir(path))
+        return any(name.startswith(("store", IDENTITY_FILE, STANDBY_COPY)) for name in os.listdir(path))
     except PermissionError:
         return os.access(path, os.F_OK)
     except OSError:
@@ -256,7 +256,7 @@ def has_data(path: Path) -> bool:
 def stored_cluster_id(path: Path) -> str:
     """Identity of the cluster to which a data directory belongs; empty if it is not recorded."""
     with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
-        return _read_identity(path / IDENTITY).cluster_id
+        return _read_identity(path / IDENTITY_FILE).cluster_id
     return ""
 
 

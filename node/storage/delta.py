@@ -120,11 +120,11 @@ class UnflushedDeltas:
                 self._replace(newest.groups[group], group, journaled.write.replaced)
         return len(deltas)
 
-    def count_closed_rows(self) -> int:
+    def count_closed_segment_rows(self) -> int:
         """The rows of checkpoints in all deltas but the newest, whose segment is still written."""
         return sum([len(each.rows) for delta in list(self._deltas)[:-1] for each in delta.groups.values()])
 
-    def has_until(self, sequence: int) -> bool:
+    def has_delta_ending_by(self, sequence: int) -> bool:
         """Whether the oldest delta ends with this record, or with an earlier one."""
         return bool(self._deltas) and self._deltas[0].sequence <= sequence
 

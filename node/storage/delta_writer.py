@@ -10,16 +10,16 @@ from cluster.types import Configuration
 from node.storage.checksum import Buffer
 from node.storage.delta import Delta, GroupDelta, UnflushedDeltas
 from node.storage.errors import lacks_space
-from node.storage.journal.record import PORTION_BYTES, RowLocation
+from node.storage.journal.record import READ_CHUNK_BYTES, RowLocation
 from node.storage.live_sizes import LiveSizes
 from node.storage.lmdb import schema
 
-TRIMS_MAX = 512
+TRIMS_PER_TXN_MAX = 512
 """About so many rows are deleted in one transaction; each piece of a large entry counts. Deleting a cold one reads the
 disk, while the journal may be waiting. And LMDB becomes slow when its list of freed pages needs thousands of pages."""
 BATCH_TRIMS_MAX = 32
-FINAL_BATCHES_MAX = 4
-"""A stop or a start trims so many times `TRIMS_MAX` entries. The groups find the other rows again."""
+FINAL_TRIM_TXNS_MAX = 4
+"""A stop or a start trims so many times `TRIMS_PER_TXN_MAX` entries. The groups find the other rows again."""
 TRANSACTION_BYTES_MAX = 1 << 20
 """LMDB syncs a transaction at its end, and meanwhile an append to the journal waits at the disk. With 8 MiB it waited
 5 to 7 ms, on a disk that writes 1 GiB a second."""
@@ -112,7 +112,7 @@ class DeltaWriter:
                     raise
                 self.trim_early(unflushed.trims())
                 self._flush_oldest(unflushed)
-        self.shed_trims()
+        self.drop_excess_trims()
         while self.has_trims:
             self.flush(None)
 
@@ -124,9 +124,9 @@ class DeltaWriter:
             unflushed.put_back(delta)
             raise
 
-    def shed_trims(self) -> None:
+    def drop_excess_trims(self) -> None:
         """Forget the trims that would delay a stop or a start."""
-        self._trims = deque(self._first_trims(FINAL_BATCHES_MAX * TRIMS_MAX))
+        self._trims = deque(self._first_trims(FINAL_TRIM_TXNS_MAX * TRIMS_PER_TXN_MAX))
 
     def _first_trims(self, count_max: int) -> list[Trims]:
         totals = accumulate(len(each.indexes) for each in self._trims)
@@ -166,7 +166,7 @@ class DeltaWriter:
         self._is_retry, self._bytes = self._environment.is_flushing, 0
         self._deleted_groups = self._environment.deleted
         if delta is not None and (deleted := {gid for gid, each in delta.groups.items() if each.is_deleted}):
-            self._form_added(delta)
+            self._create_added_groups(delta)
             # These trims would hit the rows of the next replica.
             self._trims = deque([trim for trim in self._trims if trim.group not in deleted])
         waiting = len(self._trims)
@@ -179,7 +179,7 @@ class DeltaWriter:
                 self._environment.put_flushed(self._txn, delta.sequence)
             done = self._trim()
             if self._deleted_groups:
-                self._purge(min(self._deleted_groups))
+                self._purge_deleted_replica(min(self._deleted_groups))
             self._commit()
         except BaseException:
             self._txn.abort()
@@ -193,16 +193,16 @@ class DeltaWriter:
         """Do one transaction's share of the batches of trims. Returns their number."""
         done = rows = 0
         for each in self._trims:
-            if rows >= TRIMS_MAX:
+            if rows >= TRIMS_PER_TXN_MAX:
                 break
             table = self._tables[b"live"] if each.is_live else self._environment.log(each.group)
-            with self._live_sizes.changing(self._txn, each.group):
+            with self._live_sizes.tracking_changes(self._txn, each.group):
                 for index in each.indexes:
                     rows += self._delete_entry(table, each.group, index, live=each.is_live) or 1
             done += 1
         return done
 
-    def _form_added(self, delta: Delta) -> None:
+    def _create_added_groups(self, delta: Delta) -> None:
         """A group that was added at run time begins like a deleted replica. The delta then replaces its state."""
         for group, changes in delta.groups.items():
             if changes.is_deleted and changes.snapshot is not None and not self._environment.has_log(group):
@@ -229,7 +229,7 @@ class DeltaWriter:
         if changes.is_deleted:
             self._deleted_groups |= {group}
         while group in self._deleted_groups and (changes.entries or changes.live_rows):  # of the next replica
-            self._purge(group)
+            self._purge_deleted_replica(group)
             self._count_bytes(TRANSACTION_BYTES_MAX)
         if changes.truncate_from is not None and group not in self._deleted_groups:
             _delete_from(self._txn, log, changes.truncate_from)
@@ -240,16 +240,16 @@ class DeltaWriter:
         for index, location in changes.entries.items():
             self._put_log_entry(log, group, index, location)
         if changes.hard_state is not None:
-            self._put_group(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
+            self._put_group_state(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
         if changes.snapshot is not None:
-            self._put_group(group, schema.SNAPSHOT, schema.encode_snapshot(group, changes.snapshot))
+            self._put_group_state(group, schema.SNAPSHOT, schema.encode_snapshot(group, changes.snapshot))
         for key, value in changes.rows.items():
             delete_row(self._txn, self._tables, group, key)
             if value is not None:
                 self._put_row(group, key, value)
                 self._count_bytes(len(value))
         if changes.compacted is not None:
-            self._put_group(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
+            self._put_group_state(group, schema.COMPACTED, schema.encode_compacted(group, *changes.compacted))
         self._trims += batch_trims(group, changes.trims, BATCH_TRIMS_MAX, is_live=False)
         if self._txn.stat(self._tables[b"live"])["entries"]:
             self._trims += batch_trims(group, changes.trims + changes.skipped, BATCH_TRIMS_MAX, is_live=True)
@@ -258,13 +258,13 @@ class DeltaWriter:
             self._count_bytes(location.length)
         self._trims += batch_trims(group, changes.replaced, BATCH_TRIMS_MAX, is_live=False)
 
-    def _purge(self, group: int) -> None:
+    def _purge_deleted_replica(self, group: int) -> None:
         """Delete some entries of a deleted replica."""
         tables = ((self._environment.log(group), b""), (self._tables[b"live"], schema.group_prefix(group)))
         for table, prefix in tables:
-            with self._live_sizes.changing(self._txn, group), self._txn.cursor(table) as cursor:
+            with self._live_sizes.tracking_changes(self._txn, group), self._txn.cursor(table) as cursor:
                 more = cursor.set_range(prefix)
-                for _ in range(TRIMS_MAX):
+                for _ in range(TRIMS_PER_TXN_MAX):
                     if not (more and cursor.key() and cursor.key().startswith(prefix)):
                         break
                     more = cursor.delete()
@@ -272,7 +272,7 @@ class DeltaWriter:
                     return
         self._deleted_groups -= {group}
 
-    def _put_group(self, group: int, kind: int, row: bytes) -> None:
+    def _put_group_state(self, group: int, kind: int, row: bytes) -> None:
         self._txn.put(schema.group_key(group, kind), row, db=self._tables[b"groups"])
 
     def _put_log_entry(self, log: Any, group: int, index: int, location: RowLocation) -> None:
@@ -282,19 +282,19 @@ class DeltaWriter:
         for number, piece in enumerate(self._pieces(location)):
             if not self._txn.put(schema.log_key(index, number), piece, db=log, append=True):
                 raise AssertionError(f"group {group}: entry {index} is not at the end of the log")
-            if location.length > PORTION_BYTES:
+            if location.length > READ_CHUNK_BYTES:
                 self._count_bytes(len(piece))
-        if location.length <= PORTION_BYTES:
+        if location.length <= READ_CHUNK_BYTES:
             self._count_bytes(location.length)
 
     def _pieces(self, location: RowLocation) -> Iterable[Buffer]:
-        if location.length <= PORTION_BYTES:
+        if location.length <= READ_CHUNK_BYTES:
             return schema.split(self._read(location))
         return chain.from_iterable(map(schema.split, map(self._read, location.portions())))
 
     def _put_live_entry(self, group: int, index: int, location: RowLocation) -> None:
         live = self._tables[b"live"]
-        with self._live_sizes.changing(self._txn, group):
+        with self._live_sizes.tracking_changes(self._txn, group):
             self._delete_entry(live, group, index, live=True)
             for number, piece in enumerate(self._pieces(location)):
                 self._txn.put(schema.live_key(group, index, number), piece, db=live)

@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from node.storage.allocation import LEFT_BYTES, allocate, allocated_bytes, available_bytes, opened
+from node.storage.allocation import UNRESERVED_BYTES, allocate, allocated_bytes, available_bytes, open_fd
 from node.storage.errors import DiskFull
 from node.storage.journal.journal import SEGMENTS, Journal
 from node.storage.lmdb.meta_table import MetaTable
@@ -21,9 +21,9 @@ from node.storage.sparse_file import SparseFile
 
 RESERVE_SEGMENTS = SEGMENTS + 6
 """Size of the reserve, 128 MiB: the whole journal, and what is written until space is freed."""
-SMALL_FILES_BYTES = 1 << 20
+INITIAL_LMDB_BYTES = 1 << 20
 """Enough for LMDB's lock file and its first pages."""
-FREE_LIST_SHARE = 256
+FREE_LIST_DIVISOR = 256
 """LMDB's list of free pages takes up to a byte for so many free ones."""
 
 
@@ -55,14 +55,14 @@ class DiskSpace:
         meta: MetaTable,
     ) -> None:
         self._meta = meta
-        self._sparse = SparseFile(path, environment)
+        self._sparse_file = SparseFile(path, environment)
         self._is_sparse = bool(meta.get(b"sparse"))
-        self._unlocked_at_txn_id = 0  # the id of a transaction
+        self._punched_at_txn_id = 0  # the id of a transaction
         self.allocated_bytes = self.used_bytes = self.reclaimable_bytes = 0
         self._file = path / "data.mdb"
         self._lmdb = environment
         self._reserve_bytes = RESERVE_SEGMENTS * segment_bytes
-        self._used_bytes = used_bytes
+        self._measure_used_bytes = used_bytes
         self._journal = journal
         self._lock = threading.Lock()  # else an older result could overwrite a newer one
         self._capacity_bytes = 0  # what LMDB could take at the last `refresh`
@@ -95,15 +95,15 @@ class DiskSpace:
         map_bytes = int(info["map_size"])
         end = (int(info["last_pgno"]) + 1) * int(self._lmdb.stat()["psize"])
         if not self._is_sparse:
-            self._allocate(end, min(self._reserve_bytes, map_bytes - end))
-        elif not self.stalled:  # or it would undo `unlock_free_pages`
-            self._sparse.fill_reserve(self._reserve_bytes)
+            self._allocate_reserve(end, min(self._reserve_bytes, map_bytes - end))
+        elif not self.stalled:  # or it would undo `punch_free_pages`
+            self._sparse_file.fill_reserve(self._reserve_bytes)
         disk = os.statvfs(self._file)
         self.allocated_bytes, self.used_bytes = allocated, used = (
             allocated_bytes(self._file),
-            self._used_bytes(),
+            self._measure_used_bytes(),
         )
-        kept = max(self._reserve_bytes, self._sparse.reserve_bytes) + (end - used) // FREE_LIST_SHARE
+        kept = max(self._reserve_bytes, self._sparse_file.reserve_bytes) + (end - used) // FREE_LIST_DIVISOR
         self.reclaimable_bytes = max(0, allocated - used - kept)
         owned = max(used if self._is_sparse else end, allocated)
         self._capacity_bytes = min(map_bytes, owned + disk.f_bavail * disk.f_frsize) - used
@@ -117,16 +117,16 @@ class DiskSpace:
         self.refresh()
         if self.reclaimable_bytes < self._reserve_bytes // RESERVE_SEGMENTS:
             return
-        self._sparse.check_support()
+        self._sparse_file.check_support()
         self._meta.put(
             {b"sparse": "yes"}
         )  # this commit also makes the pages reusable that the last one has freed
         self._is_sparse = True
-        for released_bytes in self._sparse.punch(self._reserve_bytes):
+        for released_bytes in self._sparse_file.punch(self._reserve_bytes):
             self.refresh()
             yield released_bytes
 
-    def unlock_free_pages(self) -> bool:
+    def punch_free_pages(self) -> bool:
         """Call this when LMDB lacks space. Returns whether it may have some now.
 
         LMDB insists on filling the holes before it takes pages that were freed later. On a full disk, only the blocks
@@ -134,18 +134,18 @@ class DiskSpace:
         """
         transaction = int(self._lmdb.info()["last_txnid"])
         is_disk_full = available_bytes(self._file) < self._reserve_bytes
-        if self._is_sparse and is_disk_full and transaction != self._unlocked_at_txn_id:
-            self._unlocked_at_txn_id = transaction
+        if self._is_sparse and is_disk_full and transaction != self._punched_at_txn_id:
+            self._punched_at_txn_id = transaction
             with suppress(OSError):  # even a hole may need space
-                return sum(self._sparse.punch(self._reserve_bytes // RESERVE_SEGMENTS)) > 0
+                return sum(self._sparse_file.punch(self._reserve_bytes // RESERVE_SEGMENTS)) > 0
         return False
 
-    def _allocate(self, end: int, target_bytes: int) -> None:
+    def _allocate_reserve(self, end: int, target_bytes: int) -> None:
         """Allocate up to `target_bytes` bytes behind `end`. A file system that cannot do that has no reserve."""
         held = max(0, allocated_bytes(self._file) - end)
-        length = min(target_bytes, held + available_bytes(self._file) - LEFT_BYTES)
+        length = min(target_bytes, held + available_bytes(self._file) - UNRESERVED_BYTES)
         if length - held > self._reserve_bytes // 64:
-            with opened(self._file) as fd:
+            with open_fd(self._file) as fd:
                 allocate(fd, offset=end, length=length)  # what it has achieved is measured afterwards
 
 
@@ -159,7 +159,7 @@ def check_space_to_open(path: Path, segment_bytes: int) -> None:
     """
     if (path / "data.mdb").exists():
         return
-    needed = SMALL_FILES_BYTES + SEGMENTS * segment_bytes
+    needed = INITIAL_LMDB_BYTES + SEGMENTS * segment_bytes
     if (available := available_bytes(path)) < needed:
         sizes = f"{available >> 20} MiB are free, and a start needs {needed >> 20} MiB"
         raise DiskFull(f"disk of data directory {path} is full: {sizes}")

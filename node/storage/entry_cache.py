@@ -12,8 +12,8 @@ from node.sizes import Holder, SelfSizing, Sizes
 
 ENTRY_OVERHEAD_BYTES = 300
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
-SIFTED_MAX = 4096
-"""Entries that one call of `sift` looks at."""
+PRUNE_SCAN_MAX = 4096
+"""Entries that one call of `prune_unneeded` looks at."""
 
 EntryKey = tuple[int, int]
 
@@ -25,9 +25,9 @@ class EntryCache(SelfSizing):
         self.bytes_max = bytes_max
         self.bytes = 0
         self._entries: dict[EntryKey, tuple[int, Entry]] = {}
-        self._order: deque[tuple[int, EntryKey]] = deque()
-        self._sifted: deque[tuple[int, EntryKey]] = deque()  # they come before `_order`
-        self._durable = self._siftable = 0
+        self._eviction_order: deque[tuple[int, EntryKey]] = deque()
+        self._kept_after_prune: deque[tuple[int, EntryKey]] = deque()  # they come before `_eviction_order`
+        self._durable_write_number = self._prunable_write_number = 0
 
     def put(self, group: int, entry: Entry, write: int) -> None:
         """Keep an entry at least until `settle(write)`. The numbers of writes rise from call to call."""
@@ -35,7 +35,7 @@ class EntryCache(SelfSizing):
         if key in self._entries:
             self.drop(*key)
         self._entries[key] = (write, entry)
-        self._order.append((write, key))
+        self._eviction_order.append((write, key))
         self.bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
         if self.bytes > self.bytes_max:
             self._evict(self.bytes_max)
@@ -56,20 +56,24 @@ class EntryCache(SelfSizing):
 
     def settle(self, write: int) -> None:
         """All writes up to this one are durable."""
-        self._durable = write
+        self._durable_write_number = write
         if self.bytes > self.bytes_max:
             self._evict(self.bytes_max)
 
-    def sift(self, is_needed: Callable[[int, int], bool]) -> None:
+    def prune_unneeded(self, is_needed: Callable[[int, int], bool]) -> None:
         """Drop the entries that were durable at the last call, unless they are needed. Each is asked about once."""
-        order, siftable, self._siftable = self._order, self._siftable, self._durable
-        for _ in range(SIFTED_MAX):
+        order, siftable, self._prunable_write_number = (
+            self._eviction_order,
+            self._prunable_write_number,
+            self._durable_write_number,
+        )
+        for _ in range(PRUNE_SCAN_MAX):
             if not order or order[0][0] > siftable:
                 return
             write, key = place = order.popleft()
             if key in self._entries and self._entries[key][0] == write:
                 if is_needed(*key):
-                    self._sifted.append(place)
+                    self._kept_after_prune.append(place)
                     continue
                 self.drop(*key)
             self.bytes -= ENTRY_OVERHEAD_BYTES
@@ -82,9 +86,9 @@ class EntryCache(SelfSizing):
 
     def _evict(self, bytes_max: int) -> None:
         entries = self._entries
-        while self.bytes > bytes_max and (order := self._sifted or self._order):
+        while self.bytes > bytes_max and (order := self._kept_after_prune or self._eviction_order):
             write, key = order[0]
-            if write > self._durable:
+            if write > self._durable_write_number:
                 return
             order.popleft()
             self.bytes -= ENTRY_OVERHEAD_BYTES

@@ -22,7 +22,7 @@ from cluster.types import Configuration, HardState, SnapshotMeta
 from node.storage import fsync
 from node.storage.crash_marker import CrashMarker
 from node.storage.disk_space import DiskSpace, check_space_to_open
-from node.storage.errors import DiskFull, StoreError, damaged, described, lacks_space, unknown_version
+from node.storage.errors import DiskFull, StoreError, as_store_error, damaged, lacks_space, unknown_version
 from node.storage.journal.journal import SEGMENT_BYTES, Journal
 from node.storage.live_sizes import LiveSizes, page_bytes
 from node.storage.lmdb import integrity, schema
@@ -43,7 +43,7 @@ SHARED_TABLES = (b"groups", b"live", b"rows", b"row_pieces")
 _GET_FLAGS = 0x80086601
 _SET_FLAGS = 0x40086602
 _NOCOW = 0x00800000
-_FLAGS = Struct("=I4x")
+_INODE_FLAGS = Struct("=I4x")
 
 
 class Environment:
@@ -78,7 +78,7 @@ class Environment:
         self.sync = sync
         self.boot = 0
         with ExitStack() as opened:
-            opened.callback(os.close, _lock(self.path))
+            opened.callback(os.close, _lock_directory(self.path))
             try:
                 check_space_to_open(self.path, segment_bytes)
                 disable_copy_on_write(self.path)
@@ -87,7 +87,7 @@ class Environment:
                 self.lmdb, file_bytes = integrity.open_environment(self.path, sync=sync, map_bytes=map_bytes)
                 opened.callback(self.lmdb.close)
                 self.meta = MetaTable(self.path, self.lmdb)
-                self._identify(cluster, node, is_unclaimed=is_unclaimed)
+                self._verify_or_claim(cluster, node, is_unclaimed=is_unclaimed)
                 self._load(file_bytes)
                 self.journal = self._open_journal(segment_bytes)
                 opened.callback(self.journal.close)
@@ -100,7 +100,7 @@ class Environment:
                     meta=self.meta,
                 )
             except (lmdb.Error, OSError) as error:
-                raise described(error, self.path) from error
+                raise as_store_error(error, self.path) from error
             self._opened: ExitStack | None = opened.pop_all()
 
     def close(self) -> None:
@@ -115,7 +115,7 @@ class Environment:
 
         LMDB must have all records.
         """
-        assert not self.journal.unflushed_bytes and self._progress.flushed == self.mark
+        assert not self.journal.unflushed_bytes and self._journal_progress.flushed == self.mark
         self.meta.put({b"journal": "", b"first_mark": str(first_mark)})
         self.close()
 
@@ -172,7 +172,7 @@ class Environment:
             with self.lmdb.begin(buffers=True) as txn:
                 yield txn
         except lmdb.Error as error:
-            raise described(error, self.path) from error
+            raise as_store_error(error, self.path) from error
         except struct.error as error:
             raise damaged(self.path, f"the shape of a key is wrong: {error}") from error
 
@@ -190,7 +190,7 @@ class Environment:
         """Handle of the log table of a group that exists."""
         return self.tables[schema.log_table(group)]
 
-    def begin_above(self, boot: int) -> None:
+    def raise_boot_epoch(self, boot: int) -> None:
         """Raise the boot epoch of this process above that of an earlier one, durably."""
         if boot >= self.boot:
             self.boot = _boot_after(boot)
@@ -207,15 +207,15 @@ class Environment:
         self.meta.put({b"deleted": " ".join(map(str, sorted(groups)))}, txn)
 
     def put_flushing(self, txn: Any) -> None:
-        self._put_progress(txn, self._progress._replace(is_flushing=1))
+        self._put_progress(txn, self._journal_progress._replace(is_flushing=1))
 
     @property
     def is_flushing(self) -> bool:
         """Whether LMDB has only a part of a delta: a flush is running, has failed, or ended with its process."""
-        return bool(self._progress.is_flushing)
+        return bool(self._journal_progress.is_flushing)
 
     @property
-    def _progress(self) -> JournalProgress:
+    def _journal_progress(self) -> JournalProgress:
         """As it was last committed. A copy in memory would be wrong after a transaction that failed."""
         stored = self.meta.require(b"journal")
         return JournalProgress.parse(stored) if stored else JournalProgress(self._first_mark)
@@ -242,7 +242,7 @@ class Environment:
         self.space.refresh()
         return self.space.free_bytes
 
-    def _identify(self, cluster: str, node: str, *, is_unclaimed: bool) -> None:
+    def _verify_or_claim(self, cluster: str, node: str, *, is_unclaimed: bool) -> None:
         """Verify format, cluster and node. A new directory becomes this node's.
 
         So does one without groups that `is_unclaimed`: its node has found no cluster, perhaps because of these names.
@@ -272,7 +272,7 @@ class Environment:
     def _load(self, file_bytes: int) -> None:
         """Check that the directory has all that it had. `file_bytes` is how long LMDB's file was."""
         self._first_mark = int(self.meta.get(b"first_mark") or 0)
-        integrity.check_size(self.path, file_bytes, self._progress.file_bytes)
+        integrity.check_size(self.path, file_bytes, self._journal_progress.file_bytes)
         self.tables: dict[bytes, Any] = {}
         self._open_tables()
         self.live_sizes = LiveSizes(self.lmdb, self.tables[b"live"])
@@ -281,7 +281,7 @@ class Environment:
         start = {b"boot": str(self.boot)} | ({} if self.sync else {b"unsynced": "yes"})
         try:
             self.meta.put(start)
-        except DiskFull:  # see `DiskSpace.unlock_free_pages`
+        except DiskFull:  # see `DiskSpace.punch_free_pages`
             if not (self.meta.get(b"sparse") and sum(SparseFile(self.path, self.lmdb).punch(0))):
                 raise
             self.meta.put(start)
@@ -293,8 +293,8 @@ class Environment:
         for name in SHARED_TABLES:
             self._open_table(name)
         integrity.check_keys(self.path, self.lmdb, self.tables)
-        if int(self.lmdb.info()["last_pgno"]) + 1 < self._progress.pages:
-            raise damaged(self.path, f"data.mdb had {self._progress.pages} pages and counts fewer")
+        if int(self.lmdb.info()["last_pgno"]) + 1 < self._journal_progress.pages:
+            raise damaged(self.path, f"data.mdb had {self._journal_progress.pages} pages and counts fewer")
         groups = self.groups()
         if (formed := int(self.meta.require(b"groups"))) != len(groups):
             raise damaged(self.path, f"{formed} groups were formed, but {len(groups)} are there")
@@ -308,7 +308,7 @@ class Environment:
             raise damaged(self.path, f"table {name.decode()} is missing") from error
 
     def _open_journal(self, segment_bytes: int) -> Journal:
-        flushed, promised = self._progress[:2]
+        flushed, promised = self._journal_progress[:2]
         is_new = not self.meta.require(b"journal")
         journal = Journal(
             self.path,
@@ -320,7 +320,7 @@ class Environment:
             segment_bytes=segment_bytes,
         )
         if is_new:  # only now, when its files exist: from here on a missing file means damage
-            self.meta.put({b"journal": str(self._progress)})
+            self.meta.put({b"journal": str(self._journal_progress)})
         return journal
 
 
@@ -328,14 +328,14 @@ def _boot_after(boot: int) -> int:
     return boot + 1 + secrets.randbelow(BOOT_STEP_MAX)
 
 
-def _lock(path: Path) -> int:
+def _lock_directory(path: Path) -> int:
     """Lock the directory. Returns the descriptor of its lock file, which the kernel unlocks when the process ends."""
     try:
         fsync.make_directory(path)
         lock = os.open(path / "warren.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
     except OSError as error:
         if lacks_space(error):
-            raise described(error, path) from error
+            raise as_store_error(error, path) from error
         raise StoreError(f"data directory {path} cannot be used: {error.strerror}") from error
     try:
         fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
@@ -359,8 +359,8 @@ def disable_copy_on_write(directory: Path) -> None:
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         with contextlib.suppress(OSError):
-            (flags,) = _FLAGS.unpack(fcntl.ioctl(fd, _GET_FLAGS, _FLAGS.pack(0)))
+            (flags,) = _INODE_FLAGS.unpack(fcntl.ioctl(fd, _GET_FLAGS, _INODE_FLAGS.pack(0)))
             if not flags & _NOCOW:
-                fcntl.ioctl(fd, _SET_FLAGS, _FLAGS.pack(flags | _NOCOW))
+                fcntl.ioctl(fd, _SET_FLAGS, _INODE_FLAGS.pack(flags | _NOCOW))
     finally:
         os.close(fd)

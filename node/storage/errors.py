@@ -8,9 +8,9 @@ from pathlib import Path
 import lmdb
 
 from cluster.interfaces import DamagedRow, StoreDamage
-from node.storage.allocation import LEFT_BYTES, available_bytes
+from node.storage.allocation import UNRESERVED_BYTES, available_bytes
 
-DAMAGE = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
+LMDB_CORRUPTION_ERRORS = (lmdb.CorruptedError, lmdb.InvalidError, lmdb.PageNotFoundError)
 """LMDB raises these if a page has changed."""
 
 
@@ -87,15 +87,15 @@ def lmdb_lacks_space(error: Exception, path: Path) -> bool:
     """
     if isinstance(error, lmdb.Error) and os.strerror(errno.EIO) in str(error):
         with suppress(OSError):
-            return available_bytes(path) < LEFT_BYTES
+            return available_bytes(path) < UNRESERVED_BYTES
     return lacks_space(error)
 
 
-def described(error: Exception, path: Path) -> StoreError:
+def as_store_error(error: Exception, path: Path) -> StoreError:
     """Convert any error of a read or write into a `StoreError` of one line."""
     if isinstance(error, StoreError):
         return error
-    if isinstance(error, DAMAGE):
+    if isinstance(error, LMDB_CORRUPTION_ERRORS):
         return damaged(path, str(error))
     failure: StoreError
     if isinstance(error, lmdb.VersionMismatchError):

@@ -11,15 +11,15 @@ from collections.abc import Callable, Iterable
 from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
-from node.storage.errors import described, lmdb_lacks_space
+from node.storage.errors import as_store_error, lmdb_lacks_space
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS
 from node.storage.journal.record import Journaled
 from node.storage.shrinker import Shrinker
 
-UNFLUSHED_MAX = SEGMENTS - 2
+UNFLUSHED_SEGMENTS_MAX = SEGMENTS - 2
 """Segments that may wait, with the one being written. Of the two others, one is being flushed or released, and one is
 free. So the writer waits for the flusher only if LMDB is slower than the input."""
-UNFLUSHED_ROWS_MAX = UNFLUSHED_MAX * SEGMENT_ENTRIES_MAX
+UNFLUSHED_ROWS_MAX = UNFLUSHED_SEGMENTS_MAX * SEGMENT_ENTRIES_MAX
 """Rows of checkpoints wait in memory. A large checkpoint is one record, so it exceeds the bound of its segment."""
 RETRY_S = 1.0
 """Retry interval of a write for which the disk had no space."""
@@ -54,9 +54,9 @@ def replay_wal(environment: Environment, *, is_lenient: bool = False) -> None:
             if not (
                 retries_left
                 and lmdb_lacks_space(error, environment.path)
-                and environment.space.unlock_free_pages()
+                and environment.space.punch_free_pages()
             ):
-                raise described(error, environment.path) from error
+                raise as_store_error(error, environment.path) from error
     journal.begin(last + 1)
     environment.space.refresh()
 
@@ -89,14 +89,14 @@ class Flusher:
     ) -> None:
         self._delta_writer = DeltaWriter(environment, environment.journal.read)
         self._journal = environment.journal
-        self._path = environment.path
+        self._store_directory = environment.path
         self._space = environment.space
         self.shrinker = Shrinker(self._space)
         self._on_flushed = on_flushed
         self._on_failure = on_failure
         self._unflushed = UnflushedDeltas()
         self._segment = 0  # of the last record
-        self._due_until = 0  # sequence of the last record that must not wait
+        self._flush_until_sequence = 0  # sequence of the last record that must not wait
         self._lock = threading.Lock()  # to enter `_wake` is a call in Python
         self._wake = threading.Condition(self._lock)
         self._is_closing = False
@@ -106,7 +106,10 @@ class Flusher:
 
     def add(self, segment: int, sequence: int, writes: Iterable[Journaled]) -> None:
         with self._lock:
-            if self._unflushed.add(segment, sequence, writes) > UNFLUSHED_MAX or segment != self._segment:
+            if (
+                self._unflushed.add(segment, sequence, writes) > UNFLUSHED_SEGMENTS_MAX
+                or segment != self._segment
+            ):
                 self._segment = segment
                 self._wake.notify()
 
@@ -118,7 +121,7 @@ class Flusher:
     def flush_until(self, sequence: int) -> None:
         """Flush the records up to this one now. The segment of the last one must be closed."""
         with self._wake:
-            self._due_until = sequence
+            self._flush_until_sequence = sequence
             self._wake.notify()
 
     def shrink(self) -> None:
@@ -142,14 +145,14 @@ class Flusher:
     def _run(self) -> None:
         try:
             while not self._is_aborted:
-                delta = self._take()
+                delta = self._wait_for_delta()
                 if delta is None and self._is_closing:
-                    self._delta_writer.shed_trims()
+                    self._delta_writer.drop_excess_trims()
                 if delta is None and not self._delta_writer.has_trims:
                     if self._is_closing:
                         return
                 elif self._flush(delta) and delta is not None:
-                    self._journal.drop_pages(delta.segment)
+                    self._journal.drop_page_cache(delta.segment)
                     self._on_flushed(delta)
                 if not (self._is_closing or self._is_aborted):
                     self.shrinker.step()
@@ -161,7 +164,7 @@ class Flusher:
         try:
             self._delta_writer.flush(delta)
         except Exception as error:
-            if not lmdb_lacks_space(error, self._path):
+            if not lmdb_lacks_space(error, self._store_directory):
                 raise
             self._make_space(delta)
             return False
@@ -180,16 +183,16 @@ class Flusher:
                 return
             trims = self._unflushed.trims()
         try:
-            self._space.unlock_free_pages()
+            self._space.punch_free_pages()
             self._delta_writer.trim_early(trims)
         except Exception as error:
-            if not lmdb_lacks_space(error, self._path):
+            if not lmdb_lacks_space(error, self._store_directory):
                 raise
         else:
             if delta is None:  # only trims had failed, and they are done now
                 self._space.resume("flusher")
 
-    def _take(self) -> Delta | None:
+    def _wait_for_delta(self) -> Delta | None:
         """The next delta. None if only trims or a shrink are left to do, or if nothing is left at the end."""
         with self._wake:
             while not (
@@ -204,7 +207,7 @@ class Flusher:
 
     def _is_due(self) -> bool:
         return (
-            len(self._unflushed) > (0 if self._is_closing else UNFLUSHED_MAX)
-            or self._unflushed.has_until(self._due_until)
-            or self._unflushed.count_closed_rows() > UNFLUSHED_ROWS_MAX
+            len(self._unflushed) > (0 if self._is_closing else UNFLUSHED_SEGMENTS_MAX)
+            or self._unflushed.has_delta_ending_by(self._flush_until_sequence)
+            or self._unflushed.count_closed_segment_rows() > UNFLUSHED_ROWS_MAX
         )

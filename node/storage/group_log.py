@@ -19,21 +19,21 @@ from typing import Any, TypeVar
 
 import lmdb
 
-from cluster.interfaces import Compacted, GroupWrite, Unavailable
+from cluster.interfaces import BeyondLogEnd, Compacted, GroupWrite
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta, UncachedEntry
 from node.storage.checksum import Buffer
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
-from node.storage.errors import CorruptRow, damaged, described
-from node.storage.journal.record import PORTION_BYTES, Journaled, RowLocation
+from node.storage.errors import CorruptRow, as_store_error, damaged
+from node.storage.journal.record import READ_CHUNK_BYTES, Journaled, RowLocation
 from node.storage.lmdb import schema
 from node.storage.prefetcher import Prefetcher
 
-PAGE_BYTES = 64 << 10
+ROW_BATCH_BYTES = 64 << 10
 """A node that starts has no room for all rows of a group beside the state that it makes of them."""
-FAULT_S_MIN = 30e-6
+PAGE_FAULT_S_MIN = 30e-6
 """A quicker read has not waited for a disk. To ask the kernel takes longer than to read the clock."""
-PAGE_KEYS = 64
+KEYS_PER_BATCH = 64
 """Keys that are listed at once. With small rows, every few of them are on another page of the disk."""
 
 _HOLLOW = int(EntryKind.HOLLOW)
@@ -64,29 +64,31 @@ class GroupLog:
         self._environment = environment
         self._group = group
         self._cache = cache
-        self._warm = warm
-        self._hard = HardState(0, 0, 0)
+        self._read_cache = warm
+        self._hard_state = HardState(0, 0, 0)
         self._snapshot = SnapshotMeta(0, 0, 0, Configuration(()), 0)
-        # _terms[i] is the term of all entries from _starts[i] to the next start. _starts[0] is the last compacted
-        # index.
-        self._starts: list[int] = [0]
+        # _terms[i] is the term of all entries from _term_starts[i] to the next start. _term_starts[0] is the last
+        # compacted index.
+        self._term_starts: list[int] = [0]
         self._terms: list[int] = [0]
         self._last = 0
         # (write, first index whose rows in LMDB no longer count).
-        self._hidden: deque[tuple[int, int]] = deque()
-        self._installing = 0  # the write that replaces all rows of the snapshot; 0: none is pending
-        self._deleting = 0  # the same for the write that deletes all rows beside the log
-        self._unindexed: list[tuple[int, Sequence[tuple[bytes, bytes | None]]]] = []  # by write
-        self._rows: dict[bytes, tuple[int, bytes | None]] = {}
-        self._rows_from = self._rows_until = 0  # bounds of their numbers: they can be too many to look at
+        self._unflushed_truncations: deque[tuple[int, int]] = deque()
+        self._install_write_number = 0  # the write that replaces all rows of the snapshot; 0: none is pending
+        self._delete_write_number = 0  # the same for the write that deletes all rows beside the log
+        self._unindexed_rows: list[tuple[int, Sequence[tuple[bytes, bytes | None]]]] = []  # by write
+        self._unflushed_rows: dict[bytes, tuple[int, bytes | None]] = {}
+        # Bounds of their numbers: they can be too many to look at.
+        self._oldest_rows_write = self._newest_rows_write = 0
         self._unflushed: Overlay = {}
-        self._live: Overlay = {}  # the same for rows beside the log
+        self._unflushed_live: Overlay = {}  # the same for rows beside the log
         self._journal_bytes: int | None = 0  # None: locations have gone since they were counted
         if first is None:
             self._load()
         else:
-            self._hard, self._snapshot = first
-            self._installing = self._deleting = sys.maxsize  # until its first write is noted
+            self._hard_state, self._snapshot = first
+            # Until its first write is noted.
+            self._install_write_number = self._delete_write_number = sys.maxsize
 
     @cached_property
     def _log(self) -> Any:
@@ -96,10 +98,10 @@ class GroupLog:
     # -- LogView ---------------------------------------------------------------------------------------
 
     def initial_state(self) -> tuple[HardState, Configuration]:
-        return self._hard, self._snapshot.configuration
+        return self._hard_state, self._snapshot.configuration
 
     def first_index(self) -> int:
-        return self._starts[0] + 1
+        return self._term_starts[0] + 1
 
     def last_index(self) -> int:
         return self._last
@@ -107,8 +109,8 @@ class GroupLog:
     def term(self, index: int) -> int:
         """Term of an entry, or of the last compacted one. Raises Compacted, Unavailable."""
         if index > self._last:
-            raise Unavailable(index)
-        at = bisect_right(self._starts, index) - 1
+            raise BeyondLogEnd(index)
+        at = bisect_right(self._term_starts, index) - 1
         if at < 0:
             raise Compacted(index)
         return self._terms[at]
@@ -119,16 +121,16 @@ class GroupLog:
         Raises:
             Compacted, Unavailable, CorruptRow
         """
-        if lo <= self._starts[0]:
+        if lo <= self._term_starts[0]:
             raise Compacted(lo)
         if hi > self._last + 1:
-            raise Unavailable(hi - 1)
+            raise BeyondLogEnd(hi - 1)
         entries: list[Entry] = []
         size = 0
         for index in range(lo, hi):
             if size > bytes_max:  # the next one may be large too, and would be read in vain
                 break
-            entry = self._cache.get(self._group, index) or self._warm.get(self._group, index)
+            entry = self._cache.get(self._group, index) or self._read_cache.get(self._group, index)
             if entry is None or entry.kind == _HOLLOW:  # a peer's hollow copy serves only deliveries
                 entry = self._read_log(index)
                 if entry is None or entry.term != self.term(index) or entry.kind == _HOLLOW:
@@ -145,35 +147,35 @@ class GroupLog:
     @property
     def committed(self) -> int:
         """The last entry that the store knows to be committed."""
-        return max(self._hard.commit, self._snapshot.index)
+        return max(self._hard_state.commit, self._snapshot.index)
 
     # -- rows above and below the snapshot, and the snapshot ------------------------------------------
 
     def entry(self, index: int, prefetcher: Prefetcher | None = None) -> Entry:
         """The entry whose row is stored under this index. Raises KeyError, CorruptRow; a prefetcher ReadPending."""
         group = self._group
-        entry = self._cache.get(group, index) or self._warm.get(group, index)
+        entry = self._cache.get(group, index) or self._read_cache.get(group, index)
         if entry is not None:
             return entry
         is_nowait = prefetcher is not None
-        if index in self._unflushed or index in self._live:
+        if index in self._unflushed or index in self._unflushed_live:
             prefetcher = None
         elif prefetcher is not None and prefetcher.is_cold:
             prefetcher.admit(group, index)
         entry = (
-            self._read_overlay(self._live, index)
+            self._read_overlay(self._unflushed_live, index)
             or self._read_log(index, prefetcher)
             or self._read_live(index, prefetcher)
         )
         if entry is None:
             raise KeyError(f"group {group} index {index}: no row")
-        self._warm.put(group, entry, 0)
+        self._read_cache.put(group, entry, 0)
         return tuple.__new__(UncachedEntry, entry) if is_nowait else entry
 
     def unchecked_range(self, index: int, start: int, end: int, prefetcher: Prefetcher) -> bytes:
         """See `LogStore.unchecked_range`."""
         at, size = schema.ENTRY_HEAD_BYTES + start, end - start
-        if noted := self._live.get(index) or self._unflushed.get(index):
+        if noted := self._unflushed_live.get(index) or self._unflushed.get(index):
             item = noted[1]
             if isinstance(item, Entry):
                 return item.data[start:end]
@@ -193,23 +195,23 @@ class GroupLog:
                     piece = txn.get(schema.log_key(index, number), db=self._log) or txn.get(
                         schema.live_key(self._group, index, number), db=live
                     )
-                    if perf_counter() - began_s >= FAULT_S_MIN:
+                    if perf_counter() - began_s >= PAGE_FAULT_S_MIN:
                         prefetcher.check(self._group, index)
                     if piece is None:
                         break
                     data += piece[at : at + missing]
                     number, at = number + 1, 0
         except lmdb.Error as error:
-            raise described(error, self._environment.path) from error
+            raise as_store_error(error, self._environment.path) from error
         return data
 
     def time(self, index: int) -> int:
         """The time of an entry. Only the head of its row is read. Raises KeyError, CorruptRow."""
         group = self._group
-        entry = self._cache.get(group, index) or self._warm.get(group, index)
+        entry = self._cache.get(group, index) or self._read_cache.get(group, index)
         if entry is not None:
             return entry.ts
-        for table in (self._live, self._unflushed):
+        for table in (self._unflushed_live, self._unflushed):
             if index in table:
                 item = table[index][1]
                 if isinstance(item, Entry):
@@ -218,7 +220,7 @@ class GroupLog:
                 return schema.entry_head(group, index, head).ts
         if self._is_deleted:
             raise KeyError(f"group {group} index {index}: no row")
-        is_in_log = all(index < start for _, start in self._hidden)
+        is_in_log = all(index < start for _, start in self._unflushed_truncations)
         with self._environment.reading() as txn:
             row = txn.get(schema.log_key(index), db=self._log) if is_in_log else None
             if row is None:
@@ -229,7 +231,7 @@ class GroupLog:
 
     def raw(self, index: int) -> bytes:
         """The bytes that are stored for an entry, not checked; empty if there are none."""
-        for table in (self._live, self._unflushed):
+        for table in (self._unflushed_live, self._unflushed):
             if index in table and isinstance(location := table[index][1], RowLocation):
                 return bytes(self._environment.journal.read(location))
         if self._is_deleted:
@@ -242,13 +244,15 @@ class GroupLog:
     def stored_below(self, index: int, after: int = 0) -> Iterator[int]:
         """Indexes of the rows in (after, index], ascending. Rows whose trim is pending are among them."""
         # Listed first: a row may move from the overlay into a part of LMDB that is passed already.
-        unflushed = sorted([stored for stored in (*self._live, *self._unflushed) if after < stored <= index])
+        unflushed = sorted(
+            [stored for stored in (*self._unflushed_live, *self._unflushed) if after < stored <= index]
+        )
         return (stored for stored, _ in groupby(heapq.merge(self._flushed_indexes(after, index), unflushed)))
 
     def last_stored(self, index: int) -> int:
-        found = [stored for stored in (*self._live, *self._unflushed) if stored <= index]
+        found = [stored for stored in (*self._unflushed_live, *self._unflushed) if stored <= index]
         for is_log in () if self._is_deleted else (True, False):
-            table, prefix, end = self._keys_until(index, is_log=is_log)
+            table, prefix, end = self._key_range_until(index, is_log=is_log)
             with self._environment.reading() as txn, txn.cursor(table) as cursor:
                 has_row = cursor.prev() if cursor.set_range(end) else cursor.last()
                 if has_row and cursor.key()[: len(prefix)] == prefix:
@@ -261,18 +265,22 @@ class GroupLog:
             found: list[tuple[int, int]] = []
             with self._environment.reading() as txn:
                 for is_log in (True, False):
-                    table, prefix, end = self._keys_until(index, is_log=is_log)
+                    table, prefix, end = self._key_range_until(index, is_log=is_log)
                     with txn.cursor(table) as cursor:
-                        found += islice(_first_pieces(cursor, prefix, after, end), PAGE_KEYS)
-            if not (found := sorted(found)[:PAGE_KEYS]):
+                        found += islice(_first_pieces(cursor, prefix, after, end), KEYS_PER_BATCH)
+            if not (found := sorted(found)[:KEYS_PER_BATCH]):
                 return
             after = found[-1][0]
             yield from [stored for stored, piece in found if piece == 0]
 
-    def _keys_until(self, index: int, *, is_log: bool) -> tuple[Any, bytes, bytes]:
+    def _key_range_until(self, index: int, *, is_log: bool) -> tuple[Any, bytes, bytes]:
         """A table, the prefix of this group's keys in it, and the end of those that count, up to an index."""
         if is_log:
-            return self._log, b"", schema.log_key(min([index + 1, *[start for _, start in self._hidden]]))
+            return (
+                self._log,
+                b"",
+                schema.log_key(min([index + 1, *[start for _, start in self._unflushed_truncations]])),
+            )
         live = self._environment.tables[b"live"]
         return live, schema.group_prefix(self._group), schema.live_key(self._group, index + 1)
 
@@ -280,22 +288,22 @@ class GroupLog:
         """The snapshot rows in key order, read a page at a time. Take all before the next write. Raises CorruptRow."""
         changed = self._changed_rows()
         newer = ((key, value) for key in sorted(changed) if (value := changed[key][1]) is not None)
-        yield from merge(() if self._installing else self._stored_rows_but(changed), newer)
+        yield from merge(() if self._install_write_number else self._stored_rows_except(changed), newer)
 
     def _changed_rows(self) -> dict[bytes, tuple[int, bytes | None]]:
         """The rows that LMDB lacks."""
-        while self._unindexed:
-            number, rows = self._unindexed.pop()
+        while self._unindexed_rows:
+            number, rows = self._unindexed_rows.pop()
             for key, value in reversed(rows):
-                if key not in self._rows or self._rows[key][0] < number:
-                    self._rows[key] = (number, value)
-            self._rows_from = min(self._rows_from, number)
-        return self._rows
+                if key not in self._unflushed_rows or self._unflushed_rows[key][0] < number:
+                    self._unflushed_rows[key] = (number, value)
+            self._oldest_rows_write = min(self._oldest_rows_write, number)
+        return self._unflushed_rows
 
-    def _stored_rows_but(self, changed: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    def _stored_rows_except(self, changed: Container[bytes]) -> Iterator[tuple[bytes, bytes]]:
         key = None
         while True:
-            page, key = self._read_rows(key, PAGE_BYTES)
+            page, key = self._read_rows(key, ROW_BATCH_BYTES)
             yield from [row for row in page.items() if row[0] not in changed]
             if key is None:
                 return
@@ -303,7 +311,7 @@ class GroupLog:
     def rows_after(self, key: bytes | None, bytes_max: int) -> list[tuple[bytes, bytes]]:
         """A page of `rows`, after `key` or from the first. It is empty only at the end. Raises CorruptRow."""
         while True:
-            stored, last = ({}, None) if self._installing else self._read_rows(key, bytes_max)
+            stored, last = ({}, None) if self._install_write_number else self._read_rows(key, bytes_max)
             for changed, (_, value) in self._changed_rows().items():
                 if (key is None or changed > key) and (last is None or changed <= last):
                     if value is None:
@@ -325,34 +333,37 @@ class GroupLog:
         for entry in write.entries:
             assert entry.index == self._last + 1, f"group {self._group}: {entry.index} after {self._last}"
             if entry.term != self._terms[-1]:
-                self._starts.append(entry.index)
+                self._term_starts.append(entry.index)
                 self._terms.append(entry.term)
             self._last = entry.index
             self._unflushed[entry.index] = number, entry
             self._cache.put(self._group, entry, number)
-        if self._live or write.live_rows or write.trims or write.replaced:
+        if self._unflushed_live or write.live_rows or write.trims or write.replaced:
             self._journal_bytes = None
-        if self._live:
+        if self._unflushed_live:
             # An unfinished snapshot may have left entries that a recovery has replaced.
             for entry in write.entries:
-                self._live.pop(entry.index, None)
+                self._unflushed_live.pop(entry.index, None)
         if write.hard_state is not None:
-            self._hard = write.hard_state
+            self._hard_state = write.hard_state
         if write.checkpoint_rows:
             self._note_rows(number, write.checkpoint_rows)
         if write.compact_to is not None:
             self._compact(write.compact_to, write.compact_term)
         for index in (*write.trims, *write.replaced):
             self._cache.drop(self._group, index)
-            self._warm.drop(self._group, index)
+            self._read_cache.drop(self._group, index)
             self._unflushed.pop(index, None)
-            self._live.pop(index, None)
+            self._unflushed_live.pop(index, None)
         for entry in write.live_rows:
-            self._live[entry.index] = number, entry
+            self._unflushed_live[entry.index] = number, entry
 
     def settle(self, number: int, journaled: Journaled) -> None:
         """The noted write of this number is durable. Its entries can be read from the journal."""
-        for table, locations in ((self._unflushed, journaled.entries), (self._live, journaled.live_rows)):
+        for table, locations in (
+            (self._unflushed, journaled.entries),
+            (self._unflushed_live, journaled.live_rows),
+        ):
             for location in locations:
                 # The entry may have been overwritten or trimmed meanwhile.
                 if location.index in table and table[location.index][0] == number:
@@ -364,76 +375,79 @@ class GroupLog:
     def flushed(self, number: int) -> None:
         """LMDB has all writes up to this one, and shows their effect."""
         self._journal_bytes = None
-        self._unflushed = _later(self._unflushed, number)
-        self._live = _later(self._live, number)
-        self._unindexed = [each for each in self._unindexed if each[0] > number]
-        if number >= self._rows_until:
-            self._rows = {}
-        elif number >= self._rows_from:
-            self._rows = _later(self._rows, number)
-        while self._hidden and self._hidden[0][0] <= number:
-            self._hidden.popleft()
-        if self._installing <= number:
-            self._installing = 0
-        if self._deleting <= number:
-            self._deleting = 0
+        self._unflushed = _written_after(self._unflushed, number)
+        self._unflushed_live = _written_after(self._unflushed_live, number)
+        self._unindexed_rows = [each for each in self._unindexed_rows if each[0] > number]
+        if number >= self._newest_rows_write:
+            self._unflushed_rows = {}
+        elif number >= self._oldest_rows_write:
+            self._unflushed_rows = _written_after(self._unflushed_rows, number)
+        while self._unflushed_truncations and self._unflushed_truncations[0][0] <= number:
+            self._unflushed_truncations.popleft()
+        if self._install_write_number <= number:
+            self._install_write_number = 0
+        if self._delete_write_number <= number:
+            self._delete_write_number = 0
 
     @property
     def has_unflushed_deletion(self) -> bool:
-        return bool(self._deleting)
+        return bool(self._delete_write_number)
 
     @property
     def _is_deleted(self) -> bool:
         """Whether the entries that LMDB has are those of a deleted replica."""
-        return bool(self._deleting) or self._group in self._environment.deleted
+        return bool(self._delete_write_number) or self._group in self._environment.deleted
 
     def journal_bytes(self) -> int:
         """Bytes of entries that are in the journal and not in LMDB."""
         if self._journal_bytes is None:
-            kept = (*self._unflushed.values(), *self._live.values())
+            kept = (*self._unflushed.values(), *self._unflushed_live.values())
             self._journal_bytes = sum([item.length for _, item in kept if isinstance(item, RowLocation)])
         return self._journal_bytes
 
     def _note_install(self, number: int, write: GroupWrite, meta: SnapshotMeta) -> None:
         # Applied rows stay here and in LMDB. They are the same on all members, so the live ones were not sent again.
         if not meta.index:
-            self._deleting, self._unflushed, self._live, self._last = number, {}, {}, 0
+            self._delete_write_number, self._unflushed, self._unflushed_live, self._last = number, {}, {}, 0
             self._cache.drop_group(self._group)
-            self._warm.drop_group(self._group)
+            self._read_cache.drop_group(self._group)
         self._truncate(number, min(write.install_applied, meta.index) + 1)
-        self._starts, self._terms, self._last = [meta.index], [meta.term], meta.index
-        self._installing = number
-        self._rows, self._unindexed = {}, [(number, write.install_rows)]
-        self._rows_from = self._rows_until = number
+        self._term_starts, self._terms, self._last = [meta.index], [meta.term], meta.index
+        self._install_write_number = number
+        self._unflushed_rows, self._unindexed_rows = {}, [(number, write.install_rows)]
+        self._oldest_rows_write = self._newest_rows_write = number
 
     def _note_rows(self, number: int, rows: Sequence[tuple[bytes, bytes | None]]) -> None:
-        self._rows_from, self._rows_until = self._rows_from if self._rows else number, number
+        self._oldest_rows_write, self._newest_rows_write = (
+            self._oldest_rows_write if self._unflushed_rows else number,
+            number,
+        )
         if len(rows) > INDEXED_ROWS_MAX:
-            self._unindexed.append((number, rows))
+            self._unindexed_rows.append((number, rows))
         else:
             for key, value in rows:
-                self._rows[key] = (number, value)
+                self._unflushed_rows[key] = (number, value)
 
     def _truncate(self, number: int, start: int) -> None:
         self._journal_bytes = None
         for index in range(start, self._last + 1):
             self._cache.drop(self._group, index)
-            self._warm.drop(self._group, index)
+            self._read_cache.drop(self._group, index)
             self._unflushed.pop(index, None)
-        self._hidden.append((number, start))
-        while len(self._starts) > 1 and self._starts[-1] >= start:
-            self._starts.pop()
+        self._unflushed_truncations.append((number, start))
+        while len(self._term_starts) > 1 and self._term_starts[-1] >= start:
+            self._term_starts.pop()
             self._terms.pop()
         self._last = min(self._last, start - 1)
 
     def _compact(self, index: int, term: int) -> None:
-        if index <= self._starts[0]:
+        if index <= self._term_starts[0]:
             return
         assert term == self.term(index), (
             f"group {self._group}: {index} has term {self.term(index)}, not {term}"
         )
-        above = bisect_right(self._starts, index)
-        self._starts = [index, *self._starts[above:]]
+        above = bisect_right(self._term_starts, index)
+        self._term_starts = [index, *self._term_starts[above:]]
         self._terms = [term, *self._terms[above:]]
 
     # -- the disk ----------------------------------------------------------------------------------------
@@ -444,10 +458,10 @@ class GroupLog:
         with self._environment.reading() as txn:
             table = self._environment.tables[b"groups"]
             rows = [bytes(txn.get(schema.group_key(group, kind), default=b"", db=table)) for kind in kinds]
-        self._hard = schema.decode_hard_state(group, rows[0])
+        self._hard_state = schema.decode_hard_state(group, rows[0])
         self._snapshot = schema.decode_snapshot(group, rows[1])
         compacted, term = schema.decode_compacted(group, rows[2])
-        self._starts, self._terms, self._last = [compacted], [term], compacted
+        self._term_starts, self._terms, self._last = [compacted], [term], compacted
         self._load_terms()
         if self._last < self.committed:
             # A replica that lost committed entries must not vote as if it had never had them.
@@ -470,13 +484,17 @@ class GroupLog:
                         raise damaged(self._environment.path, gap)
                     term = schema.entry_head(self._group, index, cursor.value()).term
                     if term != self._terms[-1]:
-                        self._starts.append(index)
+                        self._term_starts.append(index)
                         self._terms.append(term)
                     self._last = index
                 more = cursor.next()
-        compacted = self._starts[0]
+        compacted = self._term_starts[0]
         try:
-            for index in {self._last, *self._starts[1:], *(start - 1 for start in self._starts[1:])}:
+            for index in {
+                self._last,
+                *self._term_starts[1:],
+                *(start - 1 for start in self._term_starts[1:]),
+            }:
                 if index > compacted:
                     self._read(index)
         except CorruptRow:
@@ -488,7 +506,7 @@ class GroupLog:
         Terms never fall along a log, and never exceed that of the hard state. So a damaged entry between two equal
         terms has that term. If it is committed, other members have the rest of it.
         """
-        del self._starts[1:], self._terms[1:]
+        del self._term_starts[1:], self._terms[1:]
         damage = None  # since the last intact row
         for index in range(self.first_index(), self._last + 1):
             try:
@@ -501,10 +519,10 @@ class GroupLog:
             if entry is None or (damage and entry.term != self._terms[-1]):
                 raise damage or CorruptRow(self._group, index, "log row")
             if entry.term != self._terms[-1]:
-                self._starts.append(index)
+                self._term_starts.append(index)
                 self._terms.append(entry.term)
             damage = None
-        if damage and self._terms[-1] != self._hard.term:
+        if damage and self._terms[-1] != self._hard_state.term:
             raise damage
 
     def _read_overlay(self, table: Overlay, index: int) -> Entry | None:
@@ -514,7 +532,7 @@ class GroupLog:
         if isinstance(item, Entry):
             return item
         read = self._environment.journal.read
-        if item.length <= PORTION_BYTES:
+        if item.length <= READ_CHUNK_BYTES:
             return schema.decode_entry(self._group, index, [read(item)])
         head_bytes = schema.ENTRY_HEAD_BYTES
         # The buffer is filled in place, and `getvalue` copies nothing.
@@ -528,10 +546,13 @@ class GroupLog:
         """The entry in the log. A copy beside the log replaces a damaged row. Raises CorruptRow if there is none."""
         try:
             entry = self._read_overlay(self._unflushed, index)
-            if entry is None and not (self._hidden and any(index >= start for _, start in self._hidden)):
+            if entry is None and not (
+                self._unflushed_truncations
+                and any(index >= start for _, start in self._unflushed_truncations)
+            ):
                 entry = self._read(index, prefetcher)
         except CorruptRow:
-            entry = self._read_overlay(self._live, index) or self._read_live(index)
+            entry = self._read_overlay(self._unflushed_live, index) or self._read_live(index)
             if entry is None:
                 raise
         return entry
@@ -554,14 +575,14 @@ class GroupLog:
                 while not pieces or len(pieces[-1]) == schema.PIECE_BYTES_MAX:
                     began_s = perf_counter()
                     piece = txn.get(key(len(pieces)), db=table)  # it touches all pages of the piece
-                    if perf_counter() - began_s >= FAULT_S_MIN and prefetcher is not None:
+                    if perf_counter() - began_s >= PAGE_FAULT_S_MIN and prefetcher is not None:
                         prefetcher.check(self._group, index)
                     if piece is None:
                         break
                     pieces.append(piece)
                 return schema.decode_entry(self._group, index, pieces) if pieces else None
         except lmdb.Error as error:
-            raise described(error, self._environment.path) from error
+            raise as_store_error(error, self._environment.path) from error
 
     def _read_rows(self, after: bytes | None, bytes_max: int) -> tuple[dict[bytes, bytes], bytes | None]:
         """The rows in LMDB after a key, and the last key of this page; None if the page reaches the end."""
@@ -576,7 +597,7 @@ class GroupLog:
             while more and (stored_key := bytes(cursor.key())).startswith(prefix):
                 key, first = stored_key[len(prefix) :], cursor.value()
                 if (value := schema.decode_short_row(stored_key, first)) is None:
-                    count = schema.row_pieces(schema.row_length(self._group, first))
+                    count = schema.row_piece_count(schema.row_length(self._group, first))
                     further = _continuation_pieces(
                         txn, pieces, partial(schema.row_piece_key, self._group, key), count
                     )
@@ -589,7 +610,7 @@ class GroupLog:
         return rows, None
 
 
-def _later(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:
+def _written_after(table: Mapping[RowKey, tuple[int, Value]], number: int) -> dict[RowKey, tuple[int, Value]]:
     """The part of a table that comes from later writes."""
     return {key: item for key, item in table.items() if item[0] > number}
 

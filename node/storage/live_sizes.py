@@ -14,7 +14,7 @@ from node.storage.lmdb import schema
 
 SAMPLES_MAX = 2048
 """A start reads about so many values to learn their sizes. LMDB tells no size without reading the value."""
-NODE_BYTES = 24
+LEAF_KEY_BYTES = 24
 """What a key takes on a leaf page, without its value."""
 
 
@@ -24,12 +24,13 @@ class LiveSizes:
     def __init__(self, environment: Any, table: Any) -> None:
         self._table = table
         with environment.begin(buffers=True) as txn:
-            self._weights = _divide(txn, table)  # by group, about its bytes; replaced, and never changed
+            # By group, about its bytes; replaced, and never changed.
+            self._bytes_by_group = _estimate_group_bytes(txn, table)
         self._uncommitted: Counter[int] = Counter()
 
     def size_bytes(self, txn: Any, group: int) -> int:
         """The sizes of all groups add up to that of the table."""
-        weights = self._weights
+        weights = self._bytes_by_group
         if group not in weights:
             return 0
         return page_bytes(txn.stat(self._table)) * weights[group] // sum(weights.values())
@@ -39,14 +40,14 @@ class LiveSizes:
         self._uncommitted.clear()
 
     @contextmanager
-    def changing(self, txn: Any, group: int) -> Iterator[None]:
+    def tracking_changes(self, txn: Any, group: int) -> Iterator[None]:
         before = page_bytes(txn.stat(self._table))
         yield
         self._uncommitted[group] += page_bytes(txn.stat(self._table)) - before
 
     @contextmanager
     def committing(self, txn: Any) -> Iterator[None]:
-        weights = dict(self._weights)
+        weights = dict(self._bytes_by_group)
         for group, size_bytes in self._uncommitted.items():
             prefix = schema.group_prefix(group)
             with txn.cursor(self._table) as cursor:
@@ -55,7 +56,7 @@ class LiveSizes:
             if has_rows:
                 weights[group] = max(weight, 1)
         yield
-        self._weights = weights
+        self._bytes_by_group = weights
         self._uncommitted.clear()
 
 
@@ -63,7 +64,7 @@ def page_bytes(stat: Mapping[str, int]) -> int:
     return (stat["branch_pages"] + stat["leaf_pages"] + stat["overflow_pages"]) * stat["psize"]
 
 
-def _divide(txn: Any, table: Any) -> dict[int, int]:
+def _estimate_group_bytes(txn: Any, table: Any) -> dict[int, int]:
     """Walk the keys, and read a sample of the values. Leaf pages are not full, so they are divided separately."""
     stat = txn.stat(table)
     psize, stride = stat["psize"], stat["entries"] // SAMPLES_MAX + 1
@@ -72,10 +73,10 @@ def _divide(txn: Any, table: Any) -> dict[int, int]:
     with txn.cursor(table) as cursor:
         for key in cursor.iternext(values=False):
             group = schema.group_of(key)
-            on_leaves[group] += NODE_BYTES
+            on_leaves[group] += LEAF_KEY_BYTES
             if zlib.crc32(key) % stride == 0:  # each n-th key could always be the same piece of its entry
                 length = len(cursor.value())
-                if length + NODE_BYTES > psize // 2:
+                if length + LEAF_KEY_BYTES > psize // 2:
                     on_own_pages[group] += -(-length // psize) * stride
                 else:
                     on_leaves[group] += length * stride

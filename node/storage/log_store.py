@@ -12,7 +12,7 @@ from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.entry_cache import EntryCache
 from node.storage.environment import Environment
-from node.storage.errors import described
+from node.storage.errors import as_store_error
 from node.storage.flusher import replay_wal, skip_sequence
 from node.storage.group_log import GroupLog
 from node.storage.journal.record import Journaled
@@ -22,9 +22,9 @@ from node.storage.prefetcher import Prefetcher
 CACHE_BYTES_MAX = 16 << 20
 """Recent entries in memory. At 100 MB/s these are the entries of the last 0.16 s: twenty times what a consumer needs
 that keeps up. Older entries are read from the journal or from LMDB."""
-WARM_BYTES_MAX = 4 << 20
+READ_CACHE_BYTES_MAX = 4 << 20
 """Entries that were read back for delivery. A run is delivered in several slices, but read and checked only once."""
-TIMES_MAX = 20_000
+CACHED_TIMESTAMPS_MAX = 20_000
 """Times of entries in memory, some 4 MB. Each listing of the queues reads the same ones."""
 
 
@@ -48,13 +48,13 @@ class LmdbStore:
         self.environment = environment
         self.prefetcher = Prefetcher(environment)
         self._cache, self._cache_bytes_max = EntryCache(cache_bytes_max), cache_bytes_max
-        self._warm = EntryCache(min(WARM_BYTES_MAX, cache_bytes_max))
+        self._read_cache = EntryCache(min(READ_CACHE_BYTES_MAX, cache_bytes_max))
         self._number = 0  # of the newest noted write
-        self._settled = 0
-        self._flushed = 0
+        self._durable_write_number = 0
+        self._flushed_write_number = 0
         self._logs: dict[int, GroupLog] = {}
-        self._added: list[GroupWrite] = []  # the first writes of new groups, until the next `note`
-        self._times: dict[tuple[int, int], int] = {}
+        self._new_group_writes: list[GroupWrite] = []  # the first writes of new groups, until the next `note`
+        self._timestamp_cache: dict[tuple[int, int], int] = {}
         try:
             replay_wal(environment)
             groups = environment.groups()
@@ -63,7 +63,7 @@ class LmdbStore:
                 self._open(group)
         except Exception as error:
             environment.close()
-            raise described(error, environment.path) from error
+            raise as_store_error(error, environment.path) from error
         self.mark = environment.mark
         self.is_full = environment.space.is_full
         environment.space.on_full = partial(setattr, self, "is_full")
@@ -90,8 +90,10 @@ class LmdbStore:
         """
         if group not in self._logs:
             hard, snapshot = HardState(0, 0, 0, recovering), SnapshotMeta(0, 0, 0, configuration, 0)
-            self._logs[group] = GroupLog(self.environment, group, self._cache, self._warm, (hard, snapshot))
-            self._added.append(GroupWrite(group, install=snapshot, hard_state=hard))
+            self._logs[group] = GroupLog(
+                self.environment, group, self._cache, self._read_cache, (hard, snapshot)
+            )
+            self._new_group_writes.append(GroupWrite(group, install=snapshot, hard_state=hard))
 
     def groups(self) -> list[int]:
         return sorted(self._logs)
@@ -102,8 +104,8 @@ class LmdbStore:
 
     def note(self, writes: list[GroupWrite]) -> None:
         """Show these writes to readers from now on. Those that create the added groups are inserted before them."""
-        if self._added:
-            writes[:0], self._added = self._added, []
+        if self._new_group_writes:
+            writes[:0], self._new_group_writes = self._new_group_writes, []
         for write in writes:
             self._number += 1
             self._logs[write.group].note(self._number, write)
@@ -112,30 +114,30 @@ class LmdbStore:
         """The next noted writes, in their order, are durable in the journal."""
         self.mark = self.environment.journal.mark
         for write in journaled:
-            self._settled += 1
-            self._logs[write.write.group].settle(self._settled, write)
-        self._cache.settle(self._settled)
+            self._durable_write_number += 1
+            self._logs[write.write.group].settle(self._durable_write_number, write)
+        self._cache.settle(self._durable_write_number)
 
     def flushed(self, count: int, groups: Iterable[int]) -> None:
         """The next `count` settled writes, in their order, are in LMDB. They belong to these groups."""
-        self._flushed += count
+        self._flushed_write_number += count
         for group in groups:
-            self._logs[group].flushed(self._flushed)
+            self._logs[group].flushed(self._flushed_write_number)
 
     def limit_cache(self, bytes_max: int) -> None:
         """Keep fewer recent entries than usual while memory is short."""
         self._cache.bytes_max = min(bytes_max, self._cache_bytes_max)
-        self._cache.settle(self._settled)
+        self._cache.settle(self._durable_write_number)
 
-    def sift_cache(self, is_needed: Callable[[int, int], bool]) -> None:
-        """See `EntryCache.sift`. `is_needed` takes a group and an index. Call this about once a second."""
-        self._cache.sift(is_needed)
+    def prune_cache(self, is_needed: Callable[[int, int], bool]) -> None:
+        """See `EntryCache.prune_unneeded`. `is_needed` takes a group and an index. Call this about once a second."""
+        self._cache.prune_unneeded(is_needed)
 
     def drop_caches(self) -> None:
         """Free what can be read from the disk again."""
         self._cache.drop_durable()
-        self._warm.drop_durable()
-        self._times.clear()
+        self._read_cache.drop_durable()
+        self._timestamp_cache.clear()
 
     def log_bytes(self, group: int) -> int:
         """Bytes that the entries of a group take in LMDB and in the journal, with those below the snapshot."""
@@ -162,11 +164,11 @@ class LmdbStore:
 
     def time(self, group: int, index: int) -> int:
         """The time of an applied entry, which never changes. Raises KeyError if there is none, CorruptRow."""
-        ts = self._times.get((group, index))
+        ts = self._timestamp_cache.get((group, index))
         if ts is None:
-            if len(self._times) >= TIMES_MAX:
-                self._times.clear()
-            ts = self._times[group, index] = self._logs[group].time(index)
+            if len(self._timestamp_cache) >= CACHED_TIMESTAMPS_MAX:
+                self._timestamp_cache.clear()
+            ts = self._timestamp_cache[group, index] = self._logs[group].time(index)
         return ts
 
     def stored_below(self, group: int, index: int, after: int = 0) -> Iterator[int]:
@@ -184,4 +186,4 @@ class LmdbStore:
         return self._logs[group].rows_after(key, bytes_max)
 
     def _open(self, group: int) -> None:
-        self._logs[group] = GroupLog(self.environment, group, self._cache, self._warm)
+        self._logs[group] = GroupLog(self.environment, group, self._cache, self._read_cache)

@@ -40,9 +40,9 @@ REQUESTS_MAX = 1024
 WINDOWS_MAX = 4 * REQUESTS_MAX
 GAP_WINDOWS_MAX = 2
 """An entry within so many of the smallest windows behind another is left to the read-ahead."""
-COLD_S = 10.0
+COLD_TIMEOUT_S = 10.0
 """The store is warm again when no read has needed the disk for so long."""
-REPORT_S = 0.01
+NOTIFY_INTERVAL_S = 0.01
 """A busy thread reports no more often, because each report makes all waiting readers try again."""
 
 _INDEX_END = (1 << 64) - 1
@@ -75,12 +75,13 @@ class Prefetcher:
         self._environment = environment
         self.is_cold = False
         self._cold_until_s = 0.0
-        self._faults = 0
-        self._is_promised = False  # the present read is the first in its window
+        self._major_fault_count = 0
+        self._is_first_window_read = False  # the present read is the first in its window
         self._windows: list[_Window] = []  # by their keys; each hides the rest of those before it
-        self._by_age: dict[_Key, _Window] = {}
+        self._windows_by_age: dict[_Key, _Window] = {}
         self._requested: dict[_Key, _Window] = {}
-        self._gaps: dict[int, int] = {}  # by group: `GAP_WINDOWS_MAX` in entries, by the last such window
+        # By group: `GAP_WINDOWS_MAX` in entries, by the last such window.
+        self._read_ahead_gap_by_group: dict[int, int] = {}
         self._queue: SimpleQueue[_Window | None] = SimpleQueue()
         self._thread: threading.Thread | None = None
 
@@ -94,7 +95,9 @@ class Prefetcher:
 
         def run() -> None:
             try:
-                self._run(lambda loaded: call_on_loop(partial(self._add, loaded, on_prefetched)))
+                self._run(
+                    lambda loaded: call_on_loop(partial(self._add_loaded_windows, loaded, on_prefetched))
+                )
             except Exception as error:  # noqa: BLE001 - task root: readers would wait for ever
                 call_on_loop(partial(on_failure, error))
 
@@ -110,14 +113,14 @@ class Prefetcher:
     def admit(self, group: int, index: int, *, reads_ahead: bool = True) -> None:
         """Call this before a read while the store `is_cold`. Raises ReadPending."""
         if monotonic() > self._cold_until_s and not self._requested:
-            self.is_cold, self._windows, self._by_age = False, [], {}
-            self._is_promised = False
+            self.is_cold, self._windows, self._windows_by_age = False, [], {}
+            self._is_first_window_read = False
             return
         window = self._window_of(group, index)
         if window is None:
             self._request_missed(group, index)
             raise ReadPending
-        self._is_promised, window.is_read = not window.is_read, True
+        self._is_first_window_read, window.is_read = not window.is_read, True
         if window.has_more and reads_ahead and window.reads_ahead:
             window.has_more = False
             following = self._window_of(group, window.stop)
@@ -126,20 +129,20 @@ class Prefetcher:
 
     def request_scattered(self, group: int, indexes: Iterable[int]) -> None:
         """Call this while the store `is_cold`. The first entry is requested by its own read."""
-        if group not in self._gaps:
+        if group not in self._read_ahead_gap_by_group:
             return
         for previous, index in pairwise(indexes):
-            is_near = 0 <= index - previous <= self._gaps[group]
+            is_near = 0 <= index - previous <= self._read_ahead_gap_by_group[group]
             if not is_near and self._window_of(group, index) is None:
                 self._request((group, index), WINDOW_BYTES_MIN, reads_ahead=False)
 
     def check(self, group: int, index: int) -> None:
         """Call this after each slow read of a piece. Raises ReadPending if that has needed the disk."""
         faults = major_faults()
-        if faults == self._faults or self._thread is None:
+        if faults == self._major_fault_count or self._thread is None:
             return
-        self._faults, self.is_cold, self._cold_until_s = faults, True, monotonic() + COLD_S
-        if not self._is_promised:
+        self._major_fault_count, self.is_cold, self._cold_until_s = faults, True, monotonic() + COLD_TIMEOUT_S
+        if not self._is_first_window_read:
             if (window := self._window_of(group, index)) is not None:
                 window.stop = index
             self._request_missed(group, index)
@@ -166,21 +169,21 @@ class Prefetcher:
             )
             self._queue.put(requested[key])
 
-    def _add(self, loaded: list[_Window], on_prefetched: Callable[[], None]) -> None:
+    def _add_loaded_windows(self, loaded: list[_Window], on_prefetched: Callable[[], None]) -> None:
         for window in loaded:
-            if window.key in self._by_age:
+            if window.key in self._windows_by_age:
                 self._forget(window.key)
             for older in self._windows_within(window):
                 if older.is_read:
                     self._forget(older.key)
-            self._by_age[window.key] = self._requested.pop(window.key)
+            self._windows_by_age[window.key] = self._requested.pop(window.key)
             insort(self._windows, window, key=_key_of)
             if window.size_bytes == WINDOW_BYTES_MIN and window.has_more:
-                self._gaps[window.key[0]] = GAP_WINDOWS_MAX * (window.stop - window.key[1])
+                self._read_ahead_gap_by_group[window.key[0]] = GAP_WINDOWS_MAX * (window.stop - window.key[1])
             if window.was_on_disk:
-                self._cold_until_s = monotonic() + COLD_S
+                self._cold_until_s = monotonic() + COLD_TIMEOUT_S
         while len(self._windows) > WINDOWS_MAX:
-            self._forget(next(iter(self._by_age)))
+            self._forget(next(iter(self._windows_by_age)))
         on_prefetched()
 
     def _windows_within(self, window: _Window) -> list[_Window]:
@@ -190,7 +193,7 @@ class Prefetcher:
         return [each for each in self._windows[first:stop] if each.stop <= window.stop]
 
     def _forget(self, key: _Key) -> None:
-        del self._by_age[key], self._windows[bisect_right(self._windows, key, key=_key_of) - 1]
+        del self._windows_by_age[key], self._windows[bisect_right(self._windows, key, key=_key_of) - 1]
 
     def _run(self, report: Callable[[list[_Window]], object]) -> None:
         loaded: list[_Window] = []
@@ -205,7 +208,7 @@ class Prefetcher:
                     logger.debug("entry %s cannot be prefetched: %r", window.key, error)
                 window.was_on_disk = getrusage(RUSAGE_THREAD).ru_inblock > blocks
                 loaded.append(window)
-                if self._queue.empty() or monotonic() - reported_s >= REPORT_S:
+                if self._queue.empty() or monotonic() - reported_s >= NOTIFY_INTERVAL_S:
                     report(loaded)
                     loaded, reported_s = [], monotonic()
 

@@ -14,7 +14,7 @@ from node.storage.errors import StoreError
 DAMAGED_SUFFIX = ".damaged"
 FORMER_SUFFIX = ".former"
 """The suffix of the intact store of a removed member that joins again."""
-LABEL = "cluster"
+CLUSTER_LABEL_FILE = "cluster"
 QUARANTINES_MAX = 3
 """A disk that damages one store after the other must not be filled with them."""
 
@@ -35,7 +35,7 @@ def quarantine(store: Path, cluster: str, *, suffix: str = DAMAGED_SUFFIX) -> Pa
         )
     try:
         with contextlib.suppress(OSError):  # without a label the store is only kept longer
-            fsync.write(store / LABEL, cluster.encode())
+            fsync.write(store / CLUSTER_LABEL_FILE, cluster.encode())
         os.utime(store)  # the time of the quarantine
         fsync.rename(store, target)
     except OSError as error:
@@ -43,7 +43,7 @@ def quarantine(store: Path, cluster: str, *, suffix: str = DAMAGED_SUFFIX) -> Pa
     return target
 
 
-def keep_for_ever(store: Path, node: int) -> Path:
+def archive_removed_store(store: Path, node: int) -> Path:
     """Move a store of the removed member `node` to where nothing deletes it. Returns that place. Raises StoreError."""
     target = store.with_name(f"{store.name}.removed.{node}")
     try:
@@ -53,11 +53,11 @@ def keep_for_ever(store: Path, node: int) -> Path:
     return target
 
 
-def protect(store: Path) -> None:
+def protect_from_deletion(store: Path) -> None:
     """Keep the stores that are in quarantine now: the cluster has lost entries, so it may not give everything back."""
     for target in quarantined(store):
         with contextlib.suppress(OSError):  # then `discard` will fail too
-            fsync.remove(target / LABEL)
+            fsync.remove(target / CLUSTER_LABEL_FILE)
 
 
 def quarantined(store: Path) -> list[Path]:
@@ -69,7 +69,7 @@ def quarantined(store: Path) -> list[Path]:
 def cluster_of(target: Path) -> str:
     """Identity of the cluster to which a quarantined store belongs; empty if that is not known."""
     try:
-        return (target / LABEL).read_text(errors="replace")
+        return (target / CLUSTER_LABEL_FILE).read_text(errors="replace")
     except OSError:
         return ""
 
@@ -80,7 +80,7 @@ def discard(target: Path) -> None:
     Its label goes last, and together with its name, so the next start finishes what a crash interrupts.
     """
     try:
-        for file in set(target.iterdir()) - {target / LABEL}:
+        for file in set(target.iterdir()) - {target / CLUSTER_LABEL_FILE}:
             file.unlink()  # first, because a rename may need space
         restored_store.discard(target)
     except OSError as error:

@@ -38,7 +38,7 @@ from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.pages import PageReader
 from node.storage.scrub.direct_file import MEDIA_ERRORS
-from node.storage.scrub.state import Cursor, Damage, Harm
+from node.storage.scrub.state import Cursor, Damage, DamageKind
 from node.storage.scrub.tables import check_table, table_names
 
 # Files in a quarantine.
@@ -143,7 +143,7 @@ def _copy_files(quarantine: Path, copy: Path, segment_bytes: int) -> None:
             target.writelines(_chunks(quarantine / name, size))
             target.flush()
             os.fsync(target.fileno())
-            os.posix_fadvise(target.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # see `Journal.drop_pages`
+            os.posix_fadvise(target.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # see `Journal.drop_page_cache`
     fsync.sync_directory(copy)
 
 
@@ -182,9 +182,9 @@ def _restore_headers(environment: Environment) -> None:
 def _verify(environment: Environment, known: list[int]) -> Rebuilt:
     emptied, entries = set(known), set()
     for damage in _scrub(environment):
-        if damage.harm is Harm.ENTRY:
+        if damage.harm is DamageKind.ENTRY:
             entries.add(damage.entry)
-        elif damage.harm is Harm.ROW and damage.part in ("rows", "groups"):
+        elif damage.harm is DamageKind.ROW and damage.part in ("rows", "groups"):
             emptied.add(schema.group_of(damage.key))
         else:
             raise damaged(environment.path, damage.text)

@@ -7,16 +7,19 @@ from pathlib import Path
 
 from node.storage import fsync
 
-RESTORED = "store.restored"
-PARTIAL = "warren.restoring"
+RESTORED_DIRECTORY = "store.restored"
+PARTIAL_DIRECTORY = "warren.restoring"
 """Not named like a store: a directory with only this counts as blank for the next restore."""
 TRASH = "warren.discarded"
 
 
 @contextmanager
 def writing(data: Path) -> Iterator[Path]:
-    """Where to write the store. It becomes `RESTORED` only if the block ends without an error. Raises OSError."""
-    partial = data / PARTIAL
+    """Where to write the store.
+
+    It becomes `RESTORED_DIRECTORY` only if the block ends without an error. Raises OSError.
+    """
+    partial = data / PARTIAL_DIRECTORY
     _remove(partial)
     fsync.make_directory(partial)
     try:
@@ -29,12 +32,12 @@ def writing(data: Path) -> Iterator[Path]:
 
 def adopt(store: Path, data: Path) -> None:
     """Make a whole, closed store the restored one. Raises OSError."""
-    fsync.rename(store, data / RESTORED)
+    fsync.rename(store, data / RESTORED_DIRECTORY)
 
 
 def activate(data: Path, store: Path) -> None:
     """Make the restored store the node's own. Raises OSError."""
-    fsync.rename(data / RESTORED, store)
+    fsync.rename(data / RESTORED_DIRECTORY, store)
 
 
 def discard(store: Path) -> None:

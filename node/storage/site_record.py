@@ -13,7 +13,7 @@ from itertools import count
 from pathlib import Path
 
 from node.storage import fsync
-from node.storage.data_directory import IDENTITY, StartupError, describe, lock_directory, write_file
+from node.storage.data_directory import IDENTITY_FILE, StartupError, describe, lock_directory, write_file
 from node.storage.roster_file import ROSTER_FILE
 
 logger = logging.getLogger(__name__)
@@ -21,9 +21,9 @@ logger = logging.getLogger(__name__)
 FILE = "warren.standby.json"
 RETIRED_DIRECTORY_PREFIX = "warren.retired."
 """With a number, the name of a whole data directory of a retired cluster."""
-LEFT_MAX = 64
-WHEN_TO_DELETE = "delete it once this standby holds a whole copy, or its primary has all its replicas"
-_OF_A_MEMBER = ("store", IDENTITY, ROSTER_FILE, "warren.process-")
+LEFT_CLUSTERS_MAX = 64
+DELETION_ADVICE = "delete it once this standby holds a whole copy, or its primary has all its replicas"
+_MEMBER_FILE_PREFIXES = ("store", IDENTITY_FILE, ROSTER_FILE, "warren.process-")
 
 
 @dataclass(slots=True, frozen=True)
@@ -76,7 +76,7 @@ def begin_leaving(data: Path, cluster: str) -> None:
     name = next(
         name for number in count(1) if not (data / (name := f"{RETIRED_DIRECTORY_PREFIX}{number}")).exists()
     )
-    write_record(data, SiteRecord((*read_record(data).left, cluster)[-LEFT_MAX:], leaving=name))
+    write_record(data, SiteRecord((*read_record(data).left, cluster)[-LEFT_CLUSTERS_MAX:], leaving=name))
 
 
 def is_leaving(data: Path) -> bool:
@@ -94,10 +94,10 @@ def finish_leaving(data: Path) -> None:
     lock = lock_directory(data)
     try:
         if (record := read_record(data)).leaving:
-            _move_member(data, data / record.leaving)
+            _move_member_files(data, data / record.leaving)
             write_record(data, SiteRecord(record.left))
             logger.warning(
-                "%s has the data of the retired cluster: %s", data / record.leaving, WHEN_TO_DELETE
+                "%s has the data of the retired cluster: %s", data / record.leaving, DELETION_ADVICE
             )
     except OSError as error:
         raise StartupError(f"data directory {data}: {describe(error)}") from error
@@ -111,8 +111,8 @@ def retired_directories(data: Path) -> list[Path]:
     return []
 
 
-def _move_member(data: Path, target: Path) -> None:
+def _move_member_files(data: Path, target: Path) -> None:
     fsync.make_directory(target)
     for name in os.listdir(data):
-        if name.startswith(_OF_A_MEMBER):
+        if name.startswith(_MEMBER_FILE_PREFIXES):
             fsync.rename(data / name, target / name)

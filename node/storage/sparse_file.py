@@ -16,9 +16,16 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from node.storage.allocation import LEFT_BYTES, allocate, allocated_bytes, available_bytes, opened, punch_hole
-from node.storage.lmdb.forecast import Forecast, mark
-from node.storage.lmdb.free_list import FreeList, extents, first_unreusable
+from node.storage.allocation import (
+    UNRESERVED_BYTES,
+    allocate,
+    allocated_bytes,
+    available_bytes,
+    open_fd,
+    punch_hole,
+)
+from node.storage.lmdb.forecast import Forecast, mark_pages
+from node.storage.lmdb.free_list import FreeList, extents, oldest_needed_txn_id
 
 STEP_PAGES_MAX = 2048
 STEP_HOLES_MAX = 128
@@ -27,7 +34,7 @@ REFILL_TRANSACTIONS = 8
 TRANSACTION_BYTES = 1 << 20
 """The reserve is filled up after so many transactions, each of about this size at most."""
 SHORT_SCAN_BYTES = 512 << 20
-MARGIN_SHARE = 32
+MARGIN_DIVISOR = 32
 """A forecast may have to scan more free space than this, if that is scattered. The next one then adds a share of the
 excess to the reserve, and lasts longer by as much. So the cost for each written byte is bounded."""
 
@@ -48,15 +55,15 @@ class SparseFile:
         self._lmdb = environment
         self._page_bytes = int(environment.stat()["psize"])
         self._lock = threading.Lock()
-        self._reserve: list[range] = []
+        self._reserved_extents: list[range] = []
         self._unallocated: deque[range] = deque()  # of the reserve
-        self._is_reserved = bytearray()  # by page
+        self._reserved_page_flags = bytearray()  # by page
         self._forecast_bytes = self._margin_bytes = self.reserve_bytes = 0
-        self._refill_at = 0  # the id of a transaction
+        self._refill_at_txn_id = 0  # the id of a transaction
 
     def check_support(self) -> None:
         """Raise OSError if the file system cannot punch holes."""
-        with opened(self._file) as fd:
+        with open_fd(self._file) as fd:
             punch_hole(fd, offset=int(self._lmdb.info()["map_size"]), length=self._page_bytes)
 
     def punch(self, kept_bytes: int) -> Iterator[int]:
@@ -66,15 +73,15 @@ class SparseFile:
             OSError; ValueError or struct.error if the list of free pages is damaged.
         """
         position, stop = (0, 0), int(self._lmdb.info()["last_txnid"])
-        self._refill_at = 0
+        self._refill_at_txn_id = 0
         while position[0] < stop:
-            with self._lock, self._lmdb.begin(write=True), opened(self._file) as fd:
-                before_bytes, stop = allocated_bytes(self._file), min(stop, first_unreusable(self._lmdb))
+            with self._lock, self._lmdb.begin(write=True), open_fd(self._file) as fd:
+                before_bytes, stop = allocated_bytes(self._file), min(stop, oldest_needed_txn_id(self._lmdb))
                 self._renew_forecast(fd, kept_bytes)
                 position = self._punch_some(fd, position, stop)
                 if position[0] >= stop:
                     os.ftruncate(fd, os.fstat(fd).st_size)  # frees the reserve behind the end
-                    self._unallocated = deque(self._reserve)
+                    self._unallocated = deque(self._reserved_extents)
                     self._allocate_reserve(fd)
                 released_bytes = before_bytes - allocated_bytes(self._file)
             yield released_bytes
@@ -86,7 +93,7 @@ class SparseFile:
             if key >= stop:
                 break
             passed = start[1] if key == start[0] else 0
-            part, flags = pages[passed : passed + pages_left], self._is_reserved
+            part, flags = pages[passed : passed + pages_left], self._reserved_page_flags
             for extent in extents([page for page in part if page >= len(flags) or not flags[page]]):
                 punch_hole(fd, offset=extent.start * self._page_bytes, length=len(extent) * self._page_bytes)
                 if not (holes_left := holes_left - 1):
@@ -98,31 +105,31 @@ class SparseFile:
     def fill_reserve(self, size_bytes: int) -> None:
         """As far as the disk has space."""
         # A commit may tear the read of a meta page. The next call tries again.
-        with self._lock, self._lmdb.begin(), opened(self._file) as fd, suppress(ValueError, struct.error):
+        with self._lock, self._lmdb.begin(), open_fd(self._file) as fd, suppress(ValueError, struct.error):
             self._renew_forecast(fd, size_bytes)
             self._allocate_reserve(fd)
 
     def _renew_forecast(self, fd: int, size_bytes: int) -> None:
         """Choose the pages of the reserve, if that is due."""
         info, page_bytes = self._lmdb.info(), self._page_bytes
-        if info["last_txnid"] < self._refill_at and size_bytes == self._forecast_bytes:
+        if info["last_txnid"] < self._refill_at_txn_id and size_bytes == self._forecast_bytes:
             return
         margin_bytes = self._margin_bytes if size_bytes == self._forecast_bytes else 0
         forecast = Forecast(
             FreeList(self._directory, fd).records(),
             (size_bytes + margin_bytes) // page_bytes,
             page_bytes=page_bytes,
-            unreusable=first_unreusable(self._lmdb),
+            unreusable=oldest_needed_txn_id(self._lmdb),
         )
-        behind = range(info["last_pgno"] + 1, info["map_size"] // page_bytes)[: forecast.behind_count]
-        allocated = set(self._reserve).difference(self._unallocated)
-        self._reserve, self._is_reserved = [*forecast.extents(), behind], bytearray()
-        self._unallocated = deque([extent for extent in self._reserve if extent not in allocated])
-        for extent in filter(None, self._reserve):
-            mark(self._is_reserved, extent)
-        self._forecast_bytes, self.reserve_bytes = size_bytes, self._is_reserved.count(1) * page_bytes
-        self._refill_at = info["last_txnid"] + REFILL_TRANSACTIONS + margin_bytes // TRANSACTION_BYTES
-        self._margin_bytes = max(0, forecast.scanned_count * page_bytes - SHORT_SCAN_BYTES) // MARGIN_SHARE
+        behind = range(info["last_pgno"] + 1, info["map_size"] // page_bytes)[: forecast.file_growth_pages]
+        allocated = set(self._reserved_extents).difference(self._unallocated)
+        self._reserved_extents, self._reserved_page_flags = [*forecast.extents(), behind], bytearray()
+        self._unallocated = deque([extent for extent in self._reserved_extents if extent not in allocated])
+        for extent in filter(None, self._reserved_extents):
+            mark_pages(self._reserved_page_flags, extent)
+        self._forecast_bytes, self.reserve_bytes = size_bytes, self._reserved_page_flags.count(1) * page_bytes
+        self._refill_at_txn_id = info["last_txnid"] + REFILL_TRANSACTIONS + margin_bytes // TRANSACTION_BYTES
+        self._margin_bytes = max(0, forecast.scanned_pages * page_bytes - SHORT_SCAN_BYTES) // MARGIN_DIVISOR
 
     def _allocate_reserve(self, fd: int) -> None:
         while self._unallocated and self._allocate(fd, self._unallocated[0]):
@@ -131,7 +138,7 @@ class SparseFile:
     def _allocate(self, fd: int, pages: range) -> bool:
         """In parts, because it is unknown which of the pages need space."""
         while pages:
-            count = min(len(pages), (available_bytes(self._file) - LEFT_BYTES) // self._page_bytes)
+            count = min(len(pages), (available_bytes(self._file) - UNRESERVED_BYTES) // self._page_bytes)
             if count <= 0 or not allocate(
                 fd, offset=pages.start * self._page_bytes, length=count * self._page_bytes
             ):

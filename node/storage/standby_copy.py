@@ -20,15 +20,15 @@ from typing import Any
 import lmdb
 
 from cluster.backup.restore import first_snapshot
-from cluster.backup.rounds import PartialCopy, Received
+from cluster.backup.rounds import PartialCopy, ReceivedUpTo
 from cluster.backup.stream import Position, Span
 from cluster.replication.state_machine import Row
-from cluster.standby.copy import Instant
+from cluster.standby.copy import RecoveryPoint
 from cluster.types import Entry
 from node.storage import bulk_load, copy_tables, fsync, restored_store
 from node.storage.data_directory import STANDBY_COPY
 from node.storage.environment import MAP_BYTES, Environment
-from node.storage.errors import DiskFull, StoreError, described
+from node.storage.errors import DiskFull, StoreError, as_store_error
 
 FOLDER = STANDBY_COPY
 UNREADABLE = f"{FOLDER}.damaged"
@@ -36,9 +36,9 @@ INCOMING = "incoming"
 STAGED_BYTES_MAX = 4 << 20
 """Beyond this, the staged rows, spans or hollow entries wait in a file."""
 
-_INSTANT = b"instant"
-_PARTIAL = b"partial"
-_SEALED = b"sealed"
+_INSTANT_KEY = b"instant"
+_PARTIAL_KEY = b"partial"
+_SEALED_KEY = b"sealed"
 
 
 class DiskCopy:
@@ -50,21 +50,23 @@ class DiskCopy:
 
     def __init__(self, data: Path, *, cluster: str, node: str, map_bytes: int = MAP_BYTES) -> None:
         self._folder = data / FOLDER
-        self._names = cluster, node
+        self._cluster_and_node = cluster, node
         self._map_bytes = map_bytes
         self._lock = threading.Lock()  # the store does not close under `rows`
         self._store: Environment | None = None
-        self._incoming: Environment | None = None
-        self._entries: list[tuple[int, Sequence[Entry]]] = []
+        self._incoming_store: Environment | None = None
+        self._buffered_entries: list[tuple[int, Sequence[Entry]]] = []
         self._entry_bytes = 0
-        self._rows, self._dead, self._hollow = (_Stage(self._folder) for _ in range(3))
-        self.instant: Instant | None = None
+        self._staged_rows, self._staged_dead_spans, self._staged_hollow = (
+            _StagingSpool(self._folder) for _ in range(3)
+        )
+        self.instant: RecoveryPoint | None = None
         self.partial: PartialCopy | None = None
-        self._received: PartialCopy | None = (
-            None  # with `_entries`; None unless a round runs and has lost none
+        self._round_progress: PartialCopy | None = (
+            None  # with `_buffered_entries`; None unless a round runs and has lost none
         )
         self.is_sealed = False
-        with self._described():
+        with self._as_store_errors():
             fsync.make_directory(self._folder)
             if numbers := [int(path.name) for path in self._folder.iterdir() if path.name.isdecimal()]:
                 self._switch_to(self._folder / str(max(numbers)))
@@ -92,79 +94,81 @@ class DiskCopy:
     # -- a round ---------------------------------------------------------------------------------------
 
     def discard(self) -> None:
-        with self._described():
+        with self._as_store_errors():
             self._end_round()
             self._close_incoming()
             self.partial = None
             self._delete_other_stores()
             if self._store is not None and self.instant is not None:
-                if self._store.meta.get(_PARTIAL):
-                    self._store.meta.put({_PARTIAL: ""})
+                if self._store.meta.get(_PARTIAL_KEY):
+                    self._store.meta.put({_PARTIAL_KEY: ""})
                 copy_tables.delete_above(self._store, [cut.index for cut in self.instant.groups])
 
     def begin(self, partial: PartialCopy) -> None:
-        with self._described():
+        with self._as_store_errors():
             if partial.entries:
                 self._end_round()
-                self._save(partial)
-                if self._incoming is not None:
-                    copy_tables.delete_rows(self._incoming)
+                self._save_progress(partial)
+                if self._incoming_store is not None:
+                    copy_tables.delete_rows(self._incoming_store)
                 copy_tables.delete_above(self._target, [received.index for received in partial.groups])
             else:
                 self.discard()
                 if partial.is_full:
-                    self._incoming = self._open(self._folder / INCOMING)
-        self._received = partial
+                    self._incoming_store = self._open(self._folder / INCOMING)
+        self._round_progress = partial
 
     def put_entries(self, group: int, entries: Sequence[Entry]) -> None:
-        assert self._received is not None
-        self._received = self._received.with_entries(group, entries)
-        self._entries.append((group, entries))
+        assert self._round_progress is not None
+        self._round_progress = self._round_progress.with_entries(group, entries)
+        self._buffered_entries.append((group, entries))
         self._entry_bytes += sum([len(entry.data) + copy_tables.ENTRY_COST_BYTES for entry in entries])
         if self._entry_bytes >= bulk_load.TRANSACTION_BYTES_MAX:
             self.save_entries()
 
     def save_entries(self) -> None:
-        if self._entries:
-            received, self._received = self._received, None
+        if self._buffered_entries:
+            received, self._round_progress = self._round_progress, None
             assert received is not None
-            with self._described():
+            with self._as_store_errors():
                 self._write_entries()
-                self._save(received)
-            self._received = received
+                self._save_progress(received)
+            self._round_progress = received
 
     def drop_entries(self, group: int, spans: Sequence[Span]) -> None:
-        with self._described():
+        with self._as_store_errors():
             copy_tables.delete_entries(self._target, [(group, span) for span in spans])
 
     def stage_rows(self, group: int, rows: Sequence[Row]) -> None:
-        with self._described():
-            if self._incoming is None:
-                self._rows.add(group, rows)
+        with self._as_store_errors():
+            if self._incoming_store is None:
+                self._staged_rows.add(group, rows)
             else:  # nobody reads it yet, and one transaction would keep all its pages in memory
                 present = [(key, value) for key, value in rows if value is not None]
-                bulk_load.put_all(self._incoming, bulk_load.row_puts(self._incoming, group, present))
+                bulk_load.put_all(
+                    self._incoming_store, bulk_load.row_puts(self._incoming_store, group, present)
+                )
 
     def stage_dead(self, group: int, spans: Sequence[Span]) -> None:
-        with self._described():
-            self._dead.add(group, spans)
+        with self._as_store_errors():
+            self._staged_dead_spans.add(group, spans)
 
     def stage_hollow(self, group: int, entries: Sequence[Entry]) -> None:
-        with self._described():
-            self._hollow.add(group, [tuple(entry._replace(kind=int(entry.kind))) for entry in entries])
+        with self._as_store_errors():
+            self._staged_hollow.add(group, [tuple(entry._replace(kind=int(entry.kind))) for entry in entries])
 
-    def commit(self, instant: Instant, replaced: Collection[int]) -> None:
-        with self._described():
+    def commit(self, instant: RecoveryPoint, replaced: Collection[int]) -> None:
+        with self._as_store_errors():
             self._write_entries()
-            self._commit(instant, replaced if self._incoming is None else (), is_sealed=False)
-            if self._incoming is not None:
-                self._adopt(self._incoming)
+            self._commit(instant, replaced if self._incoming_store is None else (), is_sealed=False)
+            if self._incoming_store is not None:
+                self._adopt(self._incoming_store)
 
     def delete_dead(self) -> None:
-        with self._described():
-            spans = ((group, span) for group, spans in self._dead.take() for span in spans)
+        with self._as_store_errors():
+            spans = ((group, span) for group, spans in self._staged_dead_spans.take() for span in spans)
             copy_tables.delete_entries(self._target, spans)
-            for group, entries in self._hollow.take():
+            for group, entries in self._staged_hollow.take():
                 copy_tables.replace_entries(self._target, group, map(Entry._make, entries))
             self._delete_other_stores()
 
@@ -173,7 +177,7 @@ class DiskCopy:
     def seal(self) -> None:
         """Commit the staged rows as the first ones of a new cluster."""
         assert self.instant is not None
-        with self._described():
+        with self._as_store_errors():
             self._commit(self.instant, (), is_sealed=True)
 
     def hand_over(self) -> None:
@@ -181,7 +185,7 @@ class DiskCopy:
         assert self.is_sealed
         path = self._target.path
         self.close()
-        with self._described():
+        with self._as_store_errors():
             restored_store.adopt(path, self._folder.parent)
             delete(self._folder.parent)
 
@@ -189,7 +193,7 @@ class DiskCopy:
 
     @property
     def _target(self) -> Environment:
-        target = self._incoming or self._store
+        target = self._incoming_store or self._store
         assert target is not None, "the first round is a full one"
         return target
 
@@ -197,20 +201,20 @@ class DiskCopy:
         """One that cannot be read is fetched again. It must not cost the whole copy beside it."""
         with suppress(StoreError):
             if (self._folder / INCOMING).exists():
-                self._incoming = self._open(self._folder / INCOMING)
-            if (store := self._incoming or self._store) is not None:
+                self._incoming_store = self._open(self._folder / INCOMING)
+            if (store := self._incoming_store or self._store) is not None:
                 self.partial = _read_partial(store)
         if self.partial is None:
             self._close_incoming()
 
-    def _save(self, partial: PartialCopy) -> None:
-        self._target.meta.put({_PARTIAL: json.dumps(partial)})
+    def _save_progress(self, partial: PartialCopy) -> None:
+        self._target.meta.put({_PARTIAL_KEY: json.dumps(partial)})
         self.partial = partial
 
     def _write_entries(self) -> None:
         """They must not take the reserve: to delete them again, or to found a cluster, needs some space."""
-        store, entries, size_bytes = self._target, self._entries, self._entry_bytes
-        self._entries, self._entry_bytes = [], 0
+        store, entries, size_bytes = self._target, self._buffered_entries, self._entry_bytes
+        self._buffered_entries, self._entry_bytes = [], 0
         if not entries:
             return
         if store.free_bytes() - size_bytes < store.space.low_bytes:
@@ -226,16 +230,18 @@ class DiskCopy:
             if not self._target.has_log(group):
                 self._target.form(group, first_snapshot(Position(0, 0, 0, 0)).configuration)
 
-    def _commit(self, instant: Instant, replaced: Collection[int], *, is_sealed: bool) -> None:
+    def _commit(self, instant: RecoveryPoint, replaced: Collection[int], *, is_sealed: bool) -> None:
         store = self._target
         self._form(len(instant.groups))
         with store.lmdb.begin(write=True) as txn:
-            copy_tables.write_rows(store, txn, self._rows.take(), replaced)
+            copy_tables.write_rows(store, txn, self._staged_rows.take(), replaced)
             for group, cut in enumerate(instant.groups):
-                for table, key, value in bulk_load.position_puts(store, group, first_snapshot(cut)):
+                for table, key, value in bulk_load.raft_state_puts(store, group, first_snapshot(cut)):
                     txn.put(key, value, db=table)
-            store.meta.put({_INSTANT: instant.text, _SEALED: "yes" * is_sealed, _PARTIAL: ""}, txn)
-        self.partial = self._received = None
+            store.meta.put(
+                {_INSTANT_KEY: instant.text, _SEALED_KEY: "yes" * is_sealed, _PARTIAL_KEY: ""}, txn
+            )
+        self.partial = self._round_progress = None
         if store is self._store:
             self.instant, self.is_sealed = instant, is_sealed
 
@@ -249,7 +255,10 @@ class DiskCopy:
     def _switch_to(self, path: Path) -> None:
         store = self._open(path)
         try:
-            instant, is_sealed = Instant.parse(store.meta.require(_INSTANT)), bool(store.meta.get(_SEALED))
+            instant, is_sealed = (
+                RecoveryPoint.parse(store.meta.require(_INSTANT_KEY)),
+                bool(store.meta.get(_SEALED_KEY)),
+            )
         except BaseException:
             store.close()
             raise
@@ -259,21 +268,23 @@ class DiskCopy:
             self._store, self.instant, self.is_sealed = store, instant, is_sealed
 
     def _open(self, path: Path) -> Environment:
-        return Environment(path, cluster=self._names[0], node=self._names[1], map_bytes=self._map_bytes)
+        return Environment(
+            path, cluster=self._cluster_and_node[0], node=self._cluster_and_node[1], map_bytes=self._map_bytes
+        )
 
     def _end_round(self) -> None:
-        self._entries, self._entry_bytes, self._received = [], 0, None
-        for stage in (self._rows, self._dead, self._hollow):
+        self._buffered_entries, self._entry_bytes, self._round_progress = [], 0, None
+        for stage in (self._staged_rows, self._staged_dead_spans, self._staged_hollow):
             stage.clear()
 
     def _close_incoming(self) -> None:
-        if self._incoming is not None:
-            self._incoming.close()
-        self._incoming = None
+        if self._incoming_store is not None:
+            self._incoming_store.close()
+        self._incoming_store = None
 
     def _delete_other_stores(self) -> None:
         for path in sorted(self._folder.iterdir(), reverse=True):  # the trash of `discard` comes first
-            if any(store is not None and store.path == path for store in (self._store, self._incoming)):
+            if any(store is not None and store.path == path for store in (self._store, self._incoming_store)):
                 continue
             if path.name.isdecimal():
                 restored_store.discard(path)
@@ -281,20 +292,20 @@ class DiskCopy:
                 shutil.rmtree(path)
 
     @contextmanager
-    def _described(self) -> Iterator[None]:
+    def _as_store_errors(self) -> Iterator[None]:
         try:
             yield
         except (lmdb.Error, OSError) as error:
-            raise described(error, self._folder) from error
+            raise as_store_error(error, self._folder) from error
 
 
 def _read_partial(store: Environment) -> PartialCopy | None:
     """Release 1.0 deletes the entries and leaves the row. So the row counts only as far as the entries reach."""
-    if not (text := store.meta.get(_PARTIAL)):
+    if not (text := store.meta.get(_PARTIAL_KEY)):
         return None
     partial = PartialCopy(*json.loads(text))
     groups = [
-        Received(min(index, copy_tables.last_index(store, group)), cut, incarnation)
+        ReceivedUpTo(min(index, copy_tables.last_index(store, group)), cut, incarnation)
         for group, (index, cut, incarnation) in enumerate(partial.groups)
     ]
     return partial._replace(groups=tuple(groups))
@@ -320,7 +331,7 @@ def delete_unreadable(data: Path) -> None:
         restored_store.discard(data / UNREADABLE)
 
 
-class _Stage:
+class _StagingSpool:
     """Lists of rows, spans or entries, each of one group, that wait for a later step of a round."""
 
     def __init__(self, folder: Path) -> None:

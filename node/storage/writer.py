@@ -12,9 +12,9 @@ from collections import deque
 from collections.abc import Callable, Sequence
 
 from cluster.interfaces import GroupWrite
-from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
 from node.storage.delta import Delta
-from node.storage.errors import described, lacks_space
+from node.storage.errors import as_store_error, lacks_space
 from node.storage.flusher import RETRY_S, Flusher
 from node.storage.journal import codec
 from node.storage.journal.record import Body
@@ -59,17 +59,17 @@ class Writer:
         self._loop = loop
         self._on_durable = on_durable
         self._on_failure = on_failure
-        self._watcher: Callable[[], None] | None = None
+        self._on_backlog_drop: Callable[[], None] | None = None
         self._waiting_writes: deque[tuple[int, Sequence[GroupWrite]]] = deque()
-        self._prepared: _NextRecord | None = None
+        self._next_record: _NextRecord | None = None
         self._is_flush_requested = False
         self._has_failed = False
-        self._begun_s = 0.0
+        self._append_started_s = 0.0
         self._quiet_calls = 0
-        self._old_bytes = (
+        self._last_unflushed_bytes = (
             0  # `Journal.unflushed_bytes` at the last of these calls, less what was flushed since
         )
-        self.flushes_ms = Histogram(LATENCIES_MS)
+        self.flushes_ms = Histogram(LATENCY_BUCKETS_MS)
         self._flusher = Flusher(
             store.environment,
             lambda delta: loop.call_soon_threadsafe(self._on_flushed, delta),
@@ -81,27 +81,27 @@ class Writer:
     def submit(self, number: int, writes: Sequence[GroupWrite]) -> None:
         """Queue a turn, after `store.note(writes)`. Never blocks."""
         self._waiting_writes.append((number, writes))
-        self._begin()
+        self._begin_append()
 
     @property
     def unwritten_bytes(self) -> int:
         """Of the turns that are not durable yet, which stay in memory until they are."""
-        prepared = self._prepared[2].length if self._prepared else 0
+        prepared = self._next_record[2].length if self._next_record else 0
         return prepared + sum([_bytes(write) for _, turn in self._waiting_writes for write in turn])
 
     def watch(self, watcher: Callable[[], None]) -> None:
         """Call it once, when `unwritten_bytes` has fallen. It replaces an earlier one."""
-        self._watcher = watcher
+        self._on_backlog_drop = watcher
 
     def flush_soon(self) -> None:
         """Flush all that is durable into LMDB. Only then do trimmed rows free their space."""
         self._is_flush_requested = True
-        self._begin()
+        self._begin_append()
 
     def flush_deletions(self) -> None:
         """Have deleted replicas and entries free their space, also on a quiet node. Call this about once a second."""
-        new_bytes = self._journal.unflushed_bytes - self._old_bytes
-        self._old_bytes += new_bytes
+        new_bytes = self._journal.unflushed_bytes - self._last_unflushed_bytes
+        self._last_unflushed_bytes += new_bytes
         self._quiet_calls = self._quiet_calls + 1 if new_bytes <= QUIET_BYTES_MAX else 0
         is_due = self._quiet_calls >= QUIET_CALLS_MIN and self._flusher.has_deletions()
         if (is_due or self._store.has_unflushed_deletion) and not self._space.stalled:
@@ -115,7 +115,7 @@ class Writer:
         """Append what was submitted, flush it into LMDB, then stop the flusher."""
         self._loop.remove_reader(self._journal.fileno())
         self._journal.end()
-        self._begin()
+        self._begin_append()
         while self._journal.is_appending and not self._has_failed and self._retry_timer is None:
             self._journal.wait()
             self._advance()
@@ -125,24 +125,24 @@ class Writer:
 
     # -- one record after the other ----------------------------------------------------------------------
 
-    def _begin(self) -> None:
+    def _begin_append(self) -> None:
         """Begin the next record, if there is one, if none is in flight, and if a segment has space."""
         if self._journal.is_appending or self._has_failed or self._retry_timer is not None:
             return
-        if self._is_flush_requested and self._journal.leave_segment():
+        if self._is_flush_requested and self._journal.roll_segment():
             self._is_flush_requested = False
             self._flusher.flush_until(self._journal.sequence)
-        if not (self._prepared or self._waiting_writes):
+        if not (self._next_record or self._waiting_writes):
             return
         try:
-            if self._prepared is None:
+            if self._next_record is None:
                 number, writes = (
                     self._waiting_writes.popleft() if len(self._waiting_writes) == 1 else self._join_turns()
                 )
-                self._prepared = number, writes, codec.encode(writes)
-            body = self._prepared[2]
+                self._next_record = number, writes, codec.encode(writes)
+            body = self._next_record[2]
             if body.length <= self._journal.room_bytes or self._make_room(body.length):
-                self._begun_s = self._loop.time()
+                self._append_started_s = self._loop.time()
                 self._journal.append(body)
                 self._space.update()
         except Exception as error:  # noqa: BLE001 - whatever failed, nothing may be promised any more
@@ -169,7 +169,7 @@ class Writer:
                 self._journal.repeat()
             except OSError as error:
                 self._fail(error)
-        self._begin()
+        self._begin_append()
 
     def _join_turns(self) -> tuple[int, Sequence[GroupWrite]]:
         number, turn = self._waiting_writes.popleft()
@@ -181,17 +181,17 @@ class Writer:
 
     def _advance(self) -> None:
         """Called when the IO of the record in flight has completed."""
-        if self._has_failed or self._prepared is None:
+        if self._has_failed or self._next_record is None:
             return
-        number, writes, _ = self._prepared
+        number, writes, _ = self._next_record
         try:
             journaled = self._journal.advance(writes)
             if journaled is None:
                 return
-            self._prepared = None
+            self._next_record = None
             if self._space.stalled:
                 self._space.resume("writer")
-            self.flushes_ms.add((self._loop.time() - self._begun_s) * 1000)
+            self.flushes_ms.add((self._loop.time() - self._append_started_s) * 1000)
             self._store.settle(journaled)
             self._flusher.add(self._journal.segment, self._journal.sequence, journaled)
         except Exception as error:  # noqa: BLE001 - as above
@@ -201,19 +201,19 @@ class Writer:
                 self._fail(error)
             return
         self._on_durable(number)
-        if self._watcher is not None:
-            watcher, self._watcher = self._watcher, None
+        if self._on_backlog_drop is not None:
+            watcher, self._on_backlog_drop = self._on_backlog_drop, None
             watcher()
         if self._waiting_writes or self._is_flush_requested:
-            self._begin()
+            self._begin_append()
 
     def _on_flushed(self, delta: Delta) -> None:
         self._store.flushed(delta.writes, delta.groups)
         before_bytes = self._journal.unflushed_bytes
         self._journal.release(delta.segment)
-        self._old_bytes -= before_bytes - self._journal.unflushed_bytes
+        self._last_unflushed_bytes -= before_bytes - self._journal.unflushed_bytes
         self._space.update()
-        self._begin()
+        self._begin_append()
 
     def _fail(self, error: Exception) -> None:
         if not self._has_failed:
@@ -221,7 +221,7 @@ class Writer:
             self._loop.remove_reader(self._journal.fileno())
             self._journal.end()
             self._flusher.abandon()
-            self._on_failure(described(error, self._path))
+            self._on_failure(as_store_error(error, self._path))
 
 
 def _bytes(write: GroupWrite) -> int:

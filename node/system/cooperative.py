@@ -12,10 +12,13 @@ from typing import Any, Final, TypeVar
 from weakref import WeakKeyDictionary
 
 TIME_SLICE_S: Final = 0.001
-BUSY_S: Final = 0.005
+BUSY_LOOP_LAG_S: Final = 0.005
 BUSY_SHARE: Final = 0.25
-STRETCH_MAX: Final = 10.0
-"""A slice takes a share of the time beyond `BUSY_S` that it has waited. Else a busy node would never answer."""
+SLICE_STRETCH_MAX: Final = 10.0
+"""A slice takes a share of the time beyond `BUSY_LOOP_LAG_S` that it has waited.
+
+Else a busy node would never answer.
+"""
 BATCH_SIZE: Final = 10
 """Items between two readings of the clock."""
 CHEAP_BATCH_SIZE: Final = 200
@@ -25,15 +28,15 @@ Item = TypeVar("Item")
 Result = TypeVar("Result")
 
 
-class _Slice:
+class _TimeSlice:
     """The current time slice, which all tasks share. It lasts `stretch` times `TIME_SLICE_S`."""
 
     since_s = 0.0
     stretch = 1.0
 
 
-_slice: Final = _Slice()
-_gates: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakKeyDictionary()
+_time_slice: Final = _TimeSlice()
+_yield_locks: Final[WeakKeyDictionary[asyncio.AbstractEventLoop, asyncio.Lock]] = WeakKeyDictionary()
 
 
 async def map_cooperatively(
@@ -91,7 +94,7 @@ async def yield_if_due() -> None:
 
 
 def is_yield_due() -> bool:
-    return not 0 <= perf_counter() - _slice.since_s <= TIME_SLICE_S * _slice.stretch
+    return not 0 <= perf_counter() - _time_slice.since_s <= TIME_SLICE_S * _time_slice.stretch
 
 
 async def yield_to_loop() -> None:
@@ -100,9 +103,11 @@ async def yield_to_loop() -> None:
     With `asyncio.sleep(0)` alone, each of them would work in each iteration, and clients would wait for all of them.
     """
     loop = asyncio.get_running_loop()
-    async with _gates.get(loop) or _gates.setdefault(loop, asyncio.Lock()):
+    async with _yield_locks.get(loop) or _yield_locks.setdefault(loop, asyncio.Lock()):
         paused_s = perf_counter()
         await asyncio.sleep(0)
-    _slice.since_s = perf_counter()
-    share_s = (_slice.since_s - paused_s - BUSY_S) * BUSY_SHARE
-    _slice.stretch = min(share_s / TIME_SLICE_S, STRETCH_MAX) if share_s > TIME_SLICE_S > 0 else 1.0
+    _time_slice.since_s = perf_counter()
+    share_s = (_time_slice.since_s - paused_s - BUSY_LOOP_LAG_S) * BUSY_SHARE
+    _time_slice.stretch = (
+        min(share_s / TIME_SLICE_S, SLICE_STRETCH_MAX) if share_s > TIME_SLICE_S > 0 else 1.0
+    )

@@ -18,7 +18,7 @@ logger = logging.getLogger(__name__)
 HTTP_CONNECTIONS_MAX: Final = 500
 """On the port for HTTP, and on that for metrics, if the limit is high enough."""
 HTTP_CONNECTIONS_MIN: Final = 8
-OWN_MAX: Final = 64
+INTERNAL_FDS_MAX: Final = 64
 """For what a running node opens by itself: links and probes to its peers, DNS look-ups, and files. It also covers
 HTTP connections that have been cut and are not closed yet."""
 REMEDY: Final = (
@@ -40,17 +40,17 @@ class Budget(NamedTuple):
     reserve_from: int
 
 
-def divide(limit: int) -> Budget:
+def split_limit(limit: int) -> Budget:
     """Divide a limit. The reserve is complete from a limit of 256 on; below that it is half of the limit."""
     http = min(max(limit // 8, HTTP_CONNECTIONS_MIN), HTTP_CONNECTIONS_MAX)
     metrics = min(max(limit // 32, HTTP_CONNECTIONS_MIN), HTTP_CONNECTIONS_MAX)
-    reserve = OWN_MAX + http + metrics + incoming_connections_max(limit)
+    reserve = INTERNAL_FDS_MAX + http + metrics + incoming_connections_max(limit)
     return Budget(limit, http, metrics, limit - min(reserve, limit // 2))
 
 
 def budget() -> Budget:
     """The shares of the limit that this process has now. An operator may change it while the node runs."""
-    return divide(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+    return split_limit(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
 
 
 def raise_limit() -> None:

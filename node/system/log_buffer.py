@@ -12,7 +12,7 @@ from node.system.logs import LEVELS, area_of
 LINES_MAX: Final = 2000
 BYTES_MAX: Final = 1 << 20
 """Memory for all texts together."""
-TEXT_MAX: Final = 2000
+LINE_CHARS_MAX: Final = 2000
 """Characters of one line. Only the copy in the buffer is truncated."""
 
 
@@ -40,7 +40,7 @@ class LogBuffer(QueueHandler):
         self._bytes = 0
         self._count = 0  # of all lines so far
         super().__init__(SimpleQueue())  # which `enqueue` does not use
-        self.setFormatter(_Text())
+        self.setFormatter(_RedactingFormatter())
 
     def enqueue(self, record: logging.LogRecord) -> None:
         text = record.getMessage()
@@ -78,11 +78,11 @@ def install_log_buffer() -> LogBuffer:
     return lines
 
 
-class _Text(logging.Formatter):
+class _RedactingFormatter(logging.Formatter):
     """The text of a line. Of an exception it has only the type, because the message may contain secrets."""
 
     def format(self, record: logging.LogRecord) -> str:
         text = record.getMessage()
         if record.exc_info and record.exc_info[0] is not None:
             text = f"{text} ({record.exc_info[0].__name__}: the log of the node has more)"
-        return text[:TEXT_MAX]
+        return text[:LINE_CHARS_MAX]

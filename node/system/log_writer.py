@@ -58,7 +58,7 @@ class LogWriter(logging.Handler):
             with self._changed:
                 self._backlog_bytes -= len(self._lines.popleft())
                 if self._dropped and not self._lines:
-                    self._append(self._notice())
+                    self._append(self._dropped_lines_notice())
                 self._changed.notify_all()
 
     def _write(self, line: str) -> None:
@@ -68,7 +68,7 @@ class LogWriter(logging.Handler):
         except (OSError, ValueError):
             pass  # the stream is full or closed, and there is no other place to say so
 
-    def _notice(self) -> str:
+    def _dropped_lines_notice(self) -> str:
         text = f"{self._dropped} lines are missing here: stderr did not take them in time"
         self._dropped = 0
         return self.format(logging.LogRecord(__name__, logging.WARNING, __file__, 0, text, None, None))

@@ -16,7 +16,7 @@ from node.errors import PreconditionFailed
 from node.system.log_writer import LogWriter
 
 LEVELS = ("debug", "info", "warning", "error")
-PARAMETER = "log_levels"
+LEVELS_PARAMETER = "log_levels"
 """The global parameter. Its value names areas and levels, such as `{"logins": "debug"}`."""
 
 
@@ -74,7 +74,7 @@ def configure(level: str, log_format: Literal["text", "json"], node: str, proces
 
 def formatter_of(log_format: Literal["text", "json"], node: str, process: str = "") -> logging.Formatter:
     """Both escape what is not printable, so that no name can forge a line or command a terminal."""
-    return _Lines(process) if log_format == "text" else _Json(node, process)
+    return _TextFormatter(process) if log_format == "text" else _JsonFormatter(node, process)
 
 
 class Levels:
@@ -100,7 +100,7 @@ class Levels:
 def check_levels(value: Any) -> None:
     """Raise 406 unless this is a valid value for the parameter."""
     if not isinstance(value, Mapping):
-        raise PreconditionFailed(f"{PARAMETER} must be an object of areas and levels")
+        raise PreconditionFailed(f"{LEVELS_PARAMETER} must be an object of areas and levels")
     for area, level in value.items():
         if area not in AREAS:
             raise PreconditionFailed(f"the log has no area {area!r}, but {', '.join(AREAS)}")
@@ -120,7 +120,7 @@ def area_of(module: str) -> str:
     return areas[max(areas, key=len)] if areas else module.partition(".")[0]
 
 
-class _Lines(logging.Formatter):
+class _TextFormatter(logging.Formatter):
     def __init__(self, process: str) -> None:
         label = f"[{process}] " if process else ""
         super().__init__(f"%(asctime)s %(levelname)s {label}%(area)s: %(message)s")
@@ -133,16 +133,16 @@ class _Lines(logging.Formatter):
         return _printable(super().formatMessage(record))
 
 
-class _Json(logging.Formatter):
+class _JsonFormatter(logging.Formatter):
     def __init__(self, node: str, process: str) -> None:
         super().__init__()
-        self._origin = {"node": node, "process": process} if process else {"node": node}
+        self._node_fields = {"node": node, "process": process} if process else {"node": node}
 
     def format(self, record: logging.LogRecord) -> str:
         line = {
             "time": datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds"),
             "level": record.levelname.lower(),
-            **self._origin,
+            **self._node_fields,
             "area": area_of(record.name),
             "message": record.getMessage(),
         }

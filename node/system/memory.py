@@ -30,15 +30,15 @@ FULL_GC_BLOCKS_MAX = 1_000_000
 """With more allocated objects, a full collection would stop the node for too long."""
 FULL_GC_GROWTH_BLOCKS = 5_000
 """A full collection is due when so many more objects are allocated than after the last one."""
-LARGE_BYTES = 4 << 20
+MMAP_THRESHOLD_BYTES = 4 << 20
 """Only a password check or a large message takes more at once. In the heap, such a block would leave a hole."""
-LARGE_PARTS = 1024
+MMAP_THRESHOLD_DIVISOR = 1024
 """A block is also large if it takes one of so many parts of RLIMIT_DATA."""
 FREE_TOP_BYTES_MAX = 16 << 20
 """So much may stay free at the top of the heap, so that a busy node does not return and take it all the time."""
 STACK_BYTES = 2 << 20
 """Enough for Python's recursion limit. The threads of a node use some 16 KiB."""
-_NEVER = (1 << 31) - 1
+_GEN2_THRESHOLD_OFF = (1 << 31) - 1
 _TRIM_THRESHOLD, _MMAP_THRESHOLD, _ARENA_MAX = -1, -3, -8  # malloc.h
 
 ALARM_SHARE = 0.8
@@ -47,7 +47,7 @@ CLEAR_SHARE = 0.75
 """The alarm ends below this share."""
 RECLAIM_SHARE = 0.7
 """From this share on, free pages are given back before a measurement: the room of consumers and links ends soon."""
-ROOM_SHARE = 0.85
+ADMISSION_SHARE = 0.85
 """The memory guard admits requests up to this share. It is above that of the alarm, which explains the refusals."""
 RESERVE_SHARE = 0.025
 RESERVE_BYTES_MIN = 4 << 20
@@ -137,26 +137,26 @@ class MemoryAlarm:
         self._clock = clock
         self._reclaim_at_s = 0.0
         self._reusable = Reusable()
-        self._text: str | None = None
+        self._alarm_reason: str | None = None
         self.free_bytes = 0
         self.reserve_bytes = RESERVE_BYTES_MIN
 
     def poll(self) -> str | None:
         """Say which limit is near, or return None if there is enough memory. Call it a few times a second."""
-        share = ALARM_SHARE if self._text is None else CLEAR_SHARE
+        share = ALARM_SHARE if self._alarm_reason is None else CLEAR_SHARE
         try:
-            if self._excess(RECLAIM_SHARE, Reusable()) is None:
-                self._text = None
+            if self._describe_exceeded_limit(RECLAIM_SHARE, Reusable()) is None:
+                self._alarm_reason = None
                 return None
             if self._clock() >= self._reclaim_at_s:
                 self._reusable = self._reclaim()
                 self._reclaim_at_s = self._clock() + RECLAIM_INTERVAL_S
-            self._text = self._excess(share, self._reusable)
+            self._alarm_reason = self._describe_exceeded_limit(share, self._reusable)
         except OSError:
             pass  # no descriptor is left to read /proc with: the last answer stands
-        return self._text
+        return self._alarm_reason
 
-    def _excess(self, share: float, reusable: Reusable) -> str | None:
+    def _describe_exceeded_limit(self, share: float, reusable: Reusable) -> str | None:
         """Measure, and describe the first limit of which more than `share` is in use."""
         used = self._usage()
         data_max, space_max = map(self._process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS))
@@ -172,7 +172,7 @@ class MemoryAlarm:
             for name, taken, limit in gauges
             if limit
         ]
-        self.free_bytes = max(min([int(limit * ROOM_SHARE) - in_use for _, in_use, limit in levels]), 0)
+        self.free_bytes = max(min([int(limit * ADMISSION_SHARE) - in_use for _, in_use, limit in levels]), 0)
         self.reserve_bytes = max(int(min([limit for *_, limit in levels]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
         for name, in_use, limit in levels:
             if in_use > limit * share:
@@ -218,7 +218,7 @@ def tune_gc() -> None:
     Cycles are rare: a client's connection leaves none, and a broken link to another node leaves a few.
     """
     gc.freeze()
-    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, _NEVER)
+    gc.set_threshold(GEN0_THRESHOLD, GEN1_THRESHOLD, _GEN2_THRESHOLD_OFF)
     gc.enable()
 
 
@@ -246,7 +246,10 @@ def tune_malloc() -> None:
 
     RLIMIT_DATA counts the holes in the heap too, even trimmed ones. So under a small limit, smaller blocks are large.
     """
-    large_bytes = min(process_limit(resource.RLIMIT_DATA) // LARGE_PARTS or LARGE_BYTES, LARGE_BYTES)
+    large_bytes = min(
+        process_limit(resource.RLIMIT_DATA) // MMAP_THRESHOLD_DIVISOR or MMAP_THRESHOLD_BYTES,
+        MMAP_THRESHOLD_BYTES,
+    )
     with contextlib.suppress(AttributeError):  # not every C library has such a setting
         library = ctypes.CDLL(None)
         library.mallopt(_MMAP_THRESHOLD, large_bytes)
@@ -297,10 +300,10 @@ def usable_bytes(root: Path = Path("/")) -> int:
     """The memory available to this process: the lowest of physical memory, cgroup limit, RLIMIT_DATA and RLIMIT_AS."""
     machine = _PAGE_BYTES * os.sysconf("SC_PHYS_PAGES")
     of_process = filter(None, map(process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS)))
-    return min([machine, *of_process, *_limits(root)])
+    return min([machine, *of_process, *_cgroup_limits(root)])
 
 
-def _limits(root: Path) -> Iterator[int]:
+def _cgroup_limits(root: Path) -> Iterator[int]:
     """The memory limits of the process's cgroup (version 1 or 2) and of its ancestors."""
     with contextlib.suppress(OSError):
         for line in (root / "proc/self/cgroup").read_text().splitlines():

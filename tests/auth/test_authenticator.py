@@ -9,7 +9,7 @@ import pytest
 
 from node.auth.authenticator import Authenticator
 from node.auth.login_throttle import BURST_COUNT, CHECKS_PER_S, WAIT_S_MAX
-from node.auth.oauth.tokens import TokenVerifier, make_tokens
+from node.auth.oauth.tokens import TokenVerifier, make_token_verifier
 from node.auth.password_checks import THREADS_MAX
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import hash_password
@@ -94,7 +94,7 @@ def test_cache_forgets_deleted_users_and_keeps_the_others() -> None:
             topology.run(user_with_permissions(user)[0])
             assert await is_let_in(logins, user, PASSWORD, HERE)
             topology.run(changes.delete_user(1, user))
-        assert len(logins._passwords._accepted) <= 3
+        assert len(logins._password_checks._accepted) <= 3
         logins.close()  # from here on nothing can be checked
         assert await is_let_in(logins, "guest", "guest", HERE)
 
@@ -145,7 +145,7 @@ def test_only_invalid_tokens_are_delayed(tmp_path: Path) -> None:
     """Also from the same address, and with the same name beside the token."""
     signer = Signer()
     keys = str(signer.write(tmp_path / "keys.json"))
-    tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
+    tokens = make_token_verifier(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
 
     async def scenario(logins: Authenticator) -> None:
         wrong = [signer.token(aud="other")] * (BURST_COUNT + WAIT_S_MAX * CHECKS_PER_S)

@@ -9,9 +9,9 @@ from collections import Counter
 import pytest
 
 from node.auth import fair_queue, password_checks
-from node.auth.authenticator import ANSWERS_PER_TURN_MAX, BUSY, Authenticator
+from node.auth.authenticator import ANSWERS_PER_TURN_MAX, TOO_BUSY_ANSWER, Authenticator
 from node.auth.login_throttle import BUCKETS_MAX, BURST_COUNT, WAIT_S_MAX, LoginThrottle
-from node.auth.oauth.tokens import make_tokens
+from node.auth.oauth.tokens import make_token_verifier
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import import_hash
 from node.config.settings import load
@@ -122,7 +122,7 @@ def test_a_fast_hash_is_no_way_around_the_limit_on_guesses(monkeypatch):
         fleet.add("a", "secret")
         for number in range(BURST_COUNT + WAIT_S_MAX + 1):
             fleet.log_in("a", f"guess {number}")
-        assert fleet.answers[fleet.log_in("a", "secret")] is BUSY
+        assert fleet.answers[fleet.log_in("a", "secret")] is TOO_BUSY_ANSWER
 
     run(scenario, monkeypatch)
 
@@ -148,22 +148,24 @@ def test_a_full_queue_says_try_later_and_has_room_for_other_addresses(monkeypatc
         flood = [fleet.log_in(fleet.add(str(number)), password) for number in range(20)]
         other = fleet.log_in(fleet.add("other"), address="127.0.0.2")
         await fleet.settle()
-        assert [fleet.answers[conn] is BUSY for conn in flood] == [number > room for number in range(20)]
+        assert [fleet.answers[conn] is TOO_BUSY_ANSWER for conn in flood] == [
+            number > room for number in range(20)
+        ]
         assert fleet.answers[other] == Identity("other")
-        assert isinstance(BUSY, TryLater)
+        assert isinstance(TOO_BUSY_ANSWER, TryLater)
 
     run(scenario, monkeypatch)
 
 
 def test_those_who_wait_for_a_shared_check_are_bounded(monkeypatch):
-    monkeypatch.setattr(password_checks, "JOINED_MAX", 3)
+    monkeypatch.setattr(password_checks, "SHARED_WAITERS_MAX", 3)
 
     async def scenario(fleet):
         for user in "ab":
             fleet.add(user)
             conns = [fleet.log_in(user) for _ in range(6)]
             await fleet.settle()
-            assert [fleet.answers[conn] for conn in conns] == [Identity(user)] * 4 + [BUSY] * 2
+            assert [fleet.answers[conn] for conn in conns] == [Identity(user)] * 4 + [TOO_BUSY_ANSWER] * 2
 
     run(scenario, monkeypatch)
 
@@ -173,7 +175,7 @@ def test_a_check_that_fails_is_logged_and_its_client_may_try_again(monkeypatch, 
         monkeypatch.setattr(password_checks, "verify_password", lambda *_, **__: 1 // 0)
         fleet.log_in("a"), fleet.log_in("b")
         await fleet.settle()
-        assert list(fleet.answers.values()) == [BUSY, BUSY]
+        assert list(fleet.answers.values()) == [TOO_BUSY_ANSWER, TOO_BUSY_ANSWER]
 
     run(scenario, monkeypatch)
     assert "a login could not be checked" in caplog.text
@@ -182,7 +184,7 @@ def test_a_check_that_fails_is_logged_and_its_client_may_try_again(monkeypatch, 
 def test_many_tokens_from_one_address_are_all_checked_unless_their_clients_have_left(monkeypatch, tmp_path):
     signer = Signer()
     keys = str(signer.write(tmp_path / "keys.json"))
-    tokens = make_tokens(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
+    tokens = make_token_verifier(load(None, {"oauth_resource_server_id": AUDIENCE, "oauth_keys_file": keys}))
 
     async def scenario(fleet):
         token = signer.token()

@@ -4,7 +4,7 @@ import contextlib
 import random
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
-from cluster.backup.stream import Entries, Header, Live, Lost, Position, Record, Rows
+from cluster.backup.stream import Entries, Header, LiveIndexes, Lost, Position, Record, Rows
 from cluster.types import Entry
 from node.backup.catalog import Catalog
 from node.backup.keys import Identities
@@ -70,7 +70,7 @@ class FakeCluster:
         groups = (Position(self.metadata_index, 1, 0, 16), Position(self.index, 1, 0, 16))
         yield Header(self.lineage, "test", self.time_ms, 3, is_incremental, groups, self.ancestors)
         yield Rows(0, [(b"key", b"value"), (b"empty", b"")])
-        yield Live(1, list(self.live))
+        yield LiveIndexes(1, list(self.live))
         for index, entry in self.live.items():
             if index > since:
                 self.sent += 1

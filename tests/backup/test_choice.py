@@ -80,13 +80,13 @@ def test_merged_targets_leave_the_choice_to_the_user(tmp_path: Path) -> None:
 
 def test_a_mistyped_address_is_no_empty_list(target: Target) -> None:
     with pytest.raises(BackupError, match="does not exist"):
-        Catalog(target).require_target()
+        Catalog(target).require_plausible_target()
     target.write("notes.txt", b"")
     with pytest.raises(BackupError, match="holds no backups, but other files"):
-        Catalog(target).require_target()
+        Catalog(target).require_plausible_target()
 
 
 def test_an_empty_folder_is_an_empty_list(tmp_path: Path) -> None:
     catalog = Catalog(open_target(str(tmp_path)))
-    catalog.require_target()
+    catalog.require_plausible_target()
     assert catalog.ids == []

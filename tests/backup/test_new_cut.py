@@ -13,7 +13,7 @@ from cluster.backup.stream import Header, Record, encode
 from node.backup import parts
 from node.backup.catalog import Catalog
 from node.backup.errors import BackupError, StreamDropped
-from node.backup.take import CUTS_MAX
+from node.backup.take import CUT_ATTEMPTS_MAX
 from node.backup.targets.address import open_target
 from node.cli import backups as backup_commands
 from tests.backup.fake_cluster import FakeCluster, Notes, stored_entries
@@ -54,7 +54,7 @@ def test_new_cuts_are_bounded(tmp_path: Path) -> None:
     cluster.before_end = drop
     with pytest.raises(StreamDropped):
         cluster.backup(target)
-    assert (len(cluster.notes), Catalog(target).files) == (CUTS_MAX - 1, {})
+    assert (len(cluster.notes), Catalog(target).files) == (CUT_ATTEMPTS_MAX - 1, {})
 
 
 @pytest.mark.parametrize(("wait_s", "kind"), [(0, BackupError), (120, StreamDropped)])

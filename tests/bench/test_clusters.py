@@ -7,7 +7,7 @@ import pytest
 
 from bench.clusters import AMQP_OFFSET, CLUSTER_OFFSET, HTTP_OFFSET, NODES_MAX, Warren
 from bench.ports import BLOCKS, PortBlock
-from node.cli.dev.directory import METRICS_ABOVE
+from node.cli.dev.directory import METRICS_PORT_OFFSET
 
 
 def test_nodes_end_when_their_start_is_broken_off(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -27,7 +27,7 @@ def test_nodes_end_when_their_start_is_broken_off(monkeypatch: pytest.MonkeyPatc
 
 
 def test_clusters_that_run_together_share_no_port() -> None:
-    offsets = [AMQP_OFFSET, HTTP_OFFSET, HTTP_OFFSET + METRICS_ABOVE, CLUSTER_OFFSET]
+    offsets = [AMQP_OFFSET, HTTP_OFFSET, HTTP_OFFSET + METRICS_PORT_OFFSET, CLUSTER_OFFSET]
     assert all(later - earlier >= NODES_MAX for earlier, later in pairwise([0, *offsets, BLOCKS.step]))
     one, other = PortBlock(), PortBlock()
     one.release()

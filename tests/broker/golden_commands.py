@@ -4,7 +4,7 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from cluster.replication.origin import HEADER
+from cluster.replication.origin import BATCH_HEADER
 from node.broker.argument_tables import encode_table
 from node.broker.events import EVENT_EXCHANGE, TRACE_EXCHANGE
 from node.broker.metadata import changes
@@ -34,9 +34,9 @@ from node.broker.queues.commands import (
     links,
     pause_queue,
 )
-from node.broker.queues.commands.internal import query_pending
-from node.broker.queues.commands.provenance import NOWHERE
-from node.broker.queues.commands.publishing import enqueue_copied, placeholder
+from node.broker.queues.commands.internal import query_pending_supply
+from node.broker.queues.commands.provenance import NO_PROVENANCE
+from node.broker.queues.commands.publishing import enqueue_copied, lost_messages_placeholder
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
 from node.broker.queues.moves import commands as moving
@@ -94,7 +94,7 @@ def _records(rng: random.Random, count: int) -> bytes:
 
 def _enqueue(rng: random.Random) -> Parts:
     uids, count = rng.sample(OFTEN, rng.choice((1, 1, 3))), rng.choice((1, 2, 6))
-    return commands.enqueue(1, commands.targets(uids), count, [_records(rng, count)])
+    return commands.enqueue(1, commands.pack_targets(uids), count, [_records(rng, count)])
 
 
 def _enqueue_with(rng: random.Random) -> Parts:
@@ -103,13 +103,13 @@ def _enqueue_with(rng: random.Random) -> Parts:
         (
             ([5], MessageOptions(priority=rng.randint(0, 6))),
             ([1, 4], MessageOptions(ttl_ms=rng.choice((0, 500)))),
-            ([2], MessageOptions(bcc=commands.pack_keys(["a"]))),
+            ([2], MessageOptions(bcc=commands.pack_bcc_keys(["a"]))),
             ([6], MessageOptions(delay_ms=rng.choice((10, 3_000)))),
             ([1], MessageOptions(source_uid=rng.choice((2, 4)), source_low=1, source_seq=rng.randint(1, 20))),
             ([7], MessageOptions(dedup_ids=tuple([b"%d" % rng.randint(1, 9) for _ in range(count)]))),
         )
     )
-    return commands.enqueue_with(1, commands.targets(uids), count, [_records(rng, count)], options)
+    return commands.enqueue_with(1, commands.pack_targets(uids), count, [_records(rng, count)], options)
 
 
 def _limited_ids(rng: random.Random) -> Parts:
@@ -117,7 +117,7 @@ def _limited_ids(rng: random.Random) -> Parts:
     uid, window, cap = 19_001, {"x-dedup-window": rng.choice(("1s", "9s"))}, {"x-dedup-max": 3}
     options = MessageOptions(dedup_ids=tuple([b"%d" % rng.randint(1, 9) for _ in range(4)]))
     made = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(window)).encode())
-    made += commands.enqueue_with(1, commands.targets([uid]), 4, [_records(rng, 4)], options)
+    made += commands.enqueue_with(1, commands.pack_targets([uid]), 4, [_records(rng, 4)], options)
     return made + commands.change_queue(
         1, uid, rng.randint(1, 99), encode_table(rng.choice((window, window | cap, cap, {})))
     )
@@ -131,7 +131,7 @@ def _enqueue_columns(rng: random.Random) -> Parts:
         made += commands.attach(1, 1, consumer, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
     ttls_ms = [rng.choice((-1, 500, 501, 9_000)) for _ in range(count)]
     columns = commands.TimeColumns(ttls_ms, rng.choice(((), (0, 0, 0, 0, 10, 3_000))))
-    targets = commands.targets([uid, rng.choice(OFTEN)])
+    targets = commands.pack_targets([uid, rng.choice(OFTEN)])
     return made + commands.enqueue_with(
         1, targets, count, [_records(rng, count)], MessageOptions(columns=columns)
     )
@@ -143,7 +143,7 @@ def _enqueue_if_consumed(rng: random.Random) -> Parts:
     made = commands.create_queue(1, uid, QueueConfig().encode())
     made += commands.create_queue(1, uid + 1, QueueConfig().encode())
     made += commands.attach(1, 1, uid, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
-    targets = commands.marked_if_consumed(commands.targets([uid, uid + 1, rng.choice(OFTEN)]), bool)
+    targets = commands.marked_if_consumed(commands.pack_targets([uid, uid + 1, rng.choice(OFTEN)]), bool)
     return made + commands.enqueue_with(1, targets, 2, [_records(rng, 2)], MessageOptions())
 
 
@@ -154,7 +154,9 @@ def _single_active_handover(rng: random.Random) -> Parts:
     for consumer in (uid, uid + 1):
         made += commands.attach(1, 1, consumer, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
     return (
-        made + commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)]) + commands.detach(1, uid)
+        made
+        + commands.enqueue(1, commands.pack_targets([uid]), 2, [_records(rng, 2)])
+        + commands.detach(1, uid)
     )
 
 
@@ -166,7 +168,7 @@ def _quorum_priorities(rng: random.Random) -> Parts:
     made += commands.attach(1, uid, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
     for priority in rng.sample((0, 1, 4, 9, 200, STATED_ZERO), 4):
         made += commands.enqueue_with(
-            1, commands.targets([uid]), 1, [_records(rng, 1)], commands.MessageOptions(priority)
+            1, commands.pack_targets([uid]), 1, [_records(rng, 1)], commands.MessageOptions(priority)
         )
     return made + commands.requeue(uid, [(1, 1)], failed=True)
 
@@ -178,7 +180,7 @@ def _fan_out(rng: random.Random) -> Parts:
         parts += commands.create_queue(0, uid, commands.QueueConfig().encode())
         if rng.random() < 0.7:
             parts += commands.attach(0, uid, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
-    parts += commands.enqueue(1, commands.targets(uids), 1, [bytes(8)]) * rng.randint(1, 3)
+    parts += commands.enqueue(1, commands.pack_targets(uids), 1, [bytes(8)]) * rng.randint(1, 3)
     return (*parts, *commands.settle_many([each for uid in uids for each in (uid, 1, rng.randint(1, 9))]))
 
 
@@ -190,7 +192,7 @@ def _unique_jobs(rng: random.Random) -> Parts:
         {"x-deduplication-header": each} for each in rng.choices((1, "1", "a", "b", ""), k=6)
     ]
     records = [pack_record("", "", BasicProperties(headers=each), b"") for each in headers]
-    jobs = commands.enqueue(1, commands.targets([uid]), len(records), records)
+    jobs = commands.enqueue(1, commands.pack_targets([uid]), len(records), records)
     made = commands.create_queue(1, uid, QueueConfig(arguments=arguments).encode()) + jobs
     made += commands.attach(1, 1, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
     made += rng.choice((commands.settle(uid, [(2, 2)]), commands.purge(1, uid)))
@@ -203,8 +205,8 @@ def _commit(rng: random.Random) -> Parts:
     arguments = encode_table({"x-consumer-timeout": 500, "x-stuck-after": 0})
     made = commands.create_queue(1, uid, QueueConfig(arguments=arguments).encode())
     made += commands.attach(1, 1, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
-    made += commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)])
-    messages = commands.enqueue(1, commands.targets([rng.choice((1, 8))]), 4, [_records(rng, 4)])
+    made += commands.enqueue(1, commands.pack_targets([uid]), 2, [_records(rng, 2)])
+    messages = commands.enqueue(1, commands.pack_targets([rng.choice((1, 8))]), 4, [_records(rng, 4)])
     acks = unless_refused(commands.settle(uid, [(1, 1)]))
     return made + prepare(1, [Delivery(uid, uid, rng.choice((1, 1, 3)))], messages + acks)
 
@@ -213,7 +215,7 @@ def _link_source(rng: random.Random) -> Parts:
     """A link's consumer of a new queue is succeeded, perhaps after its session has ended."""
     uid = rng.randrange(40_000, 50_000, 2)
     made = commands.create_queue(1, uid, QueueConfig(auto_delete=uid % 4 == 0).encode())
-    made += commands.enqueue(1, commands.targets([uid]), 6, [_records(rng, 6)])
+    made += commands.enqueue(1, commands.pack_targets([uid]), 6, [_records(rng, 6)])
     for number in (uid, uid + 1):
         made += links.attach_link(1, number, number, uid, prefetch=3, priority=0, link=7, sequence=number)
         made += commands.settle(number, [(1, 1)]) + commands.rewind(number, 3)
@@ -224,14 +226,14 @@ def _link_source(rng: random.Random) -> Parts:
 def _link_destination(rng: random.Random) -> Parts:
     sequence, first = links.sequence_of(rng.randint(1, 2)), rng.randint(1, 12)
     options = MessageOptions(source_uid=sequence, source_low=rng.randint(1, first), source_seq=first)
-    return commands.enqueue_with(1, commands.targets([1, 3, 8]), 4, [_records(rng, 4)], options)
+    return commands.enqueue_with(1, commands.pack_targets([1, 3, 8]), 4, [_records(rng, 4)], options)
 
 
 def _end_with_outbox(rng: random.Random) -> Parts:
     """A new queue is deleted with dead letters. Some of them arrive, and then it may come back, or go for good."""
     uid = rng.randrange(50_000, 60_000)
     create = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(QUEUES[2])).encode())
-    made = create + commands.enqueue(1, commands.targets([uid]), 8, [_records(rng, 8)])
+    made = create + commands.enqueue(1, commands.pack_targets([uid]), 8, [_records(rng, 8)])
     made += commands.delete_queue(1, uid, if_unused=False, if_empty=False) + commands.dead_letters_done(
         uid, 1
     )
@@ -245,24 +247,24 @@ def _move_out(rng: random.Random) -> Parts:
     made += commands.attach(1, 1, uid, uid, prefetch=1, no_ack=False, exclusive=False, priority=0)
     made += moving.stop_publishing(1, uid, 1) + moving.keep_queue(1, uid, rng.randint(0, 1))
     if rng.random() < 0.5:
-        made += commands.enqueue(1, commands.targets([uid]), 2, [_records(rng, 2)])
+        made += commands.enqueue(1, commands.pack_targets([uid]), 2, [_records(rng, 2)])
     made += moving.seal_backlog(1, uid, 1, 3, [(1, 1)])
     made += seal_queue(1, uid, 1, 2) + moving.seal_backlog(1, uid, 1, 2)
-    made += moving.trim_state(1, uid, rng.randint(0, 2))
-    return made + commands.enqueue(1, commands.targets([uid]), 1, [_records(rng, 1)])
+    made += moving.trim_to_tombstone(1, uid, rng.randint(0, 2))
+    return made + commands.enqueue(1, commands.pack_targets([uid]), 1, [_records(rng, 1)])
 
 
 def _move_in(rng: random.Random) -> Parts:
     uid = rng.randrange(101, 10_000, 2)
     queue, consumer = Queue(uid, QueueConfig()), Consumer((1, uid), (1, 1), 0, attached=True)
     queue.consumers.attach(consumer)
-    queue.own_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
+    queue.ensure_dedup_window().add(digests_of([b"id"]), [b"id"] if rng.random() < 0.5 else ())
     made = sum(small_copy(uid + 10_000)[: rng.randint(2, 5)], ()) + drop_copy(1, uid + 10_000, 2)
     made += one_timeline(uid + 10_000)
     made += moving.await_import(1, uid + 10_000, rng.randint(0, 2))
     made += locate_held(1, uid, 1, [(uid, 1)])
-    made += copy_messages(1, uid + 10_000, 3, (1, 1), [((99, 1, 0), placeholder(2))])
-    made += enqueue_copied(NOWHERE, 1, 1, _records(rng, 1), None)
+    made += copy_messages(1, uid + 10_000, 3, (1, 1), [((99, 1, 0), lost_messages_placeholder(2))])
+    made += enqueue_copied(NO_PROVENANCE, 1, 1, _records(rng, 1), None)
     made += moving.import_queue(1, uid, 1, export_queue(queue)) + moving.claim_consumers(
         1, uid, 1, [(uid, 2)]
     )
@@ -303,7 +305,7 @@ def _backfill(rng: random.Random) -> Parts:
     last, sizes = rng.choice((60, 110, 160)), rng.choice(((), (0, 1, 30, 30, 1, 0)))
     times = rng.choice((None, ([1_700_000_030_000] * 6, (-1, 5, 5, 9_000, -1, 7))))
     entry_traits = [
-        EntryTraits(index, HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes, times)
+        EntryTraits(index, BATCH_HEADER.size, 1_700_000_000_000 + 300 * index, -1, sizes, times)
         for index in range(last - 50, last)
     ]
     return commands.backfill(rng.choice(OFTEN), rng.randint(1, REVISION_MAX), last, entry_traits)
@@ -316,7 +318,8 @@ def _message_op(rng: random.Random) -> Parts:
     value = rng.choice(times) if action == MessageAction.DELAY else rng.choice(OFTEN)
     low, due = rng.randint(1, 120), rng.choice((0, 0, *times))
     selection = [
-        MessageRange(index, HEADER.size, rng.choice((0, 0, 1)), 2, due) for index in range(low, low + 30)
+        MessageRange(index, BATCH_HEADER.size, rng.choice((0, 0, 1)), 2, due)
+        for index in range(low, low + 30)
     ]
     return commands.message_op(1, rng.choice(OFTEN), action, value, selection)
 
@@ -340,7 +343,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (9, lambda rng: commands.settle(*_deliveries(rng))),
     (4, _discard_or_drop),
     (9, lambda rng: commands.requeue(*_deliveries(rng), **_flags(rng, "failed"))),
-    (2, lambda rng: commands.unsent(*_deliveries(rng))),
+    (2, lambda rng: commands.requeue_unsent(*_deliveries(rng))),
     (
         4,
         lambda rng: commands.get_one(
@@ -358,7 +361,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
         ),
     ),
     (6, lambda rng: commands.set_read_ahead(rng.randint(1, CONSUMERS), rng.choice((0, 1, 3)))),
-    (2, lambda rng: commands.resize(rng.randint(1, CONSUMERS), rng.choice((0, 2, 9)))),
+    (2, lambda rng: commands.resize_window(rng.randint(1, CONSUMERS), rng.choice((0, 2, 9)))),
     (2, lambda rng: commands.detach(1, rng.randint(1, CONSUMERS))),
     (1, lambda rng: commands.close_session(1, rng.randint(1, 3))),
     (1, lambda rng: commands.purge(1, rng.choice(list(QUEUES)))),
@@ -407,8 +410,8 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (4, lambda rng: note_retirement(1, rng.randint(1, 3), is_cleared=rng.random() < 0.5)),
     (2, lambda _: commands.tick()),
     (1, lambda _: commands.sync_point(1)),
-    (2, lambda rng: query_pending(1, rng.randint(1, CONSUMERS))),
-    (1, lambda rng: commands.vouch(rng.randint(1, 3), rng.randint(1, CONSUMERS))),
+    (2, lambda rng: query_pending_supply(1, rng.randint(1, CONSUMERS))),
+    (1, lambda rng: commands.confirm_liveness(rng.randint(1, 3), rng.randint(1, CONSUMERS))),
 )
 """How often each comes, relative to the others."""
 
@@ -443,7 +446,7 @@ def _declare_queue(rng: random.Random) -> Parts:
 
 def _declare_with_limits(rng: random.Random) -> Parts:
     """Perhaps as a queue of release 1.0, with a wrong value, or with a key that a change then contradicts."""
-    name, session = f"limited{rng.randrange(6)}", rng.choice((1, changes.SESSION_OF_1_0))
+    name, session = f"limited{rng.randrange(6)}", rng.choice((1, changes.LEGACY_IMPORT_SESSION))
     arguments: Table = {"x-fair-by": "routing-key", "x-delivery-rate": rng.choice(("1/s", "2/s", "3"))}
     flags = {"durable": True, "exclusive": False, "auto_delete": False}
     declared = changes.declare_queue(1, "/", name, arguments=arguments, group=1, session=session, **flags)
@@ -503,8 +506,8 @@ def _move_queues(rng: random.Random) -> Parts:
         made += changes.plan_move(
             1, uid, source=1, target=rng.choice((2, 2, 3)), reason=rng.choice(list(MoveReason))
         )
-        made += changes.cancel_plan(1, uid, rng.randint(1, 200) << 16)
-        made += changes.begin_move(1, uid, source=1, target=2)
+        made += changes.cancel_move_plan(1, uid, rng.randint(1, 200) << 16)
+        made += changes.begin_queue_cutover(1, uid, source=1, target=2)
         if rng.random() < 0.5:
             made += changes.switch_move(1, uid, (1 << 40) + uid, source=1, target=2)
             made += changes.end_move(1, uid, (1 << 40) + uid)
@@ -528,9 +531,9 @@ def _link(rng: random.Random) -> Parts:
     progress = LinkProgress(5, 2, 1, rng.choice((None, 3, 9)), rng.choice(("", "memo")))
     steps = (
         changes.set_link(1, *record[:3], [rng.randint(1, 2)], **who, **_flags(rng, "is_paused")),
-        changes.save_link(1, record, rng.choice("xy"), progress),
+        changes.save_link_progress(1, record, rng.choice("xy"), progress),
         changes.control_link(1, *record[:3], action=rng.choice(list(LinkAction)), **who),
-        rng.choice((changes.forget_link(record, "x"), changes.end_link(1, record))),
+        rng.choice((changes.forget_link_progress(record, "x"), changes.end_link(1, record))),
     )
     return tuple(part for step in steps if rng.random() < 0.7 for part in step) or steps[0]
 
@@ -540,8 +543,8 @@ def _standby(rng: random.Random) -> Parts:
     steps = (
         changes.add_user(1, name, b"salt", b"hash", rng.choice(((), ("standby",)))),
         changes.set_standby(1, name, rng.randint(1, 9), 60_000),
-        changes.save_standby(rng.randint(1, 200) << 16, rng.randint(1, 20)),
-        changes.retire(1, name, **_flags(rng, "is_final", "is_forced"), claim=rng.choice("ab")),
+        changes.save_standby_instant(rng.randint(1, 200) << 16, rng.randint(1, 20)),
+        changes.retire_cluster(1, name, **_flags(rng, "is_final", "is_forced"), claim=rng.choice("ab")),
         rng.choice((changes.clear_retirement(1), changes.forget_standby(1, name))),
         changes.note_predecessor_retired(1),
     )
@@ -608,7 +611,12 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (1, lambda rng: changes.clear_parameter(1, "/", "shovel", _name(rng))),
     (1, lambda _: changes.skip_uids()),
     (1, _move_queues),
-    (2, lambda rng: audit.note(1, audit.Detail("queue", "purged", "/", _name(rng), messages=3))),
+    (
+        2,
+        lambda rng: audit.record_external_change(
+            1, audit.Detail("queue", "purged", "/", _name(rng), messages=3)
+        ),
+    ),
     (1, lambda rng: audit.drop_archived(1, _audit_stream(rng), rng.randint(1, 200) << 16)),
     (1, lambda rng: audit.note_displaced(1, _audit_stream(rng), rng.randint(1, 200))),
     (1, lambda rng: audit.drop_sections(1, rng.choice((0, 1 << 60)))),

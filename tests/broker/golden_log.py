@@ -13,8 +13,8 @@ from typing import Any
 
 from cluster.multiraft.host import Host, HostOptions
 from cluster.replication import rollback, version
-from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT
-from cluster.replication.state_machine import Meta
+from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT
+from cluster.replication.state_machine import ApplyContext
 from cluster.types import (
     METADATA_GROUP,
     Configuration,
@@ -68,7 +68,7 @@ def replay(group: GroupId, log: list[Entry]) -> Checksums:
     checksums: Checksums = {}
 
     def watch(call: Callable[..., Any]) -> Callable[..., Any]:
-        def watched(meta: Meta, *rest: Any) -> Any:
+        def watched(meta: ApplyContext, *rest: Any) -> Any:
             effects = yield from call(meta, *rest)
             rows = machine.checkpoint(full=True)
             checksums[meta.index] = zlib.crc32(repr(sorted(rows)).encode())
@@ -112,7 +112,7 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
         if index == UPGRADE_INDEX:
             kind, data = EntryKind.VERSION, version.encode(NEWEST)
         elif index == ROLLBACK_INDEX:
-            kind, data = EntryKind.BATCH, HEADER.pack(rollback.ORIGIN, rollback.HAS_LOST, 1)
+            kind, data = EntryKind.BATCH, BATCH_HEADER.pack(rollback.ORIGIN, rollback.DATA_LOSS_FLAG, 1)
         elif rng.random() < 0.02 and seq > 1:
             kind, data = EntryKind.ORIGIN_GONE, ORIGIN_GONE_LAYOUT.pack(node, epoch)
             streams[node] = [epoch + 1, 1]
@@ -122,11 +122,11 @@ def _draw(group: GroupId, rng: random.Random) -> list[Entry]:
             if group and index > UPGRADE_INDEX and rng.random() < 0.12:
                 commands += make_stream_commands(rng, ts, index)
             if group and (index == UPGRADE_INDEX - 1 or rng.random() < 0.06):
-                offset = HEADER.size + sum(map(len, commands))
+                offset = BATCH_HEADER.size + sum(map(len, commands))
                 commands += make_order_commands(rng, ts, index, offset, is_upgraded=index > UPGRADE_INDEX)
             if group and index > UPGRADE_INDEX and rng.random() < 0.08:
                 commands += make_replay_commands(rng, ts)
-            kind, data = EntryKind.BATCH, HEADER.pack(node, epoch, seq) + b"".join(commands)
+            kind, data = EntryKind.BATCH, BATCH_HEADER.pack(node, epoch, seq) + b"".join(commands)
             streams[node][1] += 1
         log.append(Entry(index, 1, kind, ts, data))
     return log
@@ -136,7 +136,11 @@ def _missing(group: GroupId, log: list[Entry]) -> set[Any]:
     kinds: set[int] = set()
     for entry in log:
         if entry.kind == EntryKind.BATCH:
-            commands = frames(entry.data, HEADER.size) if group else decode_commands(entry.data, HEADER.size)
+            commands = (
+                frames(entry.data, BATCH_HEADER.size)
+                if group
+                else decode_commands(entry.data, BATCH_HEADER.size)
+            )
             kinds.update(command[0] for command in commands)
     return set(CommandKind) - LOCAL_KINDS - kinds if group else set(ChangeKind) - kinds
 

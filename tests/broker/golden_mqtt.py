@@ -24,7 +24,7 @@ def _connect(rng: random.Random, ts: int) -> Parts:
     made += mqtt.release_qos2(1, *owner, consumer, [(2, 2), (1, 1)]) + mqtt.forget_released(*owner, [1])
     made += mqtt.free_stale_ids(1, *owner, rng.choice((1, 5, 40_000)))
     made += mqtt.pin_qos(1, *owner, {3: 2, 4: rng.randint(0, 2)}, rng.randint(-1, 2))
-    made += mqtt.hand_over(consumer, [(3, 3)], rng.choice((uid, 0)))
+    made += mqtt.move_to_member_queue(consumer, [(3, 3)], rng.choice((uid, 0)))
     if rng.random() < 0.6:
         ending = {"expiry_s": rng.choice((0, 2, 60)), "first_unsent": rng.choice((0, 5))}
         made += mqtt.end_connection(1, *owner, has_will=rng.random() < 0.7, **ending)

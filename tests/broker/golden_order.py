@@ -49,7 +49,7 @@ def make_order_commands(rng: random.Random, ts: int, index: int, offset: int, *,
         )
         for _ in range(COUNT)
     ]
-    made += commands.enqueue(1, commands.targets([uid]), COUNT, records)
+    made += commands.enqueue(1, commands.pack_targets([uid]), COUNT, records)
     for consumer in (uid, uid + 1):
         made += commands.attach(
             1, consumer, consumer, uid, prefetch=2, no_ack=False, exclusive=False, priority=0,

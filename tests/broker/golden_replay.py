@@ -5,7 +5,7 @@ import random
 from node.broker.argument_tables import encode_table
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig
-from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -28,7 +28,11 @@ def make_replay_commands(rng: random.Random, ts: int) -> Parts:
     records = [pack_record("", key, BasicProperties(), b"x") for key in "aabca"]
     older, newer = [
         commands.enqueue_with(
-            rng.choice((1, UNWARNED, UNWARNED + 1)), commands.targets([uid]), len(records), records, options
+            rng.choice((1, NO_REFUSAL_EXPECTED_BIT, NO_REFUSAL_EXPECTED_BIT + 1)),
+            commands.pack_targets([uid]),
+            len(records),
+            records,
+            options,
         )
         for options in (MessageOptions(priority=1, ttl_ms=500), MessageOptions(priority=rng.randrange(3)))
     ]

@@ -37,8 +37,8 @@ def make_stream_commands(rng: random.Random, ts: int, index: int) -> Parts:
         made += streams.attach_reader(attach, _seek(rng, ts), name)
     steps = [
         streams.merge(uid, 0, 5, index, _records((1, 30, 30, 30, 30))),
-        commands.enqueue_with(1, commands.targets([uid]), 3, _records((1, 1, 0)), rng.choice(OPTIONS)),
-        commands.enqueue(1, commands.targets([uid]), 1, [(40 << 32).to_bytes(8) + bytes(40)]),
+        commands.enqueue_with(1, commands.pack_targets([uid]), 3, _records((1, 1, 0)), rng.choice(OPTIONS)),
+        commands.enqueue(1, commands.pack_targets([uid]), 1, [(40 << 32).to_bytes(8) + bytes(40)]),
         commands.settle(uid, [(1, rng.randint(1, 6))]),
         commands.discard(uid, [(3, 4)]),
         commands.requeue(uid, [(2, 2)], failed=True),
@@ -59,7 +59,7 @@ def _with_names(rng: random.Random, ts: int, uid: int) -> Parts:
     for name in (b"p", b"p", b"q"):
         ids = b"".join([each.to_bytes(8) for each in sorted(rng.choices(range(6), k=3))])
         options = MessageOptions(named=PublishingIds(name, ids))
-        made += commands.enqueue_with(1, commands.targets([uid]), 3, _records((1, 2, 2)), options)
+        made += commands.enqueue_with(1, commands.pack_targets([uid]), 3, _records((1, 2, 2)), options)
     for reader, partition in enumerate((1, 1, rng.choice((1, -1))), uid):
         attach = commands.attach(1, 1, reader, uid, prefetch=3, no_ack=True, exclusive=False, priority=0)
         made += streams.attach_reader(attach, Seek(), b"g", is_dated=True, partition=partition)
@@ -81,7 +81,7 @@ def _records(sizes: Sequence[int]) -> list[bytes]:
 
 
 def _enqueue(uid: int, sizes: Sequence[int]) -> Parts:
-    return commands.enqueue(1, commands.targets([uid]), len(sizes), _records(sizes))
+    return commands.enqueue(1, commands.pack_targets([uid]), len(sizes), _records(sizes))
 
 
 def _seek(rng: random.Random, ts: int) -> Seek:

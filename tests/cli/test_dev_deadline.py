@@ -13,7 +13,7 @@ def test_votes_that_move_are_progress_but_not_twice(monkeypatch: pytest.MonkeyPa
     clock = SimpleNamespace(monotonic=lambda: 0.0)
     monkeypatch.setattr(deadline, "time", clock)
     child: Any = SimpleNamespace(name="n1", log="log", copied_bytes=lambda: 0)
-    waiting = deadline.Deadline()
+    waiting = deadline.ProgressDeadline()
 
     def check(now_s: float, votes: int) -> None:
         clock.monotonic = lambda: now_s

@@ -7,9 +7,9 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.membership.placement import first_roster
-from cluster.roster import Departure, Profile
+from cluster.roster import LeaveReason, Profile
 from node.cli.dev.directory import DevDirectory, Ports
-from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, complete_urls, default_site
+from node.cli.dev.sites import FIRST_SITE, NODES_MAX, SECOND_SITE, default_site, normalize_primary_urls
 from node.config.model import PROCESSES_MAX
 from node.config.settings import ConfigError, load
 from node.storage.roster_file import StoredRoster, write_roster
@@ -47,7 +47,7 @@ def test_a_name_stays_used_when_the_folder_of_a_drained_node_is_deleted(tmp_path
         directory.write_config(name, PORTS, founders=["n1"], members=["n1", "n2"])
     roster = roster_changes.admit(first_roster([Profile("n1")], shards=1, replicas=1), Profile("n2"), [1])
     write_roster(
-        tmp_path / "n1", StoredRoster("cluster", 1, roster_changes.remove(roster, 2, Departure.DRAINED))
+        tmp_path / "n1", StoredRoster("cluster", 1, roster_changes.remove(roster, 2, LeaveReason.DRAINED))
     )
     shutil.rmtree(tmp_path / "n2")
     assert directory.members() == ["n1"]
@@ -65,7 +65,7 @@ def test_the_number_of_processes_is_kept_in_the_files(tmp_path: Path) -> None:
 
 def test_a_standby_takes_the_other_site_also_on_the_way_back() -> None:
     urls = ("", "127.0.0.1:15672", "https://anna:pw@east:15772", "localhost:15772", "https://localhost:15771")
-    sites = [default_site(complete_urls(url)) for url in urls]
+    sites = [default_site(normalize_primary_urls(url)) for url in urls]
     assert sites == [FIRST_SITE, SECOND_SITE, SECOND_SITE, FIRST_SITE, FIRST_SITE]
 
 
@@ -80,7 +80,7 @@ def test_the_two_sites_share_no_port() -> None:
 
 
 def test_the_primary_is_kept_in_files_that_others_cannot_read(tmp_path: Path) -> None:
-    directory, url = DevDirectory(tmp_path), complete_urls("127.0.0.1:15672")
+    directory, url = DevDirectory(tmp_path), normalize_primary_urls("127.0.0.1:15672")
     directory.write_config("n1", PORTS, founders=["n1"], members=["n1"], standby_of=url)
     assert directory.standby_of() == "http://guest:guest@127.0.0.1:15672"
     assert directory.config_file("n1").stat().st_mode & 0o077 == 0
@@ -88,5 +88,5 @@ def test_the_primary_is_kept_in_files_that_others_cannot_read(tmp_path: Path) ->
 
 def test_a_bad_primary_is_refused_without_its_password() -> None:
     with pytest.raises(ConfigError, match="--standby-of: must begin with https") as refusal:
-        complete_urls("anna:sesame@east.example.com:15672")
+        normalize_primary_urls("anna:sesame@east.example.com:15672")
     assert "sesame" not in str(refusal.value)

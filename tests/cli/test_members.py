@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node.cli import api_client, moves
-from node.cli.arguments import complete
+from node.cli.arguments import add_name_completer
 from node.cli.main import main
 from tests.cli.test_commands import Peer, peer
 
@@ -113,7 +113,7 @@ def test_replicas_says_what_fewer_cost_and_when_nodes_are_missing(
 
 def test_shell_completes_the_names_of_members(peer: type[Peer]) -> None:
     argument: Any = argparse.ArgumentParser().add_argument("name")
-    complete(argument, "members")
+    add_name_completer(argument, "members")
     peer.responses.append((200, '[{"name": "n1"}]'))
     assert argument.completer(argparse.Namespace()) == ["n1"]
     assert peer.requests == ["GET /api/cluster/members?columns=name"]

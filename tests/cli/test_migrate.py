@@ -6,37 +6,37 @@ from typing import Any
 
 import pytest
 
-from node.broker.metadata.policies.parameter import write_value
+from node.broker.metadata.policies.parameter import encode_json_value
 from node.cli.http_client import NotFound, Unavailable
 from node.cli.main import main
 from node.cli.migrate.brokers import Broker, Probes, read_queue
 from node.cli.migrate.decisions import (
-    BACKLOG_MIN,
-    BACKLOGS_MAX,
+    BACKLOG_MESSAGES_MIN,
     IDLE_SHOVELS_MAX,
-    Choices,
+    PARALLEL_BACKLOGS_MAX,
     Client,
-    Name,
     Queue,
+    QueueName,
     QuietPeriod,
     Shovel,
+    SkipForcePatterns,
     Survey,
-    adjustments,
+    compensating_arguments,
     decide,
     is_drained,
-    without_own,
+    without_own_connections,
 )
-from node.cli.migrate.definitions import differences, index_of, missing, portable
+from node.cli.migrate.definitions import differences, entities_to_import, index_definitions, portable_entities
 from node.cli.migrate.inspection import inspect_brokers
 from node.cli.migrate.ledger import PAGE_FACTS_MAX, Ledger
-from node.cli.migrate.policies import Policies, narrow
-from node.cli.migrate.reading import losses, source_uri
-from node.cli.migrate.shovels import shovel_name, shovel_value
-from node.cli.migrate.streams import shortfalls, with_progress
+from node.cli.migrate.policies import Policies, narrow_apply_to
+from node.cli.migrate.reading import field_loss_notes, source_uri
+from node.cli.migrate.shovels import shovel_definition, shovel_name
+from node.cli.migrate.streams import missing_message_notes, with_progress
 from node.links.uri import Uri, parse_uri
 from node.protocols.amqp091.wire.methods import QueueDeclareOk
 
-Q = Name("/", "orders")
+Q = QueueName("/", "orders")
 DELAY = {"message-ttl": 5, "dead-letter-exchange": ""}
 TEN = {"max-length": 10}
 BYTES = {"max-length-bytes": 9}
@@ -49,7 +49,7 @@ CLIENT = Client("/", "anna", "host", "AMQP 0-9-1", "")
 def decision(old: Queue, new: Queue | None, shovel: Shovel | None = None, **patterns: str) -> str:
     survey = Survey({Q: old}, {Q: new} if new else {}, {Q: shovel} if shovel else {})
     return ": ".join(
-        decide(survey, Choices(**{key: [re.compile(each)] for key, each in patterns.items()}))[Q]
+        decide(survey, SkipForcePatterns(**{key: [re.compile(each)] for key, each in patterns.items()}))[Q]
     )
 
 
@@ -58,7 +58,7 @@ def listed(major: int | None, *policies: dict[str, Any], **row: Any) -> Queue:
     return read_queue(
         {"vhost": "/", "name": "orders", **row},
         major,
-        lambda: Policies(index_of({"policies": policies}), major),
+        lambda: Policies(index_definitions({"policies": policies}), major),
     )
 
 
@@ -145,12 +145,14 @@ def test_stream_is_copied_when_its_shovel_is_at_its_end(
 ) -> None:
     stream = Queue(ready=count, consumers=3, is_stream=True)
     survey = Survey({Q: with_progress(stream, end=end, offset=offset, is_forced=False)}, {Q: stream})
-    decisions = decide(survey, Choices())
+    decisions = decide(survey, SkipForcePatterns())
     assert (decisions[Q].verdict, is_drained(survey, decisions)) == ("moves", is_done)
 
 
 def test_offsets_without_a_message_are_reported() -> None:
-    (line,) = shortfalls(Survey({Q: Queue(length=12)}, {}, {Q: Shovel(forwarded=2)}), lambda _: True)
+    (line,) = missing_message_notes(
+        Survey({Q: Queue(length=12)}, {}, {Q: Shovel(forwarded=2)}), lambda _: True
+    )
     assert "at least 10 of its offsets" in line
 
 
@@ -188,13 +190,13 @@ def test_narrowed_policies_reach_the_queues_that_they_reach_on_rabbitmq(
     """Where RabbitMQ skips the first policy, the second counts."""
     first = policy("first", {key: "x", "max-length-bytes": 1}, apply_to, priority=1)
     operator = {"vhost": "/", "component": "operator_policy", "name": "cap"}
-    old = index_of(
+    old = index_definitions(
         {
             "policies": [first, policy("second", {"max-length-bytes": 2, "alternate-exchange": "a"})],
             "parameters": [operator | {"value": policy("", {"delivery-limit": 3, "expires": 4}, "queues")}],
         }
     )
-    new, _ = narrow(old, major)
+    new, _ = narrow_apply_to(old, major)
     for kind in ("classic", "quorum", "stream"):
         expected = Policies(old, major).definition(*Q, kind)
         assert Policies(new, None).definition(*Q, kind) == expected, kind
@@ -207,7 +209,7 @@ def test_policy_that_rabbitmq_skips_is_narrowed_with_a_note() -> None:
         policy("ha", {"ha-mode": "all", "message-ttl": 1}),
         policy("void", {"ha-mode": "all"}, "quorum_queues"),
     ]
-    new, notes = narrow(index_of({"policies": old}), 3)
+    new, notes = narrow_apply_to(index_definitions({"policies": old}), 3)
     assert list(new.values()) == [old[0] | {"apply-to": "classic_queues"}]
     assert "skips it for quorum_queues (ha-mode)" in notes[0] and notes[1].endswith("is left out")
 
@@ -239,7 +241,7 @@ def test_rabbitmqs_own_rules_become_live_arguments(
     old, new = [
         listed(each, arguments=arguments, effective_policy_definition=definition) for each in (major, None)
     ]
-    assert adjustments(old, new) == expected
+    assert compensating_arguments(old, new) == expected
     assert decision(old, new).startswith("differs" if expected else "moves")
     assert decision(old, Queue({**new.settings, **expected})).startswith("moves")
 
@@ -258,10 +260,10 @@ def of_rabbitmq(version: str, arguments: Any, definition: Any) -> Queue:
 @pytest.mark.parametrize("version", ["4.3.0", "4.3.0-rc.1", "4.4.1", "4.10.0", "5.0.0"])
 def test_default_limit_that_spares_nacks_is_carried_over_with_its_rule(version: str) -> None:
     old, new = of_rabbitmq(version, {}, {}), listed(None, arguments=QUORUM)
-    changes = adjustments(old, new)
+    changes = compensating_arguments(old, new)
     assert changes.items() >= {"delivery-limit": 20, "unlimited-returns": True}.items()
     assert decision(old, Queue(changes)) == "moves: "
-    assert "unlimited-returns" not in adjustments(of_rabbitmq("4.2.5", {}, {}), new)
+    assert "unlimited-returns" not in compensating_arguments(of_rabbitmq("4.2.5", {}, {}), new)
     assert "unlimited-returns" not in decision(new, old), "the way back loses nothing by it"
     notes = inspect_brokers(Survey({Q: old}, {Q: new}), {}, old_nodes=[], new_nodes=[])
     assert any("unlimited-returns=true" in note for note in notes)
@@ -270,20 +272,24 @@ def test_default_limit_that_spares_nacks_is_carried_over_with_its_rule(version: 
 def test_queue_that_would_count_nacks_does_not_move() -> None:
     old = of_rabbitmq("4.3.1", {"x-delivery-limit": 5}, {})
     new = Queue({**old.settings, "unlimited-returns": False})
-    assert not adjustments(old, new) and decision(old, new).startswith("differs: unlimited-returns")
+    assert not compensating_arguments(old, new) and decision(old, new).startswith(
+        "differs: unlimited-returns"
+    )
 
 
 def test_retry_type_of_a_policy_wins_only_on_rabbitmq() -> None:
     old = of_rabbitmq("4.3.1", {"x-delayed-retry-type": "all"}, {"delayed-retry-type": "failed"})
     new = Queue({**old.settings, "delayed-retry-type": "all"})
-    assert not adjustments(old, new) and decision(old, new).startswith("differs: delayed-retry-type")
+    assert not compensating_arguments(old, new) and decision(old, new).startswith(
+        "differs: delayed-retry-type"
+    )
 
 
 def test_adjustment_replaces_no_choice_of_the_operator() -> None:
     old = listed(4, arguments=QUORUM)
     for source, verdict in (("policy", "differs"), ("change", "moves")):
         new = listed(None, settings={"delivery-limit": {"value": -1, "source": source}})
-        assert not adjustments(old, new) and decision(old, new).startswith(verdict)
+        assert not compensating_arguments(old, new) and decision(old, new).startswith(verdict)
 
 
 @pytest.mark.parametrize(
@@ -314,9 +320,13 @@ def test_size_without_present_statistics_is_not_zero(monkeypatch: pytest.MonkeyP
 
 
 def test_empty_queues_get_a_bounded_number_of_shovels() -> None:
-    queues = {Name("/", str(number)): Queue() for number in range(2 * IDLE_SHOVELS_MAX)} | {Q: Queue(ready=1)}
+    queues = {QueueName("/", str(number)): Queue() for number in range(2 * IDLE_SHOVELS_MAX)} | {
+        Q: Queue(ready=1)
+    }
     moving = [
-        name for name, each in decide(Survey(queues, queues), Choices()).items() if each.verdict == "moves"
+        name
+        for name, each in decide(Survey(queues, queues), SkipForcePatterns()).items()
+        if each.verdict == "moves"
     ]
     assert len(moving) == IDLE_SHOVELS_MAX + 1 and Q in moving
 
@@ -336,20 +346,25 @@ def test_empty_queues_get_a_bounded_number_of_shovels() -> None:
     ],
 )
 def test_end_waits_for_all_that_may_still_move(survey: Survey, expected: bool) -> None:
-    assert is_drained(survey, decide(survey, Choices())) == expected
+    assert is_drained(survey, decide(survey, SkipForcePatterns())) == expected
 
 
 def test_backlogs_take_turns_unless_a_consumer_waits() -> None:
-    names = [Name("/", str(number)) for number in range(BACKLOGS_MAX + 3)]
-    old = dict.fromkeys(names, Queue(ready=BACKLOG_MIN)) | {Q: Queue(ready=1)}
+    names = [QueueName("/", str(number)) for number in range(PARALLEL_BACKLOGS_MAX + 3)]
+    old = dict.fromkeys(names, Queue(ready=BACKLOG_MESSAGES_MIN)) | {Q: Queue(ready=1)}
     new = dict.fromkeys(old, Queue()) | {names[-1]: Queue(consumers=1)}
-    decisions = decide(Survey(old, new, {names[0]: Shovel("blocked"), names[1]: Shovel()}), Choices())
+    decisions = decide(
+        Survey(old, new, {names[0]: Shovel("blocked"), names[1]: Shovel()}), SkipForcePatterns()
+    )
     assert [name for name, each in decisions.items() if each.verdict == "waits"] == [names[-2]]
 
 
 def test_nameless_client_of_the_same_user_is_not_overlooked() -> None:
     nameless = Client("/", "admin", "", "", "")
-    assert without_own([nameless] * 3 + [CLIENT], "admin", ["/", "/", "shop"]) == [nameless, CLIENT]
+    assert without_own_connections([nameless] * 3 + [CLIENT], "admin", ["/", "/", "shop"]) == [
+        nameless,
+        CLIENT,
+    ]
 
 
 def test_unseen_publisher_puts_off_the_end() -> None:
@@ -374,7 +389,7 @@ def test_inspection_names_what_does_not_move() -> None:
         assert part in line
 
 
-OLD = index_of(
+OLD = index_definitions(
     {
         "vhosts": [{"name": "/"}, {"name": "shop"}],
         "users": [{"name": "anna", "tags": "b,a"}, {"name": "admin", "password_hash": "old"}],
@@ -394,7 +409,7 @@ OLD = index_of(
         "global_parameters": [{"name": "cluster_name"}, {"name": "internal_cluster_id"}],
     }
 )
-NEW = index_of({"vhosts": [{"name": "/"}], "users": [{"name": "admin", "password_hash": "new"}]})
+NEW = index_definitions({"vhosts": [{"name": "/"}], "users": [{"name": "admin", "password_hash": "new"}]})
 SHOP = [("vhosts", "shop"), ("users", "anna"), ("permissions", "shop", "anna")]
 ORDERS = [("queues", *Q), ("bindings", "/", "amq.topic", "queue", "orders", "")]
 
@@ -409,15 +424,19 @@ ORDERS = [("queues", *Q), ("bindings", "/", "amq.topic", "queue", "orders", "")]
 )
 def test_import_adds_what_is_missing(vhost: str | None, is_back: bool, expected: list[Any]) -> None:
     assert (
-        list(missing(portable(OLD, vhost, is_back=is_back), NEW, lambda _: False, operator="admin"))
+        list(
+            entities_to_import(
+                portable_entities(OLD, vhost, is_back=is_back), NEW, lambda _: False, operator="admin"
+            )
+        )
         == expected
     )
 
 
 def test_only_what_has_expired_is_imported_twice() -> None:
-    old = portable(OLD, None, is_back=False)
-    assert missing(old, NEW, lambda _: True, operator="admin") == {}
-    assert list(missing(old, NEW, lambda _: True, operator="admin", expiring={Q})) == ORDERS
+    old = portable_entities(OLD, None, is_back=False)
+    assert entities_to_import(old, NEW, lambda _: True, operator="admin") == {}
+    assert list(entities_to_import(old, NEW, lambda _: True, operator="admin", expiring={Q})) == ORDERS
 
 
 def test_only_real_differences_are_named() -> None:
@@ -439,7 +458,7 @@ class Parameters(dict[str, str]):
     def put(self, _: str, name: str, body: Any) -> None:
         if self.is_failing:
             raise Unavailable
-        write_value(body["value"])
+        encode_json_value(body["value"])
         self[name] = body["value"]
 
     def delete(self, _: str, name: str) -> None:
@@ -468,7 +487,7 @@ def test_ledger_loses_no_fact() -> None:
 
 def test_shovel_takes_any_name_and_password() -> None:
     uri = Uri("amqps", "::1", 1, "a/b c", "a@b", "p:/?#%+ ü", {"cacertfile": "/a b"})
-    assert parse_uri(shovel_value(Name("a/b c", "q"), uri, is_back=False)["src-uri"]) == uri
+    assert parse_uri(shovel_definition(QueueName("a/b c", "q"), uri, is_back=False)["src-uri"]) == uri
     names = {shovel_name("ü" * 127 + last) for last in "ab"}
     assert len(names) == 2 and all(len(name.encode()) < 240 for name in names)
 
@@ -497,8 +516,10 @@ def test_wrong_address_is_one_line_without_its_password(
 def test_clients_of_other_protocols_can_move_and_amqp_1_0_gets_a_warning(protocol: str) -> None:
     survey = Survey({}, {}, clients=[CLIENT._replace(protocol=protocol)])
     lines = inspect_brokers(survey, {("users", CLIENT.user): {}}, old_nodes=[], new_nodes=[])
-    assert [*lines, *losses(survey, 4)] == []
-    assert ["lose fields" in line for line in losses(survey, 3)] == ([True] if "AMQP" in protocol else [])
+    assert [*lines, *field_loss_notes(survey, 4)] == []
+    assert ["lose fields" in line for line in field_loss_notes(survey, 3)] == (
+        [True] if "AMQP" in protocol else []
+    )
 
 
 @pytest.mark.parametrize(

@@ -9,7 +9,7 @@ import pytest
 from node.cli.main import _parser
 from node.cli.rabbitmq_tools.ctl_commands import COMMANDS
 from node.cli.rabbitmq_tools.ctl_lists import LISTS
-from node.cli.suggestions import IRREGULAR
+from node.cli.suggestions import FOREIGN_COMMAND_MAP
 
 PARSER = _parser()
 MIGRATING = Path(__file__).parents[2] / "docs/migrating-from-rabbitmq.md"
@@ -85,7 +85,7 @@ def test_whole_line(line: str, error: str, capsys: pytest.CaptureFixture[str]) -
 
 
 def test_each_command_of_rabbitmqctl_leads_to_one_that_exists(capsys: pytest.CaptureFixture[str]) -> None:
-    for name in (*COMMANDS, *LISTS, *filter(IRREGULAR.get, IRREGULAR)):
+    for name in (*COMMANDS, *LISTS, *filter(FOREIGN_COMMAND_MAP.get, FOREIGN_COMMAND_MAP)):
         meant = suggestion(capsys, name)
         assert meant, name
         if meant != f"rabbitmqctl {name}":

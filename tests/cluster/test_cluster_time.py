@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.cluster_time import CLOSE_MS, SAMPLE_AGE_MS_MAX, Clock, LogTime
+from cluster.cluster_time import SAMPLE_AGE_MS_MAX, SKEW_TOLERANCE_MS, Clock, LogTime
 
 NOW = 1_700_000_000_000
 HOUR = 3_600_000
@@ -32,8 +32,8 @@ def received(own_ms: int, *others_ms: int) -> Clock:
             -HOUR,
         ),  # nobody can tell which is right: a log that has gone further is not pulled back
         (HOUR, (), HOUR),
-        (CLOSE_MS, (0, 0), CLOSE_MS),
-        (CLOSE_MS + 1, (0, 0), 0),
+        (SKEW_TOLERANCE_MS, (0, 0), SKEW_TOLERANCE_MS),
+        (SKEW_TOLERANCE_MS + 1, (0, 0), 0),
     ],
 )
 def test_cluster_time_is_what_a_majority_has_reached(
@@ -85,8 +85,13 @@ def test_paused_node_does_not_take_its_pause_for_an_error() -> None:
 
 
 def test_clock_that_was_wrong_is_believed_again_only_when_it_is_much_closer() -> None:
-    clock = received(CLOSE_MS + 1, 0, 0)
-    for error_ms, ahead_ms in ((CLOSE_MS, CLOSE_MS), (600, 600), (500, 0), (CLOSE_MS, 0)):
+    clock = received(SKEW_TOLERANCE_MS + 1, 0, 0)
+    for error_ms, ahead_ms in (
+        (SKEW_TOLERANCE_MS, SKEW_TOLERANCE_MS),
+        (600, 600),
+        (500, 0),
+        (SKEW_TOLERANCE_MS, 0),
+    ):
         for node in (2, 3):
             clock.observe(node, clock.now_ms - error_ms)
         clock.advance(clock.now_ms)
@@ -127,9 +132,9 @@ def test_log_that_is_ahead_goes_on_while_nothing_is_written() -> None:
 def test_log_waits_for_a_clock_that_is_a_little_behind() -> None:
     """Leaders' clocks differ by less than a second: their log needs no time of its own."""
     clock = Clock(NOW)
-    time = LogTime(clock, NOW + CLOSE_MS)
+    time = LogTime(clock, NOW + SKEW_TOLERANCE_MS)
     clock.advance(NOW + 500)
-    assert (time.stamp(), time.lead_ms) == (NOW + CLOSE_MS, 0)
+    assert (time.stamp(), time.lead_ms) == (NOW + SKEW_TOLERANCE_MS, 0)
 
 
 def test_clock_that_runs_fast_does_not_take_a_log_along() -> None:
@@ -142,7 +147,7 @@ def test_clock_that_runs_fast_does_not_take_a_log_along() -> None:
             clock.observe(node, NOW + passed_ms)
         clock.advance(NOW + 2 * passed_ms)
         time.stamp()
-    assert time.last_ts - (NOW + 100_000) <= HOUR + CLOSE_MS
+    assert time.last_ts - (NOW + 100_000) <= HOUR + SKEW_TOLERANCE_MS
 
 
 def test_log_follows_a_clock_that_was_behind_for_a_moment() -> None:

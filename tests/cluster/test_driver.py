@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.driver import LATE_S, OUTPUTS_FIRST_MAX, TICK_S, Driver, ProcessClock
+from cluster.driver import COMMIT_LATE_S, EARLY_OUTPUTS_MAX, TICK_S, Driver, ProcessClock
 from cluster.interfaces import GroupWrite
 from cluster.replication.envelope import Envelope, PeerProtocolError
 from cluster.replication.turn import Turn
@@ -139,7 +139,7 @@ def test_turn_is_sent_before_it_is_written_and_answered() -> None:
     assert asyncio.run(run()) == ["send [2]", "write 1 1", "carry out ['x']"]
 
 
-@pytest.mark.parametrize(("count", "first"), [(OUTPUTS_FIRST_MAX, "carry"), (OUTPUTS_FIRST_MAX + 1, "send")])
+@pytest.mark.parametrize(("count", "first"), [(EARLY_OUTPUTS_MAX, "carry"), (EARLY_OUTPUTS_MAX + 1, "send")])
 def test_a_few_clients_are_answered_before_the_peers_when_nothing_is_written(count: int, first: str) -> None:
     async def run() -> list[str]:
         core = RecordingCore()
@@ -162,7 +162,7 @@ def test_clients_are_told_what_is_at_hand_before_the_groups_work(turns: int) -> 
         core.news, core.outputs = False, ["x"]
         core.turns = [Turn(1, [], {2: Envelope(1, 1, 1)})] * turns
         shells = Shells(core)
-        shells.driver.notice()
+        shells.driver.schedule_turn_if_work()
         await asyncio.sleep(0)
         return shells.done, core.calls
 
@@ -195,7 +195,7 @@ def test_commits_are_looked_after_until_they_came() -> None:
             await asyncio.sleep(0)
             await asyncio.sleep(0)
         for _ in range(6):
-            now_s += LATE_S
+            now_s += COMMIT_LATE_S
             await asyncio.sleep(0)
             await asyncio.sleep(0)
         return core.calls
@@ -211,7 +211,7 @@ def test_a_commit_that_came_in_time_wakes_nobody() -> None:
         loop.time = lambda: now_s
         Shells(core).driver.wake()
         for step in range(8):
-            now_s += LATE_S * (step > 3)
+            now_s += COMMIT_LATE_S * (step > 3)
             await asyncio.sleep(0)
         return core.calls
 
@@ -263,7 +263,7 @@ class SleepingCore(RecordingCore):
     [
         (lambda driver: driver.receive(Envelope(2, 1, 1)), ["clock", "receive 2"]),
         (lambda driver: driver.receive(Envelope(3, 1, 1)), ["clock", "receive 3", "tick"]),
-        (Driver.notice, ["clock", "tick"]),
+        (Driver.schedule_turn_if_work, ["clock", "tick"]),
     ],
     ids=["routine", "news", "client"],
 )

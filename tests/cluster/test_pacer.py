@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 
 from cluster import pacer as module
-from cluster.pacer import BACKLOG_MS_MAX, SLICE_S_MIN, Pacer
+from cluster.pacer import BACKLOG_MS_MAX, TIME_SLICE_S_MIN, Pacer
 
 PER_SLICE = 10
 
@@ -19,7 +19,7 @@ class Work:
         return partial(self.done.append, name)
 
     def now_s(self) -> float:
-        return len(self.done) * SLICE_S_MIN / (PER_SLICE - 0.5)
+        return len(self.done) * TIME_SLICE_S_MIN / (PER_SLICE - 0.5)
 
 
 @pytest.fixture
@@ -48,8 +48,8 @@ def test_crowd_is_served_in_slices_and_a_bystander_overtakes_it(work: Work) -> N
 def test_old_envelopes_go_first_but_not_for_ever(work: Work, envelopes: int) -> None:
     async def scenario() -> None:
         pacer = Pacer(lambda: BACKLOG_MS_MAX + 1)
-        pacer.end_turn(5 * SLICE_S_MIN)
-        pacer.after_peers(work.step("turn"))
+        pacer.end_turn(5 * TIME_SLICE_S_MIN)
+        pacer.call_after_peers(work.step("turn"))
         pacer.defer(work.step("client"))
         while "turn" not in work.done:
             if len(work.done) < envelopes:
@@ -61,7 +61,7 @@ def test_old_envelopes_go_first_but_not_for_ever(work: Work, envelopes: int) -> 
     assert 20 <= work.done.index("client") < work.done.index("turn") < 200
 
 
-@pytest.mark.parametrize(("backlog_ms", "turn_s"), [(BACKLOG_MS_MAX, 1.0), (10_000, SLICE_S_MIN / 2)])
+@pytest.mark.parametrize(("backlog_ms", "turn_s"), [(BACKLOG_MS_MAX, 1.0), (10_000, TIME_SLICE_S_MIN / 2)])
 def test_node_that_keeps_up_never_waits(backlog_ms: int, turn_s: float) -> None:
     pacer = Pacer(lambda: backlog_ms)
     pacer.end_turn(turn_s)
@@ -76,7 +76,7 @@ def test_busy_groups_gather_envelopes_while_that_pays(groups: int, has_backlog: 
     async def scenario() -> int:
         pacer, count = Pacer(busy_groups=lambda: groups), 0
         for _ in range(40):
-            pacer.end_turn(1.01 * module.GATHER_AFTER_S_MIN)
+            pacer.end_turn(1.01 * module.BUSY_CHECK_S_MIN)
             count += pacer.is_catching_up
             if has_backlog:
                 pacer.quiet_polls = 0

@@ -7,8 +7,8 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.roster import (
-    Departure,
     Formation,
+    LeaveReason,
     Member,
     Placement,
     Profile,
@@ -33,11 +33,11 @@ ROSTER = Roster(
     1,
     4,
     {
-        2: Member(2, Profile("b", "b:7672", "h", "z", "s"), State.LEAVING, 7, Departure.DRAINED, ("b:1",)),
+        2: Member(2, Profile("b", "b:7672", "h", "z", "s"), State.LEAVING, 7, LeaveReason.DRAINED, ("b:1",)),
         3: Member(3, Profile("c"), State.ACTIVE, 4),
     },
     (Placement((2, 3), 3), Placement((3,), 3)),
-    (Tombstone(1, "a", Departure.DEAD, may_rejoin=True),),
+    (Tombstone(1, "a", LeaveReason.DEAD, may_rejoin=True),),
 )
 
 
@@ -75,7 +75,7 @@ def test_what_is_no_roster_is_a_value_error(data: bytes) -> None:
 
 def test_an_id_of_a_newer_roster_is_not_taken_for_a_removed_one() -> None:
     roster = roster_changes.admit(roster_of(3, 1), Profile("n4"), ())
-    roster = roster_changes.remove(roster, 4, Departure.DEAD)
+    roster = roster_changes.remove(roster, 4, LeaveReason.DEAD)
     assert [roster.has_removed(node) for node in (3, 4, 5)] == [False, True, False]
 
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from cluster.multiraft.host import Host
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.version import FIRST
 from tests.cluster.multiraft.test_host import GROUPS, Cluster, ListMachine
 from tests.sim.world import SimNode, World
@@ -38,7 +38,7 @@ class Machine(ListMachine):
             self.newest >= NEWER or max(numbers, default=0) < NEW_COMMAND
         )
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         self.ways.append((meta.index, self.version))
         plain = [bytes([data[at] & 0x7F]) + data[at + 1 : at + 8] for at in range(offset, len(data), 8)]
         return super().apply(meta, b"".join(plain), 0)

@@ -4,14 +4,14 @@ from pathlib import Path
 
 import pytest
 
-from node.config.primary_urls import without_account
+from node.config.primary_urls import without_credentials
 from node.config.settings import ConfigError, load
 
 
 def test_one_account_serves_all_urls() -> None:
     config = load(None, {"standby_of": "https://a:15671/mq/, https://dr:hu%2Csh@b:15671,http://[::1]:15672"})
     assert config.standby_account == ("dr", "hu,sh")
-    shown = [without_account(url) for url in config.standby_of]
+    shown = [without_credentials(url) for url in config.standby_of]
     assert shown == ["https://a:15671/mq", "https://b:15671", "http://[::1]:15672"]
     assert "sh@" not in repr(config)
 

@@ -13,7 +13,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import make_chain
-from node.auth.oauth.tokens import make_tokens
+from node.auth.oauth.tokens import make_token_verifier
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import import_hash
 from node.broker.metadata.records import QueueRecord, Scope
@@ -22,7 +22,7 @@ from node.core import NodeCore
 from node.net.listener import Listener
 from node.runtime.core_factory import session_options
 from node.runtime.login_gate import LoginGate
-from node.runtime.protocols import PROTOCOLS, services_of, sessions_of
+from node.runtime.protocols import PROTOCOLS, services_of, session_factory_of
 from node.session.context import SessionOptions
 from node.session.interfaces import CheckLogin
 from node.session.service import Service
@@ -48,7 +48,9 @@ class Shell:
 
     def __init__(self, config: Config, core: NodeCore, wake: Any) -> None:
         self._core, self._wake = core, wake
-        self.authenticator = Authenticator(lambda: core.metadata, make_tokens(config), make_chain(config))
+        self.authenticator = Authenticator(
+            lambda: core.metadata, make_token_verifier(config), make_chain(config)
+        )
         self._logins = LoginGate(config, core.host, self.authenticator)
         self.listener = Listener(
             core.frontend,
@@ -152,7 +154,9 @@ class Broker(SimCluster):
         """A client that has said nothing yet."""
         dialect = dialect or self.dialect
         protocol = PROTOCOLS[dialect.protocol]
-        sessions = sessions_of(self.config, self.cores[node], (protocol.ports or protocol.shares.ports)[0])
+        sessions = session_factory_of(
+            self.config, self.cores[node], (protocol.ports or protocol.shares.ports)[0]
+        )
         accept = partial(self.shells[node].listener.accept, sessions)
         return Client(dialect.new_driver(), self.world, accept, (host, next(self._numbers)), self.wait)
 

@@ -7,7 +7,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.queues import commands
 from node.session.flow_control import backpressure, charges
-from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_permissions
 from tests.contract.client import DONE, REFUSED, WAITING
 
@@ -20,7 +20,9 @@ SHORTAGES = pytest.mark.parametrize(
 def set_alarm(broker: Broker, shortage: Health, node: int = 1) -> None:
     core = broker.cores[node]
     core.host.health.set_shortage(shortage)
-    core.memory_reports.report(*(Room(0, RESERVE_BYTES) if Health.LOW_ON_MEMORY in shortage else UNMEASURED))
+    core.memory_reports.report(
+        *(Room(0, RESERVE_BYTES) if Health.LOW_ON_MEMORY in shortage else UNMEASURED_ROOM)
+    )
     broker.wait(500)
 
 
@@ -93,7 +95,7 @@ def test_memory_alarm_bounds_new_connections(broker: Broker) -> None:
 def test_publisher_cannot_get_around_a_block_by_connecting_again(
     broker: Broker, sees, monkeypatch, cause: str
 ) -> None:
-    monkeypatch.setattr(backpressure, "LATE_BYTES_MAX", 25_000)
+    monkeypatch.setattr(backpressure, "NEWCOMER_BYTES_MAX", 25_000)
     subscriber, early = broker.subscriber(), broker.client()
     if cause == "alarm":
         set_alarm(broker, Health.LOW_ON_DISK)
@@ -141,6 +143,6 @@ def test_subscriber_that_settles_nothing_gets_only_its_share_when_no_room_is_lef
     assert len(subscriber.messages) == (
         64 if broker.dialect.has_topics and broker.dialect.variant != "clean" else 90
     )
-    frontend.set_headroom(UNMEASURED, [])
+    frontend.set_headroom(UNMEASURED_ROOM, [])
     broker.wait()
     assert len(subscriber.messages) == 90

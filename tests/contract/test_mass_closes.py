@@ -19,7 +19,7 @@ WORK_MAX = 4
 @pytest.fixture
 def ends(monkeypatch: pytest.MonkeyPatch) -> Counter[int]:
     """How many sessions have ended after each number of turns."""
-    monkeypatch.setattr(closes, "WORK_MAX", WORK_MAX)
+    monkeypatch.setattr(closes, "TURN_WORK_MAX", WORK_MAX)
     counts, turns = Counter[int](), [0]
     end, take_output = ClientSession.end, Frontend.take_output
 
@@ -81,8 +81,8 @@ def test_client_that_waits_to_be_closed_neither_publishes_nor_receives(
     subscriber, publisher = broker.subscriber(user=USER), broker.client()
     frontend = broker.cores[1].frontend
     with monkeypatch.context() as patch:
-        frontend.context.closes.work = closes.WORK_MAX
-        patch.setattr(closes.Closes, "begin_turn", lambda _: None)
+        frontend.context.closes.work = closes.TURN_WORK_MAX
+        patch.setattr(closes.ClosePacer, "begin_turn", lambda _: None)
         patch.setattr(frontend, "left_over", ())  # or no time would pass
         patch.setattr(
             Frontend, "has_pending_work", lambda self: bool(self.context.dirty or self.context.outputs)

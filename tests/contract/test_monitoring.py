@@ -22,7 +22,7 @@ LABELS = {"amqp10": "amqp10", "stomp": "STOMP 1.", "stream": "stream"}
 def get(broker: Broker) -> Get:
     """Asks a node whose user has sent two messages to itself, and acked them."""
     api, listener = apis_of(broker)[1], broker.shells[1].listener
-    api.here.socket_of, api.here.name_of = listener.socket_stats, listener.name_of
+    api.here.socket_stats_of, api.here.name_of = listener.socket_stats, listener.name_of
     client = broker.subscriber(user=USER)
     for _ in range(2):
         client.publish()

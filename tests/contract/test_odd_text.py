@@ -83,7 +83,7 @@ def test_api_and_metrics_stay_well_formed(oauth_broker: Broker, signer: Signer) 
             signer.token(*ALL_SCOPES, sub=odd),
         ).subscribe()
     api, listener = apis_of(broker)[1], broker.shells[1].listener
-    api.here.socket_of, api.here.name_of = listener.socket_stats, listener.name_of
+    api.here.socket_stats_of, api.here.name_of = listener.socket_stats, listener.name_of
 
     def get(path: str) -> str:
         response = broker.loop.run_until_complete(api.request("GET", path))

@@ -11,7 +11,7 @@ from node.auth.remote.backend import Account, Login, Unavailable
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
 from node.session.access import remote_grant, revocation
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 
@@ -29,20 +29,20 @@ class Server:
     open_kinds: frozenset[str] = frozenset()
 
     def __init__(self) -> None:
-        self.forbids: Callable[[Question], bool] = lambda _question: False
+        self.forbids: Callable[[AccessQuestion], bool] = lambda _question: False
         self.delay_s = 0.0
         self.is_failing = False
-        self.requests: list[Login | Question] = []
+        self.requests: list[Login | AccessQuestion] = []
 
     async def log_in(self, login: Login) -> Account | None:
         await self._take(login)
         return Account(login.user) if login.password == SECRET else None
 
-    async def decide(self, account: Account, question: Question, **_client: str) -> bool:
+    async def decide(self, account: Account, question: AccessQuestion, **_client: str) -> bool:
         await self._take(question)
         return not self.forbids(question)
 
-    async def _take(self, request: Login | Question) -> None:
+    async def _take(self, request: Login | AccessQuestion) -> None:
         self.requests.append(request)
         await asyncio.sleep(self.delay_s)
         if self.is_failing:
@@ -122,7 +122,7 @@ def test_pair_takes_the_permissions_of_the_stored_user(start, server: Server) ->
     assert client.publish() is DONE
     broker.permit(write=NONE)
     assert client.publish() is REFUSED
-    assert not any(isinstance(each, Question) for each in server.requests)
+    assert not any(isinstance(each, AccessQuestion) for each in server.requests)
 
 
 def test_pair_needs_both_to_accept_the_password(start, server: Server) -> None:
@@ -133,7 +133,7 @@ def test_pair_needs_both_to_accept_the_password(start, server: Server) -> None:
 def test_messages_keep_their_order_while_answers_are_awaited(
     broker: Broker, server: Server, monkeypatch
 ) -> None:
-    monkeypatch.setattr(remote_grant, "ANSWERS_MAX", 4)
+    monkeypatch.setattr(remote_grant, "CACHED_ANSWERS_MAX", 4)
     witness, client = broker.subscriber("t0"), eve(broker)
     for number in range(1, 10):
         assert witness.subscribe(f"t{number}") is DONE
@@ -200,7 +200,7 @@ def test_running_subscription_ends_when_the_server_refuses_the_vhost(broker: Bro
 def test_server_is_asked_again_at_a_bounded_rate_and_only_for_subscribers(
     broker: Broker, server: Server, monkeypatch
 ) -> None:
-    monkeypatch.setattr(revocation, "CONFIRMATIONS_PER_S_MAX", 1000 // TICK_MS)
+    monkeypatch.setattr(revocation, "RECHECKS_PER_S_MAX", 1000 // TICK_MS)
     assert publish(broker, eve(broker)) is DONE
     clients = [eve(broker) for _ in range(3)]
     assert {subscribe(broker, client) for client in clients} == {DONE}

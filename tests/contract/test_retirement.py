@@ -6,7 +6,7 @@ from dataclasses import replace
 from cluster.replication.envelope import Envelope
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.control.retiring import ACKS_MS_MAX
+from node.control.retiring import ACK_WAIT_MS_MAX
 from node.session.pending_requests import Script, Task
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
@@ -18,7 +18,9 @@ def retire(broker: Broker, *, is_final: bool, node: int = 1) -> None:
     replies = []
 
     def ask(task: Task) -> Script:
-        replies.append((yield from task.ask(METADATA_GROUP, changes.retire, "west", is_final=is_final)))
+        replies.append(
+            (yield from task.ask(METADATA_GROUP, changes.retire_cluster, "west", is_final=is_final))
+        )
 
     broker.cores[node].frontend.context.requests.run(ask)
     broker.world.wake(broker.world.nodes[node])
@@ -52,7 +54,7 @@ def test_consumer_may_ack_what_it_holds_and_gets_nothing_more(broker: Broker) ->
     retire(broker, is_final=False)
     assert publisher.publish(body=b"late") is DONE
     if consumers:  # a clean session of MQTT has no queue, and chunks need no acks
-        broker.wait(ACKS_MS_MAX // 2)
+        broker.wait(ACK_WAIT_MS_MAX // 2)
         assert (subscriber.is_open, subscriber.bodies) == (True, [b"held"])
         subscriber.ack()
         assert not any(each.unacked for each in consumers)
@@ -64,7 +66,7 @@ def test_consumer_that_never_acks_does_not_hold_it_up(broker: Broker) -> None:
     subscriber = broker.subscriber()
     broker.client().publish()
     retire(broker, is_final=False)
-    broker.wait(ACKS_MS_MAX + 300)
+    broker.wait(ACK_WAIT_MS_MAX + 300)
     assert (subscriber.is_open, broker.cores[1].retiring.is_quiet) == (False, True)
 
 
@@ -72,7 +74,7 @@ def test_clients_stay_if_it_is_cleared_before_they_are_closed(broker: Broker) ->
     subscriber = broker.subscriber()
     retire(broker, is_final=False)
     broker.change(changes.clear_retirement(0))
-    broker.wait(ACKS_MS_MAX + 300)
+    broker.wait(ACK_WAIT_MS_MAX + 300)
     assert (broker.client().publish(), subscriber.bodies) == (DONE, [b"x"])
 
 

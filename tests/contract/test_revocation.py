@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
-from node.session.access.readers import RENEWAL_GRACE_MS
+from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
 from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL, ALL_SCOPES, NONE, USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED
@@ -116,7 +116,7 @@ def test_running_subscription_ends_with_its_token(oauth_broker: Broker, signer: 
     broker = oauth_broker
     client = broker.client("", signer.token(*ALL_SCOPES, exp=broker.world.now_ms // 1000 + 2))
     assert client.subscribe() is DONE
-    broker.wait(2_000 + RENEWAL_GRACE_MS)
+    broker.wait(2_000 + TOKEN_RENEWAL_GRACE_MS)
     broker.client(WITNESS).publish()
     assert (client.messages, client.is_open) == ([], False)
     sees("a running subscription, after its token has expired", client)

@@ -3,7 +3,7 @@
 import pytest
 
 from node.broker.metadata import changes
-from node.runtime.core_factory import MEMORY_SHARES
+from node.runtime.core_factory import ASSEMBLY_MEMORY_DIVISOR
 from node.session.flow_control import input_budget, output_budget
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_permissions
 from tests.contract.client import DONE, REFUSED, WAITING, Client
@@ -109,7 +109,9 @@ def test_small_user_is_read_while_many_connections_fill_the_node(start, sees, vh
 @VHOSTS
 def test_unfinished_messages_of_many_connections_hold_up_no_small_user(start, vhost: str) -> None:
     """The greatest size is about theirs, because a protocol that does not announce a size reserves that."""
-    broker = start(memory_bytes_max=2 * BUDGET_BYTES * MEMORY_SHARES, message_size_bytes_max=101_000)
+    broker = start(
+        memory_bytes_max=2 * BUDGET_BYTES * ASSEMBLY_MEMORY_DIVISOR, message_size_bytes_max=101_000
+    )
     small = neighbour(broker, vhost)
     for _ in range(12):
         begin_message(broker, 100_000)

@@ -9,7 +9,7 @@ from cluster.types import Entry
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.control.jobs import JobKind, Jobs
-from node.session.clients.closes import Closes
+from node.session.clients.closes import ClosePacer
 from node.session.clients.timers import Timers
 from node.session.faults import Faults
 from node.session.pending_requests import PendingRequests
@@ -24,7 +24,7 @@ class LoneLeader:
         self._submitted: list[Parts] = []
         self.pipeline = SimpleNamespace(epoch=1, submitted=0, applied=0)
         stand_in: Any = self
-        self.requests = PendingRequests(stand_in, Timers(stand_in, Closes(Faults(int, []))), 0)
+        self.requests = PendingRequests(stand_in, Timers(stand_in, ClosePacer(Faults(int, []))), 0)
         self.jobs = Jobs(kind, self.requests, stand_in)
 
     def step(self, machine: QueueMachine) -> list[Parts]:

@@ -29,13 +29,13 @@ _ARGUMENTS: dict[str, dict[str, object]] = {
 
 @pytest.fixture(autouse=True)
 def _small(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(reconfigure, "RUNS_MAX", RUNS_MAX)
+    monkeypatch.setattr(reconfigure, "BACKFILL_RUNS_MAX", RUNS_MAX)
 
 
 class Leader(Driver):
     def __init__(self) -> None:
         super().__init__()
-        self._leader = LoneLeader(backfill.BACKFILLS, self._read)
+        self._leader = LoneLeader(backfill.BACKFILL_JOB_KIND, self._read)
 
     def _read(self, index: int) -> Entry:
         meta, data = self.log[index - 1]

@@ -10,7 +10,7 @@ from cluster.membership.swaps import swap
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
 from node.control.queue_moves.busy_queues import SETTLING_MS, BusyQueue, QueueBalancer
-from node.control.queue_moves.traffic import WINDOWS, Traffic
+from node.control.queue_moves.traffic import BUSY_WINDOWS_MIN, Traffic
 from node.control.queue_placement import PACKED_BYTES_MAX
 from tests.cluster.membership.test_planner import refined
 from tests.cluster.membership.test_swaps import usage_of
@@ -27,7 +27,7 @@ def shard_of(leader: int, roster: Roster = NINE) -> int:
 
 def queue(uid: int, shard: int, publishers: list[int], consumers: list[int], load: int = LOAD) -> BusyQueue:
     sides = [{node: load / len(nodes) for node in nodes} for nodes in (publishers, consumers)]
-    return BusyQueue(uid, shard, load, [Traffic(*sides)] * WINDOWS)
+    return BusyQueue(uid, shard, load, [Traffic(*sides)] * BUSY_WINDOWS_MIN)
 
 
 def measured(queues: list[BusyQueue], roster: Roster = NINE) -> Usage:
@@ -54,7 +54,7 @@ def at_rest(queues: list[BusyQueue], roster: Roster = NINE) -> tuple[list[int], 
         if chosen := next(filter(None, (moves(queues, gid, usage, roster) for gid in sources)), None):
             moved += len(chosen)
             for uid, gid in chosen.items():
-                queues[uid] = queues[uid]._replace(shard=gid, last_place=roster.placements[gid])
+                queues[uid] = queues[uid]._replace(shard=gid, last_placement=roster.placements[gid])
         elif (swapped := swap(roster, usage)) != roster:
             roster = swapped
         else:
@@ -115,7 +115,7 @@ def test_queue_waits_until_the_load_of_its_next_leader_is_known() -> None:
 
 
 def test_queue_does_not_follow_again_after_a_swap_has_taken_its_shard_away() -> None:
-    swapped = queue(0, shard_of(1), [5], [5])._replace(last_place=NINE.placements[shard_of(5)])
+    swapped = queue(0, shard_of(1), [5], [5])._replace(last_placement=NINE.placements[shard_of(5)])
     assert not moves([swapped], swapped.shard, measured([swapped]))
     reconnected = swapped._replace(windows=queue(0, 0, [9], [9]).windows)
     assert moves([reconnected], swapped.shard, measured([swapped]))
@@ -131,7 +131,7 @@ def test_queue_avoids_fewer_zones_low_disks_and_large_shards() -> None:
     large = {gid: PACKED_BYTES_MAX for gid, place in enumerate(NINE.placements) if place.voters == voters}
     assert moves([far], far.shard, usage)
     assert not moves([far], far.shard, usage, replace(NINE, members=members))
-    assert not moves([far], far.shard, replace(usage, backing_off=frozenset(voters[:1])))
+    assert not moves([far], far.shard, replace(usage, recently_low_members=frozenset(voters[:1])))
     assert not moves([far], far.shard, replace(usage, stored=large))
 
 

@@ -32,7 +32,7 @@ class Model:
         self.homes = [1 + uid % used for uid in range(len(sizes))]
         self.rates = [0] * len(sizes)
         self.dead: Counter[int] = Counter()
-        self.backing_off: frozenset[int] = frozenset()
+        self.recently_low_members: frozenset[int] = frozenset()
         self.received = 0  # bytes, by all nodes
 
     def join(self, *disks: int, processes: int = 1) -> "Model":
@@ -48,9 +48,12 @@ class Model:
             usage = self.usage()
             if self._plan(usage) or self._swap(usage) or self._move(usage):
                 continue
-            if not self.dead and self.backing_off == usage.evacuating:
+            if not self.dead and self.recently_low_members == usage.evacuating:
                 return self
-            self.backing_off, self.dead = self.backing_off if self.dead else frozenset(), Counter()
+            self.recently_low_members, self.dead = (
+                self.recently_low_members if self.dead else frozenset(),
+                Counter(),
+            )
         raise AssertionError("no rest")
 
     def usage(self) -> Usage:
@@ -70,7 +73,7 @@ class Model:
             usage.free[node] = max(free, 0)
             usage.disks[node] = Disk(own[node], max(own[node] + free, 0), free + self.reserve)
         usage.evacuating = frozenset([node for node, free in usage.free.items() if not free])
-        usage.backing_off = self.backing_off = self.backing_off | usage.evacuating
+        usage.recently_low_members = self.recently_low_members = self.recently_low_members | usage.evacuating
         return usage
 
     def fills(self) -> list[float]:
@@ -91,7 +94,9 @@ class Model:
         roster = self.roster
         voting = {gid: each.voters for gid, each in enumerate(roster.placements)}
         placements = planner.plan(roster, roster.members.keys() - usage.evacuating, voting, usage)
-        return self._adopt(planner.refine(replace(roster, placements=placements), voting, usage), usage)
+        return self._adopt(
+            planner.add_and_regroup_shards(replace(roster, placements=placements), voting, usage), usage
+        )
 
     def _swap(self, usage: Usage) -> bool:
         is_calm = not usage.evacuating and not any(each.departure for each in self.roster.members.values())
@@ -122,7 +127,7 @@ def full(queues: int = 24, **options: int) -> Model:
 def test_three_new_nodes_take_half_and_nothing_is_copied_twice(shards: int, processes: int) -> None:
     model = full(shards=shards).join(DISK, DISK, DISK, processes=processes).settle()
     assert model.fills() == [0.5] * 6 and model.received == 3 * DISK // 2
-    assert model.why() == explanation.EVEN
+    assert model.why() == explanation.DISKS_EVEN_TEXT
 
 
 @pytest.mark.parametrize("used", [1, 3, 16])

@@ -113,7 +113,7 @@ def scanned(pauses: dict[str, int], steps: int) -> tuple[list[int], list[str]]:
     for _ in range(steps):
         leader.step(leader)
     leader.jobs.step({})
-    assert not leader.jobs.cached and not leader.jobs.scans
+    assert not leader.jobs.cached and not leader.jobs.scan_positions
     return read, ended
 
 

@@ -4,13 +4,13 @@ from typing import Any
 
 import pytest
 
-from cluster.repair.consistency_check import FIRST_MS
+from cluster.repair.consistency_check import FIRST_CHECK_DELAY_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt.state import MqttState
 from node.control import jobs, quotas, reconciler
 from node.control.jobs import JobKind
-from node.management.stats.shard_levels import ShardLevels
+from node.management.stats.shard_levels import BacklogLevelCache
 from tests.control.lone_leader import LoneLeader
 from tests.control.test_storage_quota import BODY, LIMIT, Serving
 from tests.node.single_node import SHARD, SingleNode
@@ -56,7 +56,7 @@ def test_queues_that_expire_together_are_deleted_a_few_at_a_time(monkeypatch: py
     node, at_once, original = SingleNode(), [], reconciler.Reconciler.delete_expired
     node.declare(*map(str, range(10)), auto_delete=True)
     node.wait(20)
-    deletions = calls_of(monkeypatch, reconciler, "delete_ended")
+    deletions = calls_of(monkeypatch, reconciler, "delete_ended_queue")
 
     def delete_expired(*values: Any) -> None:
         original(*values)
@@ -83,21 +83,21 @@ def test_a_step_starts_a_bounded_number_of_jobs() -> None:
             yield from job.pause()
 
     leader, machine = (
-        LoneLeader(JobKind(lambda _: range(jobs.STARTED_MAX + 1), script), print),
+        LoneLeader(JobKind(lambda _: range(jobs.STARTS_PER_STEP_MAX + 1), script), print),
         QueueMachine(1),
     )
     leader.step(machine)
-    assert len(started) == jobs.STARTED_MAX
+    assert len(started) == jobs.STARTS_PER_STEP_MAX
     leader.step(machine)
-    assert len(started) == jobs.STARTED_MAX + 1
+    assert len(started) == jobs.STARTS_PER_STEP_MAX + 1
 
 
 def test_a_quota_counts_only_shards_that_have_changed(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(quotas, "COUNTED_MAX", 1)
+    monkeypatch.setattr(quotas, "QUEUES_PER_CHECK_MAX", 1)
     node = Serving()
     publisher = node.client("a")
     node.limit(LIMIT)
-    counts = calls_of(monkeypatch, QueueMachine, "stored_by_uid")
+    counts = calls_of(monkeypatch, QueueMachine, "stored_bytes_by_uid")
     publisher.publish("q", *[BODY] * 11)
     node.wait(40)
     assert counts.count((node.core.shards[SHARD],)) == 1
@@ -121,9 +121,9 @@ def test_a_comparison_of_replicas_causes_no_recount() -> None:
     """With many queues it has many parts, and goes on for minutes."""
     cluster = started(3, 1)
     core = cluster.cores[1]
-    levels, group = ShardLevels(core), core.host.groups[SHARD]
-    wait(cluster, FIRST_MS // 2)
+    levels, group = BacklogLevelCache(core), core.host.groups[SHARD]
+    wait(cluster, FIRST_CHECK_DELAY_MS // 2)
     applied, counted = group.applied, list(levels.steps(SHARD, core.shards[SHARD]))[-1]
-    wait(cluster, FIRST_MS)
+    wait(cluster, FIRST_CHECK_DELAY_MS)
     assert group.applied > applied
     assert list(levels.steps(SHARD, core.shards[SHARD])) == [counted]

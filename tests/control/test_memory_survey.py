@@ -11,7 +11,7 @@ from node.broker.queues.part import ShardPart
 from node.control import memory_survey
 from node.control.memory_survey import CONNECTIONS_SAMPLE, SAMPLE_MAX, Survey
 from node.protocols.amqp091.wire import methods as m
-from node.sizes import HOLDERS, Holder
+from node.sizes import HOLDER_BY_MODULE, Holder
 from tests.counting import counted
 from tests.links.pair import Broker, Network
 from tests.sim.checks.history import Violation
@@ -28,7 +28,7 @@ def survey_of(broker: Broker) -> Survey:
 
 
 def test_each_module_that_has_a_holder_exists() -> None:
-    assert [name for name in HOLDERS if find_spec(name) is None] == []
+    assert [name for name in HOLDER_BY_MODULE if find_spec(name) is None] == []
 
 
 def test_part_that_does_not_count_its_memory_cannot_be_made() -> None:
@@ -80,7 +80,7 @@ def _tree(depth: int) -> list[Any]:
 
 @pytest.mark.parametrize("make", [lambda: _tree(6), lambda: [[each] for each in range(100 * SAMPLE_MAX)]])
 def test_large_state_is_sampled(make: Callable[[], object], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(memory_survey, "HALVING_OBJECTS", 256)
+    monkeypatch.setattr(memory_survey, "OBJECTS_PER_SAMPLE_HALVING", 256)
     state, scale = make(), Scale()
     with counted() as work:
         counted_bytes = Survey(state).finish().by_holder.total()

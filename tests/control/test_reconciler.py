@@ -1,10 +1,10 @@
 """The groups that a node leads converge on the metadata."""
 
-from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
+from cluster.types import METADATA_GROUP, TRANSIENT_GROUP_BASE
 from node.broker.metadata import changes
-from node.broker.metadata.records import OUTSIDE_METADATA
+from node.broker.metadata.records import DIRECT_REPLY_UID_BIT
 from node.broker.queues import commands
-from node.control.reconciler import SYNCED_MAX
+from node.control.reconciler import SYNCS_PER_TICK_MAX
 from tests.node.single_node import FIRST_UID, SHARD, SingleNode
 
 
@@ -39,12 +39,12 @@ def test_orphans_are_deleted() -> None:
 
 def test_sweep_is_bounded_per_tick_and_converges() -> None:
     node = SingleNode()
-    node.declare(*(f"q{number}" for number in range(SYNCED_MAX + 1)))
+    node.declare(*(f"q{number}" for number in range(SYNCS_PER_TICK_MAX + 1)))
     while not node.core.shards[SHARD].queue_uids():
         node.wait(1)
-    assert len(node.core.shards[SHARD].queue_uids()) == SYNCED_MAX
+    assert len(node.core.shards[SHARD].queue_uids()) == SYNCS_PER_TICK_MAX
     node.wait(1)
-    assert len(node.core.shards[SHARD].queue_uids()) == SYNCED_MAX + 1
+    assert len(node.core.shards[SHARD].queue_uids()) == SYNCS_PER_TICK_MAX + 1
 
 
 def test_converged_shard_gets_no_command() -> None:
@@ -97,9 +97,9 @@ def test_orphaned_transient_queue_is_deleted() -> None:
     """A node is not notified of the exclusive queues that end with its epoch."""
     node = SingleNode()
     advance_uids(node)
-    core, transient = node.core, TRANSIENT_GROUP + 1
+    core, transient = node.core, TRANSIENT_GROUP_BASE + 1
     core.submit(transient, commands.create_queue(0, FIRST_UID, commands.QueueConfig(exclusive=True).encode()))
-    core.submit(transient, commands.enqueue(0, commands.targets([FIRST_UID]), 1, [bytes(30)]))
+    core.submit(transient, commands.enqueue(0, commands.pack_targets([FIRST_UID]), 1, [bytes(30)]))
     node.turn()
     machine = core.queues[transient]
     assert machine.has_queue(FIRST_UID)
@@ -111,7 +111,7 @@ def test_orphaned_transient_queue_is_deleted() -> None:
 def test_direct_reply_queue_is_no_orphan() -> None:
     """It is never in the metadata, and lives until its consumer goes."""
     node = SingleNode()
-    core, transient, uid = node.core, TRANSIENT_GROUP + 1, OUTSIDE_METADATA | 1
+    core, transient, uid = node.core, TRANSIENT_GROUP_BASE + 1, DIRECT_REPLY_UID_BIT | 1
     core.submit(transient, commands.create_queue(0, uid, commands.QueueConfig(auto_delete=True).encode()))
     core.submit(
         transient, commands.attach(0, 1, 2, uid, prefetch=0, no_ack=True, exclusive=False, priority=0)

@@ -6,7 +6,13 @@ from types import FrameType
 import pytest
 
 from node.broker.queues import commands
-from node.control.queue_moves.traffic import BUSY_PER_S, WINDOW_PASSES, WINDOWS, Traffic, TrafficMeter
+from node.control.queue_moves.traffic import (
+    BUSY_PER_S,
+    BUSY_WINDOWS_MIN,
+    WINDOW_PASSES,
+    Traffic,
+    TrafficMeter,
+)
 from tests.broker.queues.driver import CONFIG, Driver, enqueue
 
 BUSY = 7
@@ -40,10 +46,10 @@ class Shard:
 
 def test_queue_is_busy_after_all_windows_and_no_longer_after_a_slow_one() -> None:
     shard = Shard()
-    for _ in range(WINDOWS):
+    for _ in range(BUSY_WINDOWS_MIN):
         assert not shard.meter.busy
         shard.window()
-    assert shard.meter.busy == {BUSY: [Traffic({1: BUSY_PER_S}, {2: BUSY_PER_S})] * WINDOWS}
+    assert shard.meter.busy == {BUSY: [Traffic({1: BUSY_PER_S}, {2: BUSY_PER_S})] * BUSY_WINDOWS_MIN}
     assert shard.meter.published_per_s == BUSY_PER_S
     shard.window(BUSY_PER_S - 1)
     assert not shard.meter.busy

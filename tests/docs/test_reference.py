@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import HOST, Cluster, Node, wait_for
-from node.broker.metadata.policies.definition import FOR_OPERATORS
+from node.broker.metadata.policies.definition import OPERATOR_POLICY_KEYS
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.cli.main import _parser
 from tests.docs import reference
@@ -88,7 +88,7 @@ def test_page_of_queue_arguments_names_each_and_says_what_sets_it() -> None:
     for name, argument in QUEUE_ARGUMENTS.items():
         assert f"`{name}`" in page
         if argument.setting:
-            by_operator = name.removeprefix("x-") in FOR_OPERATORS
+            by_operator = name.removeprefix("x-") in OPERATOR_POLICY_KEYS
             ways = {"policy": argument.by_policy, "operator": by_operator, "live": argument.online}
             expected[name] = ", ".join(way for way, can in ways.items() if can)
     assert documented == expected

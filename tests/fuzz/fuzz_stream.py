@@ -59,7 +59,7 @@ def answer(connection: Connection, event: Any) -> None:
         case requests.Open():
             connection.accept_open("host", 5552)
         case RenewLogin():
-            connection.renewed(event, None)
+            connection.answer_renewal(event, None)
         case Publisher() | Subscription():
             event.accept() if event.stream == "s" else event.fail(NotFound("no such stream"))
         case Publish():
@@ -67,7 +67,7 @@ def answer(connection: Connection, event: Any) -> None:
         case Request(method=EntryRefused()):
             event.channel.fail(event.method.error)
         case Request():
-            event.channel.send_update(event.channel.credit % 2 == 0)
+            event.channel.send_consumer_update(event.channel.credit % 2 == 0)
         case ChannelClosing():
             event.channel.finish()
         case ConnectionClosing():

@@ -10,16 +10,16 @@ JOBS = yaml.safe_load((WORKFLOWS / "release.yml").read_text())["jobs"]
 PUBLISHING = [name for name, job in JOBS.items() if "write" in job.get("permissions", {}).values()]
 
 
-def awaited_by(name: str) -> set[str]:
+def await_passed(name: str) -> set[str]:
     needs = JOBS[name].get("needs", [])
     direct = {needs} if isinstance(needs, str) else set(needs)
-    return direct.union(*map(awaited_by, direct))
+    return direct.union(*map(await_passed, direct))
 
 
 def test_nothing_is_published_before_the_tests_and_all_builds_have_passed() -> None:
     assert JOBS["test"]["uses"].endswith("/.github/workflows/test.yml")
     assert PUBLISHING
-    assert [name for name in PUBLISHING if not {"test", "build"} <= awaited_by(name)] == []
+    assert [name for name in PUBLISHING if not {"test", "build"} <= await_passed(name)] == []
 
 
 def test_jobs_that_publish_build_nothing() -> None:

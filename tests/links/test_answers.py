@@ -43,8 +43,8 @@ class Linked(Fleet):
 @pytest.mark.parametrize(
     ("change", "steps"),
     [
-        (("PUT", "links/%2F/shovel/s/pause"), catalog.STEPS_MAX),
-        (("DELETE", PARAMETER), catalog.STEPS_MAX),
+        (("PUT", "links/%2F/shovel/s/pause"), catalog.SEARCH_STEPS_MAX),
+        (("DELETE", PARAMETER), catalog.SEARCH_STEPS_MAX),
         (("PUT", PARAMETER, {"value": LOCAL | {"src-queue": "other"}}), 1),
     ],
 )
@@ -55,7 +55,7 @@ def test_a_message_that_follows_the_answer_stays_at_the_source(change, steps, mo
     fleet.wait(1_500)
     client.amqp.publish(1, "", "in", b"before")
     fleet.finish(client)
-    monkeypatch.setattr(catalog, "STEPS_MAX", steps)
+    monkeypatch.setattr(catalog, "SEARCH_STEPS_MAX", steps)
     other = next(node for node, manager in fleet.managers.items() if not list(manager.rows()))
     assert fleet.apis[other](*change).status == 204
     client.amqp.publish(1, "", "in", b"after")
@@ -65,7 +65,7 @@ def test_a_message_that_follows_the_answer_stays_at_the_source(change, steps, mo
 
 
 def test_the_owner_is_asked_once_and_answers_when_its_link_has_stopped(monkeypatch):
-    monkeypatch.setattr(links, "HOLD_MS", 1_500)
+    monkeypatch.setattr(links, "LONG_POLL_MS", 1_500)
     fleet = Linked()
     assert fleet.apis[1]("PUT", PARAMETER, {"value": LOCAL}).status == 201
     fleet.wait(1_500)
@@ -73,7 +73,7 @@ def test_the_owner_is_asked_once_and_answers_when_its_link_has_stopped(monkeypat
     api.queries.clear()
     asked_ms = fleet.world.now_ms
     assert api("PUT", "links/%2F/shovel/s/pause").status == 204
-    assert (len(api.queries), fleet.world.now_ms - asked_ms < links.HOLD_MS) == (2, True)
+    assert (len(api.queries), fleet.world.now_ms - asked_ms < links.LONG_POLL_MS) == (2, True)
 
 
 def test_an_owner_without_its_lease_forwards_nothing(monkeypatch):

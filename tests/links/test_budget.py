@@ -3,9 +3,9 @@
 import pytest
 
 from node.links.amqp import client
-from node.links.budget import BEGUN_BYTES
+from node.links.budget import FIRST_READ_BYTES
 from node.links.link import SHED_BLOCKED_MS
-from node.links.manager import HELD_BACK_REASON, NO_ROOM, LinkManager, ManagerOptions
+from node.links.manager import HELD_BACK_REASON, LOW_MEMORY_REASON, LinkManager, ManagerOptions
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire.methods import (
     BasicPublish,
@@ -16,7 +16,7 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 from node.session.flow_control.charges import LINK
-from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
 from tests.links import pair
 from tests.links.amqp10.test_queues import PUSH
@@ -31,7 +31,7 @@ FRAME_BYTES = 100_000
 
 @pytest.fixture(autouse=True)
 def small_reads(monkeypatch):
-    monkeypatch.setattr(pair, "READ_BYTES_MAX", BEGUN_BYTES)
+    monkeypatch.setattr(pair, "READ_BYTES_MAX", FIRST_READ_BYTES)
 
 
 def _site(room=NO_SPARE, site=None, **keys):
@@ -84,7 +84,7 @@ def test_links_leave_messages_at_their_sources_while_their_budget_is_used_up(cou
     for number in range(LINKS):
         _publish(site, f"in{number}", size_bytes, count)
     site.wait(11)
-    assert _taken_bytes(site) < 3 * MIB + 2 * BEGUN_BYTES
+    assert _taken_bytes(site) < 3 * MIB + 2 * FIRST_READ_BYTES
     assert any("links wait for memory" in report.text for report in site.reports)
     _mute_destinations(site, is_mute=False)
     site.wait(3)
@@ -101,7 +101,7 @@ def test_message_that_is_larger_than_the_budget_passes_alone():
 
 
 def test_blocked_links_hold_up_no_other_while_the_node_has_room():
-    site = _site(UNMEASURED)
+    site = _site(UNMEASURED_ROOM)
     _mute_destinations(site, is_mute=True)
     site.network.wire_to("").is_mute = False
     for number in range(LINKS):
@@ -121,8 +121,8 @@ def test_link_that_ends_in_mid_message_returns_its_room():
 
 def test_without_room_only_as_many_links_start_as_the_reserve_covers():
     site = _site(Room(12 * LINK.size_bytes, 3 * LINK.size_bytes))
-    assert [row["reason"] for row in site.manager.rows()].count(NO_ROOM) == LINKS - 3
-    site.here.core.frontend.set_headroom(UNMEASURED, [])
+    assert [row["reason"] for row in site.manager.rows()].count(LOW_MEMORY_REASON) == LINKS - 3
+    site.here.core.frontend.set_headroom(UNMEASURED_ROOM, [])
     site.wait(2)
     assert {row["state"] for row in site.manager.rows()} == {"running"}
 
@@ -130,11 +130,11 @@ def test_without_room_only_as_many_links_start_as_the_reserve_covers():
 def test_links_wait_while_the_guard_holds_back():
     site = Site()
     guard = site.here.core.frontend.context.memory
-    guard.is_holding_back = True
+    guard.is_recovering_from_oom = True
     site.here.queue("in", b"1")
     site.shovel()
     assert (site.row["reason"], site.network.wires) == (HELD_BACK_REASON, [])
-    guard.is_holding_back = False
+    guard.is_recovering_from_oom = False
     site.wait(2)
     assert site.here.bodies("out") == [b"1"]
 
@@ -147,7 +147,7 @@ def test_bridge_reads_a_large_message_when_it_has_its_room():
     budget.held_bytes += MIB // 2  # of other links
     sites.far.publish("t", bytes(MIB))
     sites.wait(2)
-    assert sites.wire_to("b").read_bytes < 2 * BEGUN_BYTES
+    assert sites.wire_to("b").read_bytes < 2 * FIRST_READ_BYTES
     budget.held_bytes -= MIB // 2
     budget.tick()
     sites.wait(1)
@@ -261,7 +261,7 @@ def test_links_that_wait_for_memory_are_not_cut_off_and_leave_further_messages_i
 
 
 def test_destination_is_given_views_of_a_large_body():
-    site = _site(UNMEASURED)
+    site = _site(UNMEASURED_ROOM)
     wire = _destination(site, 0)
     wire.is_mute = True
     _publish(site, "in0", 3 * MIB)

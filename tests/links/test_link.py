@@ -6,12 +6,12 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
-from node.broker.queues.handlers.link_consumers import RESERVED_MS
+from node.broker.queues.handlers.link_consumers import RESERVATION_TIMEOUT_MS
 from node.links import link as engine
 from node.links.amqp import client
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import AmqpSource, SourceOptions
-from node.links.interfaces import State, Stop
+from node.links.interfaces import State, StopReason
 from node.links.link import Link, LinkOptions
 from node.links.uri import parse_uri
 from node.message.properties import BasicProperties
@@ -162,7 +162,7 @@ def test_pause_gives_refused_messages_back():
     scene = Scene(max_length=5, overflow="reject-publish")
     link = scene.link()
     scene.wait(1)
-    link.stop(Stop.PAUSED)
+    link.stop(StopReason.PAUSED)
     scene.wait(1)
     assert (link.status().state, scene.wires) == (State.STOPPED, [])
     assert scene.b.bodies("out") + scene.a.bodies("in") == BODIES
@@ -172,16 +172,16 @@ def test_pause_gives_refused_messages_back():
 def test_pause_keeps_doubtful_messages_reserved(end):
     scene = Scene()
     link = scene.link_in_doubt()
-    link.stop(Stop.PAUSED)
+    link.stop(StopReason.PAUSED)
     scene.wait(6)
     forwarded = link.status().forwarded
     assert scene.a.counts("in")[1:] == (scene.b.counts("out")[0] - forwarded, 0)
     if end == "resumed":
         scene.link()
     elif end == "deleted":
-        scene.link().stop(Stop.DELETED)
+        scene.link().stop(StopReason.DELETED)
     else:
-        scene.a.now_ms += RESERVED_MS
+        scene.a.now_ms += RESERVATION_TIMEOUT_MS
     scene.wait(3)
     if end == "resumed":
         assert scene.b.bodies("out") == BODIES
@@ -315,7 +315,7 @@ def test_message_with_the_body_of_the_probe_is_not_taken_for_it():
 def test_deleted_link_says_whether_it_has_cleaned_up(is_down):
     scene = Scene()
     scene.a.is_down, link = is_down, scene.link()
-    link.stop(Stop.DELETED)
+    link.stop(StopReason.DELETED)
     scene.wait(1)
     assert (link.status().state, bool(link.status().reason)) == (State.STOPPED, is_down)
 
@@ -389,7 +389,7 @@ def test_random_faults_with_priorities_and_a_full_queue(seed):
         if draw < 2 and scene.wires:
             rng.choice(scene.wires).cut()
         elif draw < 4:
-            scene.tickers[-1].stop(rng.choice((Stop.PAUSED, Stop.HANDED_OVER)))
+            scene.tickers[-1].stop(rng.choice((StopReason.PAUSED, StopReason.HANDED_OVER)))
             scene.link()
         elif draw < 12:
             arrived += scene.b.bodies("out", 15)

@@ -10,7 +10,7 @@ from node.broker.metadata.records import LinkAction, LinkProgress
 from node.broker.metadata.restored_links import with_links_paused
 from node.links import catalog, manager
 from node.links.link import Link
-from node.links.rows import NO_RECORD, RESTORED
+from node.links.rows import NO_RECORD_REASON, RESTORED_REASON
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import QueueDeclare, QueueDeclareOk
 from node.session.access.login_tickets import VALID_MS
@@ -65,7 +65,7 @@ def test_an_auto_delete_source_lasts_until_its_link_is_deleted(site, host):
 
 def test_links_of_a_retired_cluster_stop_until_that_is_cleared(site):
     site.shovel(src_uri="amqp://there")
-    site.submit(changes.retire(0, "west", is_final=False))
+    site.submit(changes.retire_cluster(0, "west", is_final=False))
     site.there.client().publish("in", b"waits")
     site.wait(2)
     assert site.network.wires == []
@@ -82,7 +82,7 @@ def test_the_same_value_disturbs_nothing(site):
 
 def test_a_parameter_of_an_earlier_release_waits_to_be_resumed(site):
     site.submit(changes.set_parameter(0, *NAMES, LOCAL))
-    assert (site.row["state"], site.row["reason"], site.network.wires) == ("paused", NO_RECORD, [])
+    assert (site.row["state"], site.row["reason"], site.network.wires) == ("paused", NO_RECORD_REASON, [])
     site.control(LinkAction.RESUME)
     assert (site.row["state"], site.row["creator"]) == ("running", "guest")
 
@@ -107,7 +107,7 @@ def test_a_restored_link_waits_and_then_finds_its_queue(site):
     site.shovel(**TAP)
     restore(site)
     site.there.client().publish("a", b"kept", exchange="amq.topic")
-    assert (site.row["state"], site.row["reason"], site.network.wires) == ("paused", RESTORED, [])
+    assert (site.row["state"], site.row["reason"], site.network.wires) == ("paused", RESTORED_REASON, [])
     site.control(LinkAction.RESUME)
     assert site.here.bodies("out") == [b"kept"]
 
@@ -123,7 +123,9 @@ def test_deleting_a_restored_link_leaves_the_queue_of_the_original(site):
 def test_a_deposed_owner_cannot_touch_a_newer_shovel(site, is_recreated):
     site.shovel(src_delete_after=5)
     old = site.metadata.links.get(*NAMES)
-    late = changes.save_link(0, old, "shovel s", LinkProgress(remaining=0)) + changes.end_link(0, old)
+    late = changes.save_link_progress(0, old, "shovel s", LinkProgress(remaining=0)) + changes.end_link(
+        0, old
+    )
     if is_recreated:
         site.delete()
         site.submit(late)
@@ -191,7 +193,7 @@ def test_a_stopping_node_saves_its_counts(site):
     assert not site.manager.is_stopped
     site.wait(1)
     assert site.manager.is_stopped
-    assert [(row["node"], row["forwarded"]) for row in site.manager.other_rows(())] == [(None, 1)]
+    assert [(row["node"], row["forwarded"]) for row in site.manager.unreported_rows(())] == [(None, 1)]
 
 
 @pytest.mark.parametrize("is_paused", [False, True])
@@ -323,7 +325,7 @@ def test_a_bug_ends_only_its_link_and_only_for_a_while(site, monkeypatch, method
 
 
 def test_starts_are_spread_and_limited(site, monkeypatch):
-    monkeypatch.setattr(manager, "STARTS_MAX", 2)
+    monkeypatch.setattr(manager, "STARTS_PER_TICK_MAX", 2)
     monkeypatch.setattr(manager, "LINKS_MAX", 5)
     site.here.queue("in")
     for name in "abcdef":
@@ -339,7 +341,7 @@ def test_an_idle_link_causes_no_search_and_no_entry(site, monkeypatch):
     site.shovel(seconds=10)
     monkeypatch.delattr(catalog.Catalog, "_read_parameters")
     monkeypatch.delattr(manager.LinkManager, "_assign")
-    monkeypatch.delattr(changes, "save_link")
+    monkeypatch.delattr(changes, "save_link_progress")
     site.here.queue("unrelated")
     site.wait(20)
     assert site.row["state"] == "running"

@@ -10,12 +10,12 @@ from node.links.amqp.source import AmqpSource
 from node.links.amqp.stream_cursor import StreamCursor
 from node.links.ends import Message
 from node.links.manager import ManagerOptions
-from node.links.rabbitmq.messages import Encoded, stream_message
-from node.links.rabbitmq.options import NO_PREVIEW
+from node.links.rabbitmq.messages import EncodedMessage, stream_message
+from node.links.rabbitmq.options import NO_PREVIEW_WARNING
 from node.links.rabbitmq.previews import Previews
 from node.links.rabbitmq.receiver import Receiver
 from node.links.slots import SLOTS_MAX
-from node.message.properties import ORIGINAL_HEADER, BasicProperties, decode_header
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, decode_header
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire import sections
 from node.protocols.amqp10.wire.types import Symbol, Ubyte
@@ -131,9 +131,9 @@ def test_stream_port_is_not_dialled_without_need(site, options, batches):
 
 
 def test_link_of_release_1_0_reports_a_gap_and_goes_on_without_the_port(site, monkeypatch):
-    first_place = StreamCursor._first_place
+    first_place = StreamCursor._first_resume_point
     monkeypatch.setattr(
-        StreamCursor, "_first_place", lambda *args: first_place(*args)._replace(stops_at_gaps=None)
+        StreamCursor, "_first_resume_point", lambda *args: first_place(*args)._replace(stops_at_gaps=None)
     )
     Port(site, PLACES["between"]).is_down = True
     copy(site)
@@ -211,7 +211,9 @@ def fill(site, pairs, **arguments):
 
 def assert_subjects(got, count):
     assert len(got) == count
-    assert all(b"subject %d." % at in each.properties.headers[ORIGINAL_HEADER] for at, each in enumerate(got))
+    assert all(
+        b"subject %d." % at in each.properties.headers[AMQP10_ORIGINAL_HEADER] for at, each in enumerate(got)
+    )
 
 
 def move(site):
@@ -241,15 +243,15 @@ def test_messages_that_crash_the_preview_move_without_it(site, monkeypatch):
     )
     site.there.queue("in", *numbered(6))
     move(site)
-    assert sorted(site.here.bodies("out")) == numbered(6) and NO_PREVIEW in site.row["last_error"]
+    assert sorted(site.here.bodies("out")) == numbered(6) and NO_PREVIEW_WARNING in site.row["last_error"]
 
 
 def test_message_does_not_get_the_subject_of_a_missing_twin():
     previews, message = Previews(), Message(b"", b"", b"", b"twin", 1)
     for subject in "ab":
-        previews.add(Encoded(sections.encode_message(with_subject(subject))))
-    assert not previews.forget_unsure([message, message])
-    assert previews.forget_unsure([message]) and not previews.complete(message)
+        previews.add(EncodedMessage(sections.encode_message(with_subject(subject))))
+    assert not previews.forget_ambiguous([message, message])
+    assert previews.forget_ambiguous([message]) and not previews.complete(message)
 
 
 def test_stream_entry_of_rabbitmq_3_with_an_id_that_is_not_utf8():

@@ -111,7 +111,7 @@ def test_a_bug_while_progress_is_saved_ends_only_the_link_for_a_while(monkeypatc
     faults = scene.a.core.frontend.context.faults
     monkeypatch.setattr(faults, "_outputs", [])  # the brokers of this scene raise what they would log
     with monkeypatch.context() as patch:
-        patch.setattr("node.broker.metadata.changes.save_link", lambda *_: 1 / 0)
+        patch.setattr("node.broker.metadata.changes.save_link_progress", lambda *_: 1 / 0)
         scene.a.queue("in", b"first")
         scene.wait(8)
         assert [row["state"] for row in scene.runner.manager.rows()] == ["failed"]

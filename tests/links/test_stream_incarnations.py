@@ -7,7 +7,7 @@ import copy
 
 import pytest
 
-from cluster.backup.restore import first_rows
+from cluster.backup.restore import restored_rows
 from cluster.membership.upgrade import Upgrade
 from cluster.types import METADATA_GROUP
 from node.broker.queues.streams import stream
@@ -150,7 +150,7 @@ def test_link_goes_on_behind_the_gap_of_a_restored_stream_and_counts_no_loss():
     publish(site.there, 20)
     shovel(site)
     site.manager.abort()
-    earlier[SHARD].rows.update(first_rows(()))
+    earlier[SHARD].rows.update(restored_rows(()))
     restart(site.there, earlier)
     publish(site.there, 5)
     site.start_manager()

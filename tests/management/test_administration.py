@@ -120,7 +120,9 @@ def test_arguments_of_a_queue_change_while_it_runs() -> None:
     assert record is not None
     packed = pack_record("", "jobs", BasicProperties(), b"ten bytes.")
     for _ in range(3):
-        alone.core.submit(SHARD, commands.enqueue(0, commands.targets([record.uid]), 2, [packed, packed]))
+        alone.core.submit(
+            SHARD, commands.enqueue(0, commands.pack_targets([record.uid]), 2, [packed, packed])
+        )
     alone.turn()
     machine = alone.core.shards[SHARD]
     administration = Administration(alone.core, alone.turn)
@@ -157,7 +159,7 @@ def test_policy_applies_to_existing_messages() -> None:
     alone.wait(40)
     uids = [record.uid for record in alone.core.metadata.topology.queues("/")]
     packed = pack_record("", "jobs", BasicProperties(), b"x")
-    four = commands.enqueue(0, commands.targets(uids), 4, [packed] * 4)
+    four = commands.enqueue(0, commands.pack_targets(uids), 4, [packed] * 4)
     alone.core.submit(SHARD, four)
     alone.turn()
     machine = alone.core.shards[SHARD]

@@ -27,7 +27,7 @@ Remedy = Callable[[Watched, str], None]
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(membership_alarms, "DOWN_MS_MAX", 6_000)
-    monkeypatch.setattr(membership_alarms, "WAITING_MS_MAX", 2_000)
+    monkeypatch.setattr(membership_alarms, "MOVE_WAITING_MS_MAX", 2_000)
     monkeypatch.setattr("tests.management.watched.STEP_MS", 250)
 
 
@@ -309,7 +309,7 @@ def test_clock_is_wrong() -> None:
         wait(watched.cluster, 10)
         watched.cluster.world.nodes[1].wall_ms = 0
         watched.cluster.world.start(1)
-        watched.run(2 * alarms.CLOCK_MS_MAX)
+        watched.run(2 * alarms.SKEW_DURATION_MS_MAX)
     assert_well(watched)
 
 
@@ -327,7 +327,7 @@ class Compared(Watched):
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         monkeypatch.setattr("cluster.repair.consistency_check.COMPARE_MS", 1_000)
-        monkeypatch.setattr("cluster.repair.consistency_check.FIRST_MS", 100)
+        monkeypatch.setattr("cluster.repair.consistency_check.FIRST_CHECK_DELAY_MS", 100)
         super().__init__(3)
         self.client = client_of(self.cluster, 1)
         declare(self.cluster, self.client, "q", durable=True)
@@ -395,12 +395,12 @@ def test_message_is_damaged_on_all_nodes_that_have_their_data() -> None:
 
 
 def test_message_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(alarms, "LOST_MS", 8_000)
+    monkeypatch.setattr(alarms, "LOSS_ALARM_MS", 8_000)
     damaged = DamagedMessage(1, 2, 3)
     damaged.run(15_000)
     with advice_of("lost_messages", damage_alarm(damaged, "lost_messages")) as text:
         assert text.endswith("this alarm ends after a day")
-        damaged.run(alarms.LOST_MS)
+        damaged.run(alarms.LOSS_ALARM_MS)
 
 
 def test_status_does_not_say_no_alarms_beside_a_node_that_has_just_died() -> None:

@@ -12,7 +12,7 @@ from node.management.alarms import Alarms
 from node.management.disk_advice import _KINDS, DiskAdvice
 from node.management.interfaces import AlarmStatus
 from node.management.link_alarm import stalled_text
-from node.management.memory_holders import Share
+from node.management.memory_holders import HolderUsage
 from node.sizes import Holder
 from tests.management.api.client import ApiDriver
 
@@ -22,14 +22,14 @@ def texts_about(vhost: str, name: str) -> list[str]:
     core.metadata.topology.queue_by_uid.return_value = SimpleNamespace(vhost=vhost, name=name)
     core.frontend.context.input_budget.budget.holders.__getitem__.return_value = (vhost, name, 0)
     alarms = Alarms(core, {}, MagicMock(), [])
-    alarms._affected = {(1, 1): {1: 5, 2: 5}}
+    alarms._corrupt_message_counts = {(1, 1): {1: 5, 2: 5}}
     link = {"vhost": vhost, "name": name, "state": "down", "stalled_s": 9999, "reason": f"(404) {name}"}
     return [
         str(stalled_text([link, link])),
-        str(Share(Holder.BINDINGS, "queues", 9, "", vhost, name, 9)),
-        alarms._messages_in([(1, 1)]),
+        str(HolderUsage(Holder.BINDINGS, "queues", 9, "", vhost, name, 9)),
+        alarms._describe_affected_queues([(1, 1)]),
         alarms._diverged_queues(MagicMock(entities=[1, 2])),
-        next(alarms._unfinished_messages()).text,
+        next(alarms._partial_message_alarms()).text,
         *(
             DiskAdvice(core)._advise(kind._replace(measure=lambda *_: 1234), [(core, 1)] * 2)
             for kind in _KINDS

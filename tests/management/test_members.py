@@ -75,7 +75,7 @@ def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
 
 
 def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership_alarms, "WAITING_MS_MAX", 5_000)
+    monkeypatch.setattr(membership_alarms, "MOVE_WAITING_MS_MAX", 5_000)
     watched = Watched(4)
     watched.cluster.crash(2)
     watched.drain("n4")

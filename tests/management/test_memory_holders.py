@@ -8,7 +8,13 @@ from pathlib import Path
 import pytest
 
 from node.cli.status import render
-from node.management.memory_holders import GENERAL_ADVICE, WORDS, MemoryHolders, MemoryStatus, Share
+from node.management.memory_holders import (
+    GENERAL_ADVICE,
+    LABELS_AND_ADVICE,
+    HolderUsage,
+    MemoryHolders,
+    MemoryStatus,
+)
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.sizes import Holder
@@ -32,7 +38,7 @@ def api() -> ApiDriver:
     return made
 
 
-def surveyed(api: ApiDriver) -> dict[Holder, Share]:
+def surveyed(api: ApiDriver) -> dict[Holder, HolderUsage]:
     holders = MemoryHolders(api.core)
     holders.present()
     return {each.holder: each for each in holders.last.holders}
@@ -56,9 +62,9 @@ def test_alarm_names_the_largest_holders_and_ends_with_their_advice(api: ApiDriv
     holders = MemoryHolders(api.core)
     assert holders.alarm("low").endswith(GENERAL_ADVICE)
     shares = [
-        Share(Holder.DEDUP_IDS, "ids", 60 * MIB, "drop them", "/", "jobs", 15 * MIB),
-        Share(Holder.QUEUES, "queues", 7 * MIB, "delete them"),
-        Share(Holder.LINKS, "links", MIB, "pause them"),
+        HolderUsage(Holder.DEDUP_IDS, "ids", 60 * MIB, "drop them", "/", "jobs", 15 * MIB),
+        HolderUsage(Holder.QUEUES, "queues", 7 * MIB, "delete them"),
+        HolderUsage(Holder.LINKS, "links", MIB, "pause them"),
     ]
     holders.last = MemoryStatus("n1", 150 * MIB, 70 * MIB, 0, 12 * MIB, shares)
     assert holders.alarm("low") == (
@@ -99,13 +105,15 @@ def test_user_is_told_no_queue_of_a_vhost_without_permissions(
 
 
 def test_each_holder_has_advice_that_the_manual_knows() -> None:
-    assert list(WORDS) == list(Holder)
+    assert list(LABELS_AND_ADVICE) == list(Holder)
     manual, commands = (
         (DOCS / "operations/troubleshooting.md").read_text(),
         (DOCS / "reference/cli.md").read_text(),
     )
     assert [each for each in Holder if f"`{each}`" not in manual] == []
-    named = re.findall(r"`(warren [a-z -]+?)(?: --.*)?`", "\n".join(advice for _, advice in WORDS.values()))
+    named = re.findall(
+        r"`(warren [a-z -]+?)(?: --.*)?`", "\n".join(advice for _, advice in LABELS_AND_ADVICE.values())
+    )
     assert named
     assert [each for each in named if f"# {each}\n" not in commands] == []
 
@@ -115,6 +123,6 @@ def test_alarm_that_comes_again_keeps_a_recent_survey_but_no_old_one(api: ApiDri
     holders.present()
     holders.restart()
     assert "still counting" not in holders.alarm("low")
-    monkeypatch.setattr("node.management.memory_holders.RECENT_S", -1)
+    monkeypatch.setattr("node.management.memory_holders.SURVEY_AGE_S_MAX", -1)
     holders.restart()
     assert "still counting" in holders.alarm("low")

@@ -7,7 +7,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from node.management.interfaces import MemberStatus, MoveStatus, ReplicaStatus
 from node.management.metrics.processes import merge
 from node.management.processes import fold_members, fold_moves, fold_node_row, fold_replicas
-from node.management.stats.process import absent
+from node.management.stats.process import unreachable_node_row
 
 
 def test_members_are_listed_by_node() -> None:
@@ -42,7 +42,7 @@ def test_the_replica_with_the_highest_role_stands_for_its_node() -> None:
 
 
 def test_a_node_is_down_when_all_its_processes_are() -> None:
-    row = fold_node_row("n1", [absent("n1"), absent("n1+2")])
+    row = fold_node_row("n1", [unreachable_node_row("n1"), unreachable_node_row("n1+2")])
     assert (row["name"], row["running"], len(row["processes"])) == ("n1", False, 2)
 
 

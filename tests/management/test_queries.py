@@ -14,7 +14,7 @@ from node.management.members import CopiedBytes
 from node.management.metrics.endpoints import Scrape
 from node.management.mqtt import queries as mqtt
 from node.management.queries import PING, TIMEOUT_S, Queries
-from node.management.recovery import QueuesIn, RecoveryProgress
+from node.management.recovery import QueuesInGroups, RecoveryProgress
 from node.management.stats import local, replicas
 from node.management.status import LogSizes
 from tests.management.api.simulated import SimulatedLoop
@@ -34,7 +34,7 @@ RELEASED: list[tuple[Query, dict[str, Any]]] = [
     (local.Clients("consumers", queue=["/", "q"]), {"about": "consumers", "queue": ["/", "q"]}),
     (local.FirstConnections(9, "", None), {"about": "connections", "first": 9, "text": "", "user": None}),
     (local.CloseConnection("c", ""), {"close": "c", "reason": ""}),
-    (local.CloseUser("u", "r"), {"close user": "u", "reason": "r"}),
+    (local.CloseUserConnections("u", "r"), {"close user": "u", "reason": "r"}),
     (local.Traffic(), {"about": "traffic"}),
     (local.Traffic([]), {"about": "traffic", "queues": []}),
     (local.OwnSamples([["queue", 7]], [5]), {"about": "samples", "keys": [["queue", 7]], "times": [5]}),
@@ -52,7 +52,7 @@ RELEASED: list[tuple[Query, dict[str, Any]]] = [
     (LogSizes([1]), {"about": "sizes", "shards": [1]}),
     (Scrape("queues", None, []), {"scrape": {"endpoint": "queues", "vhosts": None, "families": []}}),
     (RecoveryProgress(), {"recovery": {"progress": True}}),
-    (QueuesIn([1]), {"recovery": {"queues_in": [1]}}),
+    (QueuesInGroups([1]), {"recovery": {"queues_in": [1]}}),
     (RecoveryStep("r", [1], [[1, 2]]), {"recovery": {"roster": "r", "hold": [1], "create": [[1, 2]]}}),
     (
         RecoveryStep("r", force=[[1]], keepers=[[2]]),

@@ -8,11 +8,11 @@ from unittest.mock import Mock
 
 import pytest
 
-from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
 from cluster.types import GroupId
 from node.config.model import Config
 from node.config.settings import load
-from node.management.alarms import CLOCK_MS_MAX, LEADERLESS_MS_MAX, Alarms
+from node.management.alarms import LEADERLESS_MS_MAX, SKEW_DURATION_MS_MAX, Alarms
 from node.management.status import CoreStatus
 from node.protocols.amqp091.wire.methods import BasicConsume
 from node.runtime.processes.siblings import Siblings
@@ -45,7 +45,7 @@ def status_of(cluster: SimCluster, node: int, refusals: Mapping[int, str], stats
         local_alarms=[],
         log_bytes=lambda _group: 0,
         refusals=lambda: refusals,
-        flushes_ms=Histogram(LATENCIES_MS),
+        flushes_ms=Histogram(LATENCY_BUCKETS_MS),
     )
     status.serving = True
     return status
@@ -189,7 +189,7 @@ def test_alarm_names_queue_and_count_of_lost_messages() -> None:
 def test_wrong_clock_is_an_alarm_on_its_node() -> None:
     """It names the distance; the other nodes have nothing to complain of."""
     cluster = SimCluster(1, shards=1, walls_ms={1: HOUR, 2: 0, 3: 0})
-    cluster.world.run(until_ms=cluster.world.now_ms + CLOCK_MS_MAX + 1_000)
+    cluster.world.run(until_ms=cluster.world.now_ms + SKEW_DURATION_MS_MAX + 1_000)
     assert [alarm.name for alarm in status_of(cluster, 1, {}).alarms()] == ["clock"]
     assert "is 3600 s ahead of" in status_of(cluster, 1, {}).alarms()[0].text
     assert status_of(cluster, 2, {}).alarms() == []
@@ -208,7 +208,7 @@ def test_log_that_is_ahead_is_an_alarm_on_its_leader() -> None:
     leader = next(node for node, core in cluster.cores.items() if core.host.groups[1].leads)
     status = status_of(cluster, leader, {})
     assert status.alarms() == []
-    world.run(until_ms=world.now_ms + CLOCK_MS_MAX + 1_000)
+    world.run(until_ms=world.now_ms + SKEW_DURATION_MS_MAX + 1_000)
     assert [alarm.name for alarm in status.alarms()] == ["time"]
 
 

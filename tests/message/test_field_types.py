@@ -129,7 +129,7 @@ def test_double_takes_what_is_no_number() -> None:
 
 
 def test_erlang_bytes_are_cut() -> None:
-    assert field_types.erlang_bytes(b"") == "<<>>"
-    assert field_types.erlang_bytes(b'a"b') == '<<"a"b">>'
-    assert field_types.erlang_bytes(b"\x00\xff") == "<<0,255>>"
-    assert len(field_types.erlang_bytes(bytes(1 << 20))) < 1000
+    assert field_types.format_erlang_binary(b"") == "<<>>"
+    assert field_types.format_erlang_binary(b'a"b') == '<<"a"b">>'
+    assert field_types.format_erlang_binary(b"\x00\xff") == "<<0,255>>"
+    assert len(field_types.format_erlang_binary(bytes(1 << 20))) < 1000

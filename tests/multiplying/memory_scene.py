@@ -18,7 +18,7 @@ from node.links.manager import LinkManager, ManagerOptions
 from node.management.administration import Administration
 from node.management.interfaces import Caller
 from node.protocols.amqp091.wire.methods import ChannelClose, ConnectionClose, Method
-from node.runtime.protocols import PROTOCOLS, sessions_of
+from node.runtime.protocols import PROTOCOLS, session_factory_of
 from node.session.channels.transaction import Transaction
 from node.session.flow_control.charges import Charge
 from node.session.flow_control.memory_guard import MemoryGuard
@@ -88,7 +88,7 @@ class Scene(Network):
     def node(self, name: str) -> Any:
         broker = self.broker(name)
         for key, protocol in PROTOCOLS.items():
-            broker.sessions[key] = sessions_of(
+            broker.sessions[key] = session_factory_of(
                 _config(), broker.core, (protocol.ports or protocol.shares.ports)[0]
             )
         return broker

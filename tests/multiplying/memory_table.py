@@ -6,7 +6,7 @@ from typing import Any
 
 from cluster.replication.envelope import Health
 from node.broker.exchanges.exchange_type import ExchangeType
-from node.broker.exchanges.federation_upstream import PURPOSE
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.broker.metadata import changes
 from node.broker.metadata.records import LinkCreator, Scope, VhostMetadata
 from node.broker.metadata.rows import RowKind
@@ -17,7 +17,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.link_methods import LINK_ARGUMENT
 from node.protocols.amqp10.wire import performatives as p
 from node.session.flow_control.memory_guard import Room
-from node.session.monitoring.taps import COPIES_MAX, TAPS_MAX, Target
+from node.session.monitoring.taps import BUFFERED_COPIES_MAX, TAPS_MAX, Target
 from tests.contract.driver import Dialect
 from tests.contract.drivers import dialects, main_dialects
 from tests.multiplying.memory_scene import GUEST, TRANSACTIONS, WARM_UP, Create, Peer, Row, Scene, Speaker
@@ -117,7 +117,9 @@ def _amqp091() -> Iterator[Row]:
     yield Row("message in a transaction", _transaction, {TRANSACTIONS, "uncommitted run"})
     yield Row("consumer", _consumer, {"consumer"})
     yield Row("consumer of a link that has left", _left_link, {"consumer of a link"} | RUN)
-    yield Row("consumer of a foreign link", partial(_consumer, queue={PURPOSE: "federation"}), {"consumer"})
+    yield Row(
+        "consumer of a foreign link", partial(_consumer, queue={PURPOSE_ARGUMENT: "federation"}), {"consumer"}
+    )
     yield Row("consumer of direct replies", _reply_consumer, {"channel", "consumer"})
     for name, arguments in {
         "reader": {},
@@ -652,7 +654,7 @@ def _tap(scene: Scene) -> Create:
         scene.core.frontend.context.taps.read(
             key, key, Target("/", "amq.topic", key, lambda each, _: each == key)
         )
-        client.publish(key, *[bytes(5_000)] * COPIES_MAX, exchange="amq.topic")
+        client.publish(key, *[bytes(5_000)] * BUFFERED_COPIES_MAX, exchange="amq.topic")
 
     return create
 

@@ -10,7 +10,7 @@ from node.broker.metadata.records import Scope
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring.counters import SAMPLE_MS
-from node.session.tracing.tracer import DELETED_MS
+from node.session.tracing.tracer import DELETED_QUEUE_TTL_MS
 from tests.contract.drivers import main_dialects
 from tests.multiplying.memory_scene import Scene, Speaker
 from tests.session.client import Client
@@ -94,7 +94,7 @@ def _create_use_and_delete(scene: Scene, names: Iterable[str]) -> Counter[str]:
     for record in list(scene.core.metadata.topology.queues()):
         scene.call(scene.here.client(), m.QueueDelete(queue=record.name))
     _hang_up(scene)
-    scene.wait((DELETED_MS + 2 * SAMPLE_MS) / 1000)
+    scene.wait((DELETED_QUEUE_TTL_MS + 2 * SAMPLE_MS) / 1000)
     for machine in (scene.core.metadata, *scene.core.queues.values()):
         machine.checkpoint(full=False)
     return entries(scene.core)

@@ -12,7 +12,7 @@ import pytest
 
 from node.broker.metadata.rows import RowKind
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
-from node.links.kinds import COMPANIONS, KINDS
+from node.links.kinds import COMPANION_PARSERS, KINDS
 from node.runtime.protocols import PROTOCOLS
 from node.session.channels.channel import ClientChannel
 from node.session.clients.client import ClientSession
@@ -112,7 +112,7 @@ def test_each_thing_is_charged_what_it_takes() -> None:
 def test_each_kind_has_a_row() -> None:
     """Exchange types and the dialects of protocols get their rows from their tables."""
     arguments = [name for name, row in QUEUE_ARGUMENTS.items() if row.setting]
-    kinds = [*RowKind, *PROTOCOLS, *KINDS, *COMPANIONS, *arguments, *SessionContext.__slots__]
+    kinds = [*RowKind, *PROTOCOLS, *KINDS, *COMPANION_PARSERS, *arguments, *SessionContext.__slots__]
     covered = set().union(*[row.covers for row in ROWS.values()], *WITHOUT_A_ROW.values())
     assert [kind for kind in kinds if kind not in covered] == []
 

@@ -46,7 +46,7 @@ def _small_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that N is above each of them."""
     for module, name, value in (
         (export, "RECORD_BYTES_MAX", BUDGET_BYTES),
-        (export, "INDEXES_MAX", 16),
+        (export, "STEP_INDEXES_MAX", 16),
         (refcounts, "PACK_ENTRIES_MIN", 16),
         (refcounts, "PAGE_SHIFT", 4),
         (refcounts, "_SLOT_MASK", 15),

@@ -30,11 +30,11 @@ def _small_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that N is above each of them."""
     for module, name, value in (
         (engine, "ASSIGN_SLICES_MAX", 32),
-        (engine, "RELEASED_RUNS_MAX", 32),
-        (reconfigure, "RUNS_MAX", 100),
+        (engine, "DUE_RUNS_PER_APPLY_MAX", 32),
+        (reconfigure, "BACKFILL_RUNS_MAX", 100),
         (selection, "LOOK_AHEAD_RUNS", 32),
         (merging, "WINDOW_WEIGHT", 64 << 10),
-        (handlers, "DROPPED_MAX", 16),
+        (handlers, "VHOST_DROP_BATCH_MAX", 16),
         (lifecycle, "FIRED_TIMERS_MAX", 16),
         (queries, "PAGE_ITEMS_MAX", 16),
     ):

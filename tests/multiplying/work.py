@@ -77,11 +77,11 @@ def worst_turn(row: Row, replica: Replica) -> Turn:
 def may_be_long(row: Row, replica: Replica) -> bool:
     """A child process copies a large state fastest. Its times are too high: it pays for each page that it touches."""
 
-    def take_turns() -> None:
+    def take_round_robin() -> None:
         worst.value = worst_turn(row, replica).ms
 
     context = multiprocessing.get_context("fork")
-    worst, child = context.RawValue("d"), context.Process(target=take_turns)
+    worst, child = context.RawValue("d"), context.Process(target=take_round_robin)
     child.start()
     child.join()
     assert child.exitcode == 0, row.name

@@ -10,7 +10,7 @@ from contextlib import AbstractContextManager, nullcontext
 from functools import cache, partial
 from typing import Any, NamedTuple
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.types import Entry, EntryKind
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
@@ -24,7 +24,7 @@ from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.streams import commands as streams
 from node.broker.topics.subscriptions import Subscription
-from node.control.backfill import BACKFILLS
+from node.control.backfill import BACKFILL_JOB_KIND
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.metadata import driver as metadata
@@ -92,10 +92,10 @@ class Replica:
         other.start()
         return other
 
-    def _append(self, data: bytes) -> Meta:
+    def _append(self, data: bytes) -> ApplyContext:
         self.ts += 1
         self.log.append(Entry(len(self.log) + 1, 1, EntryKind.BATCH, self.ts, data))
-        return Meta(len(self.log), self.ts, 1)
+        return ApplyContext(len(self.log), self.ts, 1)
 
 
 class Shard(Replica):
@@ -109,7 +109,7 @@ class Shard(Replica):
         return DEVICE, session.uid
 
     def follow(self, turns_max: int) -> None:
-        leader = LoneLeader(BACKFILLS, lambda index: self.log[index - 1])
+        leader = LoneLeader(BACKFILL_JOB_KIND, lambda index: self.log[index - 1])
         for _ in range(turns_max):
             machine = self.machine
             if machine.backfill_pending:
@@ -226,21 +226,21 @@ def _scattered(shard: Shard, count: int) -> None:
 
 
 def _held(shard: Shard, count: int) -> None:
-    shard.run(commands.resize(FIRST, commands.UNLIMITED_WINDOW))
+    shard.run(commands.resize_window(FIRST, commands.UNLIMITED_WINDOW))
     _publish(shard, count)
 
 
 def _returned(shard: Shard, count: int) -> None:
     _held(shard, count)
-    shard.run(commands.resize(FIRST, 2), commands.requeue(FIRST, [(1, count)], failed=True))
+    shard.run(commands.resize_window(FIRST, 2), commands.requeue(FIRST, [(1, count)], failed=True))
 
 
 def _acked(shard: Shard, count: int) -> None:
-    shard.run(commands.resize(FIRST, BATCH))
+    shard.run(commands.resize_window(FIRST, BATCH))
     for _ in range(count // BATCH):
         _publish(shard, BATCH)
         shard.run(commands.settle(FIRST, [(1, commands.ALL_IDS)]))
-    shard.run(commands.resize(FIRST, 2))
+    shard.run(commands.resize_window(FIRST, 2))
 
 
 def _consumers(shard: Shard, count: int, *, name: bytes = b"") -> None:

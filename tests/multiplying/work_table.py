@@ -32,8 +32,8 @@ from node.broker.queues.commands import (
     links,
 )
 from node.broker.queues.commands.forgetting import RememberedState, forget
-from node.broker.queues.commands.internal import query_pending
-from node.broker.queues.commands.provenance import NOWHERE
+from node.broker.queues.commands.internal import query_pending_supply
+from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
@@ -192,14 +192,14 @@ SHARD_ROWS = (
     Row(K.ATTACH_LINK, lambda _: _ATTACH_LINK, _FIND_LINK),
     Row(K.RELEASE_LINK, lambda _: _ATTACH_LINK + links.release_link(Q, LINK), _FIND_LINK),
     Row(K.TRACE, lambda _: commands.trace({1: TRACE_FLAG}) + enqueue([Q], 3, records(3)), _PUBLISH),
-    Row(K.VOUCH, lambda _: commands.vouch(1, NEW)),
+    Row(K.VOUCH, lambda _: commands.confirm_liveness(1, NEW)),
     Row(K.DETACH, lambda _: commands.detach(1, FIRST) + commands.detach(1, MANY)),
     Row(
         K.CLOSE_SESSION,
         lambda _: commands.close_session(1, FIRST) + commands.close_session(1, MANY),
         {**_RELEASE, "queues": EACH},
     ),
-    Row(K.RESIZE, lambda _: commands.resize(FIRST, 5)),
+    Row(K.RESIZE, lambda _: commands.resize_window(FIRST, 5)),
     Row(K.SET_READ_AHEAD, lambda _: commands.set_read_ahead(FIRST, 5)),
     Row(K.SETTLE, lambda _: commands.settle(FIRST, [(1, 2)])),
     Row(K.SETTLE, lambda _: commands.settle(FIRST, _ALL), _RELEASE, "all"),
@@ -240,14 +240,14 @@ SHARD_ROWS = (
     Row(K.TICK, lambda _: commands.tick()),
     Row(K.TICK, _wait, {"backlog": BLOCKS, "with timeouts": EACH, "queues": EACH}, "when all is due"),
     Row(K.SYNC_POINT, lambda _: commands.sync_point(1)),
-    Row(K.SYNC_POINT, lambda _: query_pending(1, FIRST), {}, "for a drain"),
+    Row(K.SYNC_POINT, lambda _: query_pending_supply(1, FIRST), {}, "for a drain"),
     Row(K.DEAD_LETTERS_DONE, lambda _: commands.dead_letters_done(Q, 300)),
     Row(K.DROP_OUTBOX, lambda _: _DELETE + internal.drop_outbox(Q), {**_DROP, "consumers": EACH}),
     Row(K.DROP_SOURCE, lambda _: commands.drop_source(SOURCE), {"queues": SCAN}),
     Row(K.DROP_ALL_SOURCES, lambda _: commands.drop_all_sources(), {"queues": SCAN}),
     Row(K.NOTE_RETIREMENT, lambda _: note_retirement(1, 1, is_cleared=False)),
     Row(K.PROBE, lambda _: commands.probe(1, Q)),
-    Row(K.ANSWER, lambda _: commands.answer(1, 1)),
+    Row(K.ANSWER, lambda _: commands.answer_probe(1, 1)),
     Row(K.ANNOUNCE, lambda _: internal.announce(1, b"")),
     Row(K.TRUNCATE, lambda _: streams.truncate(1, Q, Seek(Whence.LAST)), {"stream": BLOCKS}),
     Row(K.STORE_OFFSET, lambda _: streams.store_offset(1, Q, b"new", Seek(Whence.AGE, 5))),
@@ -274,7 +274,7 @@ SHARD_ROWS = (
     Row(K.SEAL_BACKLOG, lambda _: moves.stop_publishing(1, Q, 1) + moves.seal_backlog(1, Q, 1, 2), _SEAL),
     Row(K.BEGIN_COPY, lambda _: _COPY[0]),
     Row(K.COPY_MESSAGES, lambda _: sum(_COPY[:2], ())),
-    Row(K.ENQUEUE_COPIED, lambda _: _COPY[0] + enqueue_copied(NOWHERE, 1, 1, records(1), None)),
+    Row(K.ENQUEUE_COPIED, lambda _: _COPY[0] + enqueue_copied(NO_PROVENANCE, 1, 1, records(1), None)),
     Row(K.COPY_ROWS, lambda _: sum(_COPY[:3], ())),
     Row(K.IMPORT_COPY, lambda _: sum(_COPY, ())),
     Row(K.DROP_COPY, lambda _: _COPY[0] + drop_copy(1, 9, 1)),
@@ -285,7 +285,7 @@ SHARD_ROWS = (
     Row(K.LOCATE_HELD, lambda _: locate_held(1, Q, 1, [(FIRST, 1)])),
     Row(K.CLAIM_CONSUMERS, lambda _: moves.claim_consumers(1, Q, 1, [(FIRST, 2)])),
     Row(K.DROP_UNCLAIMED, lambda _: _IMPORT + moves.drop_unclaimed(1, 9, 1, 1)),
-    Row(K.TRIM_STATE, lambda _: seal_queue(1, MOVING, 1, 2) + moves.trim_state(1, MOVING, 1)),
+    Row(K.TRIM_STATE, lambda _: seal_queue(1, MOVING, 1, 2) + moves.trim_to_tombstone(1, MOVING, 1)),
     Row(K.OPEN_SESSION, lambda _: scenes.open_session(NEW, "device")),
     Row(K.ATTACH_SESSION, lambda shard: mqtt.attach_session(1, *shard.device, Q, NEW, window=2)),
     Row(K.END_CONNECTION, lambda shard: mqtt.end_connection(1, *shard.device, **_ENDING)),
@@ -308,7 +308,7 @@ SHARD_ROWS = (
         lambda _: commands.detach(1, FIRST) + mqtt.expire_queue(Q) + mqtt.expire_queue(DEVICE_QUEUE),
         _DROP,
     ),
-    Row(K.HAND_OVER, lambda _: mqtt.hand_over(FIRST, [(1, 2)], OTHER)),
+    Row(K.HAND_OVER, lambda _: mqtt.move_to_member_queue(FIRST, [(1, 2)], OTHER)),
     Row(None, Replica.end_node, _ENDS_ALL, "a node dies"),
     Row(None, _save, {"backlog": BLOCKS, "unacked": SCAN, "consumers": SCAN}, "a checkpoint"),
     Row(
@@ -330,7 +330,7 @@ def _move(replica: Replica, steps: int) -> Parts:
     move = (len(replica.log) + 1 << 16) + 1
     made = (
         changes.plan_move(1, uid, **places, reason=MoveReason.DISK),
-        changes.begin_move(1, uid, **places),
+        changes.begin_queue_cutover(1, uid, **places),
         changes.switch_move(1, uid, move, **places),
         changes.end_move(1, uid, move),
         changes.settle_move(1, uid, move, is_imported=False),
@@ -387,7 +387,7 @@ METADATA_ROWS = (
     Row(C.PLAN_MOVE, lambda replica: _move(replica, 0)),
     Row(
         C.CANCEL_PLAN,
-        lambda each: _move(each, 0) + changes.cancel_plan(1, _uid(each), len(each.log) + 1 << 16),
+        lambda each: _move(each, 0) + changes.cancel_move_plan(1, _uid(each), len(each.log) + 1 << 16),
     ),
     Row(C.BEGIN_MOVE, lambda replica: _move(replica, 1)),
     Row(C.SWITCH_MOVE, lambda replica: _move(replica, 2)),
@@ -403,13 +403,16 @@ METADATA_ROWS = (
     Row(C.DECLARE_SHARE, lambda _: mqtt_changes.declare_share(1, "v", "$share/g/t", group=1, arguments={})),
     Row(C.SET_LINK, lambda _: changes.set_link(1, "v", "shovel", "s", [2], **CREATOR)),
     Row(C.CONTROL_LINK, lambda _: changes.control_link(1, *_RECORD[:3], action=LinkAction.PAUSE, **CREATOR)),
-    Row(C.SAVE_LINK, lambda _: changes.save_link(1, _RECORD, "s", LinkProgress(1, 0, 0, None, ""))),
-    Row(C.FORGET_LINK, lambda _: changes.forget_link(_RECORD, "s")),
+    Row(C.SAVE_LINK, lambda _: changes.save_link_progress(1, _RECORD, "s", LinkProgress(1, 0, 0, None, ""))),
+    Row(C.FORGET_LINK, lambda _: changes.forget_link_progress(_RECORD, "s")),
     Row(C.END_LINK, lambda _: changes.end_link(1, _RECORD)),
-    Row(C.RETIRE, lambda _: changes.retire(1, "west", is_final=True)),
-    Row(C.CLEAR_RETIREMENT, lambda _: changes.retire(1, "west", is_final=True) + changes.clear_retirement(1)),
+    Row(C.RETIRE, lambda _: changes.retire_cluster(1, "west", is_final=True)),
+    Row(
+        C.CLEAR_RETIREMENT,
+        lambda _: changes.retire_cluster(1, "west", is_final=True) + changes.clear_retirement(1),
+    ),
     Row(C.SET_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1)),
-    Row(C.SAVE_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1) + changes.save_standby(1, 2)),
+    Row(C.SAVE_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1) + changes.save_standby_instant(1, 2)),
     Row(C.FORGET_STANDBY, lambda _: changes.set_standby(1, "west", 1, 1) + changes.forget_standby(1, "west")),
     Row(C.NOTE_PREDECESSOR_RETIRED, lambda _: changes.note_predecessor_retired(1)),
     Row(
@@ -417,7 +420,10 @@ METADATA_ROWS = (
         lambda _: _BY_ANN + changes.delete_vhost(1, "v"),
         {"records": EACH, "policies": EACH},
     ),
-    Row(C.DETAIL, lambda _: _BY_ANN + audit.note(1, audit.Detail("queue", "purged", "v", "q"))),
+    Row(
+        C.DETAIL,
+        lambda _: _BY_ANN + audit.record_external_change(1, audit.Detail("queue", "purged", "v", "q")),
+    ),
     Row(
         C.DROP_ARCHIVED, lambda _: _BY_ANN + changes.add_vhost(1, "new") + audit.drop_archived(1, 0, 1 << 60)
     ),

@@ -21,7 +21,7 @@ from tests.net.test_listener import Server
 
 @pytest.fixture(autouse=True)
 def _two_slots(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, value in {"SLOTS_MIN": 2, "SLOTS_MAX": 2, "HOLD_S": 1_000}.items():
+    for name, value in {"SLOTS_MIN": 2, "SLOTS_MAX": 2, "SLOT_HOLD_S": 1_000}.items():
         monkeypatch.setattr(admission, name, value)
 
 
@@ -81,7 +81,7 @@ def test_logins_that_do_not_end_keep_nobody_out(monkeypatch: pytest.MonkeyPatch)
     async def scenario() -> None:
         async with serving() as crowd:
             await crowd.arrive(b"a", b"b", b"c")
-            monkeypatch.setattr(admission, "HOLD_S", 0)
+            monkeypatch.setattr(admission, "SLOT_HOLD_S", 0)
             await crowd.until(lambda: crowd.frontend.received == b"abc")
 
     run(scenario())
@@ -92,7 +92,7 @@ def test_logins_that_do_not_end_keep_nobody_out(monkeypatch: pytest.MonkeyPatch)
 def test_client_that_closes_while_it_waits(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, has_given_up: bool, is_reset: bool
 ) -> None:
-    monkeypatch.setattr(paced_input, "GIVEN_UP_S", 0 if has_given_up else 1_000)
+    monkeypatch.setattr(paced_input, "ABANDONED_AFTER_S", 0 if has_given_up else 1_000)
 
     async def scenario() -> None:
         async with serving() as crowd:
@@ -100,7 +100,7 @@ def test_client_that_closes_while_it_waits(
             crowd.end_last(is_reset=is_reset)
             await crowd.until(lambda: ("disconnect", 3) in crowd.frontend.calls)
             assert crowd.frontend.received == (b"ab" if has_given_up else b"abc")
-            assert (paced_input.GIVEN_UP in caplog.text) == has_given_up
+            assert (paced_input.ABANDONED_LOGIN_TEXT in caplog.text) == has_given_up
             assert crowd.pacing.kept_bytes == 0
 
     run(scenario())
@@ -110,7 +110,7 @@ def test_client_that_closes_while_it_waits(
 def test_what_follows_a_handshake_counts_however_long_its_client_has_waited(
     monkeypatch: pytest.MonkeyPatch, is_reset: bool
 ) -> None:
-    monkeypatch.setattr(paced_input, "GIVEN_UP_S", 0)
+    monkeypatch.setattr(paced_input, "ABANDONED_AFTER_S", 0)
 
     async def scenario() -> None:
         async with serving() as crowd:
@@ -139,7 +139,7 @@ def test_handshake_is_bare_up_to_its_last_byte(kind: type, handshake: bytes, mor
 
 
 def test_input_waits_in_order_and_within_its_bound(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(paced_input, "KEPT_BYTES_MAX", 3)
+    monkeypatch.setattr(paced_input, "BUFFERED_BYTES_MAX", 3)
 
     async def scenario() -> None:
         async with serving() as crowd:

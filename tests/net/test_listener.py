@@ -17,8 +17,8 @@ from node.config.addresses import Address, parse_networks
 from node.connection.lifecycle import LOGGING_IN, State
 from node.errors import InternalError
 from node.net import acceptor
-from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX, ClientSocket
-from node.net.listener import OVERDRAFT_BYTES, OVERFULL_PAUSE_S, Listener
+from node.net.client_socket import READ_BYTES_MAX, WRITE_HIGH_WATER_BYTES, ClientSocket
+from node.net.listener import OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSE_S, Listener
 from node.net.sockets import listen
 from node.protocols.amqp091.session.session import AmqpSession
 from node.session.flow_control.unread_deliveries import SocketBacklog
@@ -163,7 +163,7 @@ async def _grace_period_after_close_ok_ends() -> None:
     reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
     await server.until(lambda: bool(server.frontend.calls))
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("node.net.client_socket.GRACE_S", 0.01)
+        patch.setattr("node.net.client_socket.CLOSE_GRACE_S", 0.01)
         patch.setattr("node.net.client_socket.LINGER_S", 0.01)
         server.listener.execute([Write(1, [b"close-ok"]), Close(1, client_first=True)])
         assert await reader.read() == b"close-ok"
@@ -206,7 +206,7 @@ async def _slow_readers_are_reported() -> None:
     assert reported[-1] + server.frontend.pinned_bytes == 2 * size
     assert len(await reader.readexactly(size)) == size
     server.listener.poll()
-    assert BEHIND_BYTES < reported[-1] < size
+    assert WRITE_HIGH_WATER_BYTES < reported[-1] < size
     assert reported[-1] + server.frontend.pinned_bytes == size
     assert len(await reader.readexactly(size)) == size
     await server.until(lambda: reported[-1] == 0)
@@ -355,7 +355,7 @@ async def _overfull_node_stops_reading_all_sockets() -> None:
 
 async def _user_beyond_its_share_pauses_longer_the_fuller_the_node_is() -> None:
     server, pauses = Server(), dict[int, float]()
-    server.frontend.overdraft_bytes, server.frontend.modest = 3 * OVERDRAFT_BYTES, {2}
+    server.frontend.overdraft_bytes, server.frontend.modest = 3 * OVERDRAFT_PER_PAUSE_BYTES, {2}
     await server.start([server.socket])
     with contextlib.ExitStack() as stack, pytest.MonkeyPatch.context() as patch:
         patch.setattr(

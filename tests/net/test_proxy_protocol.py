@@ -33,7 +33,7 @@ async def connected(server: Server, data: bytes = b"") -> AsyncIterator[Streams]
 @contextlib.asynccontextmanager
 async def serving(trusted: str, tls: TlsServer | None = None) -> AsyncIterator[Server]:
     server = Server(proxies=trusted)
-    await server.start([server.socket], tls.contexts.for_clients if tls else None)
+    await server.start([server.socket], tls.contexts.wrap_for_clients if tls else None)
     try:
         yield server
     finally:

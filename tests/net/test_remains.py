@@ -41,7 +41,7 @@ async def broken_while_paused(layers: str, directory: Path) -> AsyncIterator[Ser
 
     def wrap(factory: Callable[[], asyncio.Protocol]) -> Callable[[], asyncio.Protocol]:
         factory = websockets.wrap(factory, endpoint()) if "ws" in layers else factory
-        return tls.contexts.for_clients(factory) if "tls" in layers else factory
+        return tls.contexts.wrap_for_clients(factory) if "tls" in layers else factory
 
     def connect() -> socket.socket | ssl.SSLSocket:
         client = socket.create_connection((HOST, server.port))
@@ -87,7 +87,7 @@ def test_client_that_stays_blocked_is_given_up(tmp_path: Path, monkeypatch, capl
         async with broken_while_paused("tcp", tmp_path) as server:
             await server.until(lambda: ("disconnect", 1) in server.frontend.calls)
 
-    monkeypatch.setattr(remains, "REMAINS_S_MAX", 0.01)
+    monkeypatch.setattr(remains, "SALVAGE_S_MAX", 0.01)
     run(scenario())
     assert "has gone while it was blocked" in caplog.text
 

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from node.auth.failed_logins import RejectionLog
-from node.net.unfinished_handshakes import BEGUN_MAX, TIMEOUT_S, UnfinishedHandshakes
+from node.net.unfinished_handshakes import PARTLY_RECEIVED_MAX, TIMEOUT_S, UnfinishedHandshakes
 
 
 class Client(asyncio.Transport):
@@ -39,11 +39,11 @@ def test_earlier_steps_of_a_handshake_count_for_its_deadline(caplog: pytest.LogC
 def test_crowd_that_has_sent_nothing_yet_has_a_wider_bound() -> None:
     async def scenario() -> None:
         unfinished = UnfinishedHandshakes(RejectionLog("clients"), evicted="", late="")
-        crowd = [Client(port) for port in range(BEGUN_MAX + 2)]
+        crowd = [Client(port) for port in range(PARTLY_RECEIVED_MAX + 2)]
         for client in crowd:
             unfinished.add(client)
         for client in crowd[1:]:
-            unfinished.note_begun(client)
+            unfinished.note_partly_received(client)
         assert [client for client in crowd if client.aborted.is_set()] == [crowd[1]]
         unfinished.close()
 

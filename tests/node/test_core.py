@@ -1,7 +1,7 @@
 """What `NodeCore` answers for the sessions."""
 
 from cluster.replication.version import FIRST
-from cluster.types import METADATA_GROUP, TRANSIENT_GROUP
+from cluster.types import METADATA_GROUP, TRANSIENT_GROUP_BASE
 from node.broker.effects import QueueState, Rejection
 from node.broker.queues import commands
 from node.broker.version import NEWEST
@@ -12,10 +12,10 @@ from tests.node.single_node import FIRST_UID, SHARD, SingleNode
 def test_queue_query_writes_no_log_entry() -> None:
     """To declare a queue again, or passively, writes nothing to its shard."""
     node = SingleNode()
-    core, transient, config = node.core, TRANSIENT_GROUP + 1, commands.QueueConfig().encode()
+    core, transient, config = node.core, TRANSIENT_GROUP_BASE + 1, commands.QueueConfig().encode()
     for group in (SHARD, transient):
         core.submit(group, commands.create_queue(0, FIRST_UID, config))
-        core.submit(group, commands.enqueue(0, commands.targets([FIRST_UID]), 3, [bytes(24)]))
+        core.submit(group, commands.enqueue(0, commands.pack_targets([FIRST_UID]), 3, [bytes(24)]))
     node.turn()
     applied = core.host.groups[SHARD].applied
     replies = []
@@ -35,7 +35,7 @@ def test_queue_query_writes_no_log_entry() -> None:
 
 def test_has_version_follows_the_group() -> None:
     """A transient group has no log, so it goes by the metadata's version."""
-    groups = (METADATA_GROUP, SHARD, TRANSIENT_GROUP + 1)
+    groups = (METADATA_GROUP, SHARD, TRANSIENT_GROUP_BASE + 1)
     for version, is_known in ((FIRST, False), (NEWEST, True)):
         core = SingleNode(version).core
         assert [core.has_version(group, NEWEST) for group in groups] == [is_known] * 3

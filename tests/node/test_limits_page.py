@@ -31,7 +31,7 @@ CONSTANTS = {
         "nesting of values in a message": "protocols.amqp10.wire.encoded.DEPTH_MAX",
         "unfinished messages per connection": "limits.ASSEMBLY_MESSAGES_MAX",
         "credit of a sender": "protocols.amqp10.session.publishing.CREDIT_MAX",
-        "data sent while the login is checked": "limits.UNREAD_BYTES_MAX",
+        "data sent while the login is checked": "limits.HANDSHAKE_BUFFER_BYTES_MAX",
         "links per session": "limits.AMQP10_LINKS_MAX",
         "open transactions per connection": "limits.AMQP10_TRANSACTIONS_MAX",
         "fields in a filter": "protocols.amqp10.session.filters.FIELDS_MAX",

@@ -6,9 +6,9 @@ from dataclasses import replace
 import pytest
 
 from cluster.membership import roster_changes
-from cluster.roster import Departure, Profile, Roster
+from cluster.roster import LeaveReason, Profile, Roster
 from node.config.settings import Config, ConfigError, load
-from node.runtime.address_book import AddressBook, advertised_address, telling_hosts
+from node.runtime.address_book import AddressBook, advertised_address, route_hint_hosts
 from tests.rosters import roster_of
 
 
@@ -50,7 +50,7 @@ def test_announced_address_counts_until_the_roster_has_another() -> None:
 
 
 def test_entry_of_a_removed_node_does_not_count_for_its_successor() -> None:
-    roster = roster_changes.remove(replace(at("a:1"), placements=()), 2, Departure.DRAINED)
+    roster = roster_changes.remove(replace(at("a:1"), placements=()), 2, LeaveReason.DRAINED)
     roster = roster_changes.admit(roster, Profile("n2", "b:1", store="new"), [])
     assert str(AddressBook(config(peers="n1=h:1,n2=a:1")).peers(roster, 1)[3]) == "b:1"
 
@@ -81,5 +81,5 @@ def test_node_with_seeds_bootstraps_only_if_peers_name_it() -> None:
 
 def test_a_single_node_that_has_used_loopback_is_not_bound_to_it() -> None:
     hosts = ["127.0.0.1", "10.0.0.1"]
-    assert telling_hosts(roster_of(1, 1), hosts) == ["10.0.0.1"]
-    assert telling_hosts(roster_of(2, 1), hosts) == hosts
+    assert route_hint_hosts(roster_of(1, 1), hosts) == ["10.0.0.1"]
+    assert route_hint_hosts(roster_of(2, 1), hosts) == hosts

@@ -63,7 +63,7 @@ def test_descriptors_are_short(monkeypatch: pytest.MonkeyPatch) -> None:
             with advice_of("descriptors", server.listener.alarm) as text:
                 assert "raise the limit of open files" in text
                 resource.setrlimit(resource.RLIMIT_NOFILE, limits)
-                now_s[0] += acceptor.ALARM_S
+                now_s[0] += acceptor.ALARM_DURATION_S
                 accepted.connect(("127.0.0.1", server.port))
                 await server.until(lambda: bool(server.frontend.calls))
         server.listener.close()

@@ -10,8 +10,8 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import verify_password
 from node.config.settings import load
 from node.management.administration import Administration
-from node.runtime.default_user import FIRST_START, DefaultUser
-from node.storage.data_directory import OPEN_TO_GUEST
+from node.runtime.default_user import FIRST_START_FILE, DefaultUser
+from node.storage.data_directory import REMOTE_GUEST_MARKER
 from tests.node.single_node import SingleNode
 from tests.rosters import roster_of
 
@@ -48,7 +48,7 @@ def test_interrupted_first_start_creates_the_user_and_resets_none(
 ) -> None:
     alone = new_cluster() if has_user else SingleNode()
     (tmp_path / "store").mkdir()
-    (tmp_path / "store" / FIRST_START).touch()
+    (tmp_path / "store" / FIRST_START_FILE).touch()
     config = load(None, {"data": str(tmp_path), "default_user": "shop", "default_password": "second"})
     user = DefaultUser(config, alone.core, Administration(alone.core, alone.turn))
     asyncio.run(user.finish(set(), is_resumed=True))
@@ -161,5 +161,5 @@ def test_data_remember_that_they_are_open_to_guest_until_they_are_closed_once(tm
     marks = []
     for settings, is_new in ((opened, True), (opened, False), (closed, False), (opened, False)):
         start(alone, settings, is_new=is_new)
-        marks.append((tmp_path / OPEN_TO_GUEST).exists())
+        marks.append((tmp_path / REMOTE_GUEST_MARKER).exists())
     assert marks == [True, True, False, False]

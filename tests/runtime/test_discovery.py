@@ -8,11 +8,11 @@ import pytest
 
 from cluster.membership.bootstrap import DiscoveryReply
 from cluster.transport import resolver
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from node.config.settings import load
 from node.runtime.discovery import Discoverer
 from node.runtime.local_roster import LocalRoster
-from node.runtime.resync import history_of
+from node.runtime.resync import directory_history_of
 from node.storage.data_directory import claim
 from tests.cluster.transport.caller import SECRET
 from tests.cluster.transport.test_network import free_ports
@@ -46,10 +46,10 @@ def test_node_bootstraps_only_if_dns_says_that_its_seed_does_not_exist(
             if "others:7672 cannot be looked up in DNS" in reason and "the reason" in reason:
                 stop.set()
 
-        identity = PeerIdentity(
+        identity = LocalIdentity(
             "c", 1, 1, discovery_reply=lambda _: DiscoveryReply("s1", None), secret=SECRET
         )
-        local, history = LocalRoster(config, directory), history_of(directory)
+        local, history = LocalRoster(config, directory), directory_history_of(directory)
         discoverer = Discoverer(config, identity, local, store="s1", set_reason=set_reason, history=history)
         return await asyncio.wait_for(discoverer.find(stop), 30) is not None
 

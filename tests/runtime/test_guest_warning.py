@@ -6,7 +6,13 @@ import pytest
 
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT, hash_password
 from node.broker.metadata.records import UserRecord
-from node.runtime.guest_warning import LOCAL, OPEN, REPEAT_S, UNUSED, GuestWarning
+from node.runtime.guest_warning import (
+    LOCAL_LOGIN_TEXT,
+    NO_LOGIN_TEXT,
+    REMOTE_LOGIN_TEXT,
+    REPEAT_S,
+    GuestWarning,
+)
 
 DEFAULT = UserRecord(1, "guest", GUEST_SALT, GUEST_HASH, ())
 
@@ -23,10 +29,13 @@ def test_it_follows_the_stored_user(caplog: pytest.LogCaptureFixture) -> None:
         asyncio.run(warning.check())
         warning.log_if_due(now_s)
         seen.append(len(warning.active()))
-    assert (seen, caplog.messages) == ([1, 1, 0, 1, 0], [LOCAL, LOCAL])
+    assert (seen, caplog.messages) == ([1, 1, 0, 1, 0], [LOCAL_LOGIN_TEXT, LOCAL_LOGIN_TEXT])
 
 
-@pytest.mark.parametrize(("addresses", "text"), [(("", "::1"), OPEN), (("::1",), LOCAL), ((), UNUSED)])
+@pytest.mark.parametrize(
+    ("addresses", "text"),
+    [(("", "::1"), REMOTE_LOGIN_TEXT), (("::1",), LOCAL_LOGIN_TEXT), ((), NO_LOGIN_TEXT)],
+)
 def test_the_log_repeats_who_can_get_in(
     addresses: tuple[str, ...], text: str, caplog: pytest.LogCaptureFixture
 ) -> None:

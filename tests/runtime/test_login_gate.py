@@ -6,7 +6,7 @@ import pytest
 
 from node.auth.authenticator import Authenticator
 from node.config.settings import load
-from node.runtime.login_gate import STORED_USERS_OFF, LoginGate
+from node.runtime.login_gate import STORED_USERS_OFF_TEXT, LoginGate
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from tests.node.single_node import SingleNode
@@ -19,7 +19,7 @@ from tests.node.single_node import SingleNode
         ({}, Identity("guest")),
         ({"trust_loopback": "false"}, NOT_LOOPBACK),
         ({"trust_loopback": "false", "loopback_users": "other"}, Identity("guest")),
-        ({"stored_user_login": "false"}, STORED_USERS_OFF),
+        ({"stored_user_login": "false"}, STORED_USERS_OFF_TEXT),
     ],
 )
 def test_http_and_the_ports_for_clients_get_the_same_answer(

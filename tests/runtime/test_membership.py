@@ -13,7 +13,7 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.roster import Departure, Profile, Roster, State
+from cluster.roster import LeaveReason, Profile, Roster, State
 from cluster.types import METADATA_GROUP
 from node.auth.authenticator import Authenticator
 from node.config.settings import load
@@ -72,17 +72,17 @@ def test_damaged_roster_file_counts_as_missing(
 @pytest.mark.parametrize(
     ("departure", "kept"),
     [
-        (Departure.DEAD, "store.former"),
-        (Departure.DRAINED, "store.former"),
-        (Departure.LOST, "store.removed.2"),
+        (LeaveReason.DEAD, "store.former"),
+        (LeaveReason.DRAINED, "store.former"),
+        (LeaveReason.LOST, "store.removed.2"),
         (None, "store.removed.2"),
     ],
 )
 def test_store_of_a_node_that_may_have_been_lost_is_not_left_in_quarantine(
-    local: LocalRoster, tmp_path: Path, departure: Departure | None, kept: str
+    local: LocalRoster, tmp_path: Path, departure: LeaveReason | None, kept: str
 ) -> None:
     """A quarantine ends with the deletion of the store."""
-    removed = roster_changes.remove(GROWN, 2, departure or Departure.DEAD)
+    removed = roster_changes.remove(GROWN, 2, departure or LeaveReason.DEAD)
     local.roster = removed if departure else replace(removed, tombstones=())
     (tmp_path / "store").mkdir()
     (tmp_path / "store/data.mdb").write_text("messages")
@@ -135,8 +135,8 @@ def test_life_of_a_member_is_logged(caplog: pytest.LogCaptureFixture) -> None:
     rosters: list[Roster] = [roster_of(1, 1), GROWN]
     rosters.append(roster_changes.set_state(rosters[-1], 2, State.ACTIVE))
     rosters.append(roster_changes.set_profile(rosters[-1], 2, Profile("b", "h:3", store="s2")))
-    rosters.append(roster_changes.set_state(rosters[-1], 2, State.LEAVING, Departure.DRAINED))
-    rosters.append(roster_changes.remove(rosters[-1], 2, Departure.DRAINED))
+    rosters.append(roster_changes.set_state(rosters[-1], 2, State.LEAVING, LeaveReason.DRAINED))
+    rosters.append(roster_changes.remove(rosters[-1], 2, LeaveReason.DRAINED))
     with caplog.at_level(logging.INFO):
         for old, new in pairwise(rosters):
             log_roster_change(old, new)

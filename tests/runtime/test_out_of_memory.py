@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
-from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OutOfMemory
-from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.management.advice import advice_of
 from tests.session.delivery.test_stream_reader import offsets, reader, writer
 from tests.session.loopback import Loopback
@@ -20,7 +20,7 @@ class Machine:
 
     def start(self) -> None:
         self.broker = Loopback()
-        self.process = OutOfMemory(
+        self.process = OomRecovery(
             self.directory, kills=lambda: (self.boot, self.kills), clock=lambda: self.now_s
         )
         self.process.serve()
@@ -52,7 +52,7 @@ def test_next_process_names_what_held_most_and_waits_for_room(machine: Machine, 
     machine.wait(2 * HOLD_S_MIN)
     with advice_of("out_of_memory", machine.alarm) as text:
         assert "most is now held by the queues" in text
-        machine.broker.frontend.set_headroom(UNMEASURED, [])
+        machine.broker.frontend.set_headroom(UNMEASURED_ROOM, [])
         machine.wait(0)
 
 

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 
 from cluster.membership import roster_changes
-from cluster.roster import Departure
+from cluster.roster import LeaveReason
 from node.config.addresses import Address
 from node.config.settings import Config, ConfigError, load
-from node.runtime.processes.channel import ORDERS_VARIABLE, Orders, read_orders
+from node.runtime.processes.channel import ORDERS_FD_VARIABLE, Orders, read_start_orders
 from node.runtime.processes.child import RESTARTS_MAX, STABLE_S, Child
 from node.runtime.processes.directories import directory_of, is_member, retire, stored_processes
-from node.runtime.processes.shares import check_shares, further_process, share_of
+from node.runtime.processes.shares import check_shares, sibling_config, with_process_limits
 from node.runtime.processes.siblings import process_config
 from node.runtime.processes.supervisor import claim_ports
 from node.storage.data_directory import StartupError
@@ -28,7 +28,7 @@ def config_of(data: Path, **flags: str) -> Config:
 
 
 def test_the_limits_of_the_node_are_divided(tmp_path: Path) -> None:
-    share = share_of(config_of(tmp_path, connections_max="10", store_size_bytes_max="1GiB"), 2)
+    share = with_process_limits(config_of(tmp_path, connections_max="10", store_size_bytes_max="1GiB"), 2)
     assert (share.memory_bytes_max, share.connections_max) == (256 << 20, 3)
     assert (share.store_size_bytes_max, share.disk_free_bytes_min) == (256 << 20, 128 << 20)
 
@@ -38,7 +38,10 @@ def test_a_store_that_is_larger_than_its_share_keeps_room(tmp_path: Path) -> Non
     with (tmp_path / "store/data.mdb").open("wb") as file:
         file.truncate(2 << 30)
     config = config_of(tmp_path, store_size_bytes_max="4GiB")
-    assert [share_of(config, process).store_size_bytes_max >> 20 for process in (1, 2)] == [2560, 1024]
+    assert [with_process_limits(config, process).store_size_bytes_max >> 20 for process in (1, 2)] == [
+        2560,
+        1024,
+    ]
 
 
 @pytest.mark.parametrize(
@@ -58,7 +61,7 @@ def test_a_further_process_founds_no_cluster_and_joins_only_that_of_the_first(tm
     assert (blank.name, blank.former_name, blank.data.name) == ("n1+3", "old+3", "warren.process-3")
     assert (blank.cluster.port, blank.advertise) == (7872, ("a", 7872))
     assert (blank.peers, blank.seeds) == ((), (("a", 7672),))
-    member = further_process(config, 3, Address("a", 7672), has_cluster=True)
+    member = sibling_config(config, 3, Address("a", 7672), has_cluster=True)
     assert [peer.name for peer in member.peers] == ["n2"]
     assert not blank.may_bootstrap and not member.may_bootstrap
 
@@ -66,13 +69,13 @@ def test_a_further_process_founds_no_cluster_and_joins_only_that_of_the_first(tm
 def test_orders_carry_all_of_the_settings(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     orders = Orders(config_of(tmp_path, **CLUSTER).with_guest_open_while_alone(), 2, 5, 6)
     file = orders.write()
-    monkeypatch.setenv(ORDERS_VARIABLE, str(file))
-    assert read_orders() == read_orders() == orders
+    monkeypatch.setenv(ORDERS_FD_VARIABLE, str(file))
+    assert read_start_orders() == read_start_orders() == orders
     os.close(file)
     assert process_config(orders).opens_guest_while_alone
 
 
-def stored_process(data: Path, departure: Departure | None, *stores: str) -> Path:
+def stored_process(data: Path, departure: LeaveReason | None, *stores: str) -> Path:
     directory = directory_of(data, 2)
     for store in stores:
         (directory / store).mkdir(parents=True)
@@ -85,7 +88,7 @@ def stored_process(data: Path, departure: Departure | None, *stores: str) -> Pat
 
 def test_the_directory_of_a_drained_process_is_deleted(tmp_path: Path) -> None:
     assert is_member(stored_process(tmp_path, None, "store"))
-    assert not is_member(stored_process(tmp_path, Departure.DRAINED))
+    assert not is_member(stored_process(tmp_path, LeaveReason.DRAINED))
     assert stored_processes(tmp_path) == [2]
     retire(tmp_path, 2)
     assert os.listdir(tmp_path) == []
@@ -93,10 +96,10 @@ def test_the_directory_of_a_drained_process_is_deleted(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize(
     ("departure", "stores"),
-    [(None, ["store"]), (Departure.LOST, ["store"]), (Departure.DRAINED, ["store", "store.removed.7"])],
+    [(None, ["store"]), (LeaveReason.LOST, ["store"]), (LeaveReason.DRAINED, ["store", "store.removed.7"])],
 )
 def test_a_directory_that_may_have_the_only_copy_is_kept(
-    tmp_path: Path, departure: Departure | None, stores: list[str]
+    tmp_path: Path, departure: LeaveReason | None, stores: list[str]
 ) -> None:
     for count in (1, 2):
         stored_process(tmp_path, departure, *stores)

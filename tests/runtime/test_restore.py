@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.backup.restore import RestoredGroup, first_rows
+from cluster.backup.restore import RestoredGroup, restored_rows
 from cluster.backup.stream import Position
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
@@ -43,7 +43,7 @@ def test_store_has_the_rows_and_entries_and_a_log_that_begins_after_them(tmp_pat
     monkeypatch.setattr(bulk_load, "TRANSACTION_BYTES_MAX", 50_000)
     config = config_of(tmp_path)
     restore(config, backup())
-    store = open_store(config, restored_store.RESTORED)
+    store = open_store(config, restored_store.RESTORED_DIRECTORY)
     with closing(store.environment):
         view = store.view(1)
         assert view.snapshot_meta() == SnapshotMeta(90, 4, 1_000, Configuration((1,)), NEWEST)
@@ -52,14 +52,14 @@ def test_store_has_the_rows_and_entries_and_a_log_that_begins_after_them(tmp_pat
             91,
             90,
         )
-        assert list(store.rows(1)) == [*ROWS, *first_rows(())]
+        assert list(store.rows(1)) == [*ROWS, *restored_rows(())]
         assert [store.entry(1, index) for index in store.stored_below(1, 90)] == ENTRIES
 
 
 def test_pages_of_rows_show_writes_that_are_not_flushed(tmp_path) -> None:
     config = config_of(tmp_path)
     restore(config, backup())
-    store = open_store(config, restored_store.RESTORED)
+    store = open_store(config, restored_store.RESTORED_DIRECTORY)
     with closing(store.environment):
         added = [(b"a", b"first"), (b"m0505", b"between"), (b"z", b"last")]
         store.note([GroupWrite(1, checkpoint_rows=[*added, *[(key, None) for key, _ in ROWS[10:40]]])])
@@ -68,7 +68,7 @@ def test_pages_of_rows_show_writes_that_are_not_flushed(tmp_path) -> None:
             pages.append(page)
             key = page[-1][0]
         assert [row for page in pages for row in page] == sorted(
-            [*added, *ROWS[:10], *ROWS[40:], *first_rows(())]
+            [*added, *ROWS[:10], *ROWS[40:], *restored_rows(())]
         )
         assert len(pages) > 50
 
@@ -88,8 +88,8 @@ def test_restore_that_fails_leaves_a_blank_directory(tmp_path) -> None:
 
 def test_node_does_not_start_after_a_killed_restore_until_it_is_repeated(tmp_path) -> None:
     config = config_of(tmp_path)
-    (config.data / restored_store.PARTIAL).mkdir(parents=True)
-    (config.data / restored_store.PARTIAL / "data.mdb").write_bytes(b"half")
+    (config.data / restored_store.PARTIAL_DIRECTORY).mkdir(parents=True)
+    (config.data / restored_store.PARTIAL_DIRECTORY / "data.mdb").write_bytes(b"half")
     assert not has_data(config.data)
     with closing(claim(config)) as directory, pytest.raises(StartupError, match="was interrupted"):
         RestoredStart(config, directory).resume()
@@ -146,4 +146,4 @@ def test_founding_that_is_interrupted_after_the_identity_is_finished_at_the_next
     store = open_store(config, "store")
     with closing(store.environment):
         assert ClusterRecords(store.environment).bootstrap_record == ("new", (store.environment.uuid,))
-        assert list(store.rows(1)) == [*ROWS, *first_rows(())]
+        assert list(store.rows(1)) == [*ROWS, *restored_rows(())]

@@ -9,11 +9,11 @@ from typing import Any
 
 from cluster.cluster_time import Clock
 from cluster.interfaces import LostEntry
-from cluster.replication.state_machine import Meta
-from cluster.types import METADATA_GROUP, TRANSIENT_GROUP, Entry, EntryKind
+from cluster.replication.state_machine import ApplyContext
+from cluster.types import METADATA_GROUP, TRANSIENT_GROUP_BASE, Entry, EntryKind
 from node.broker.effects import QueueProbed, Reply
 from node.broker.metadata import changes
-from node.broker.metadata.effects import QueueDeleted, QueueEnd
+from node.broker.metadata.effects import QueueDeleted, QueueEndReason
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues import commands
 from node.broker.queues.commands.framing import CommandKind, frames
@@ -61,7 +61,7 @@ class Loopback:
         self.dropped_events: list[int] = []  # for the log
         self.metadata = MetadataMachine(NODE)
         self.machines: dict[int, QueueMachine] = {group: QueueMachine(NODE) for group in range(1, SHARDS + 1)}
-        self.machines[TRANSIENT_GROUP + NODE] = TransientQueueMachine(NODE)
+        self.machines[TRANSIENT_GROUP_BASE + NODE] = TransientQueueMachine(NODE)
         self.other_memory = TransientQueueMachine(OTHER_NODE)
         self.entries: dict[tuple[int, int], bytes] = {}
         self.entry_times: dict[tuple[int, int], int] = {}
@@ -116,7 +116,7 @@ class Loopback:
 
     def has_group(self, group: int) -> bool:
         """Two nodes and the shards."""
-        return group in {METADATA_GROUP, TRANSIENT_GROUP + OTHER_NODE, *self.machines}
+        return group in {METADATA_GROUP, TRANSIENT_GROUP_BASE + OTHER_NODE, *self.machines}
 
     def leads(self, group: int) -> bool:
         """All groups, or none."""
@@ -159,8 +159,8 @@ class Loopback:
 
     def idle_consumer(self, uid: int) -> tuple[int, int] | None:
         """Nobody, while commands wait for the memory of this node."""
-        machine: Any = self.machines[TRANSIENT_GROUP + NODE]
-        return None if TRANSIENT_GROUP + NODE in self._waiting else machine.idle_consumer(uid)
+        machine: Any = self.machines[TRANSIENT_GROUP_BASE + NODE]
+        return None if TRANSIENT_GROUP_BASE + NODE in self._waiting else machine.idle_consumer(uid)
 
     def barrier(self, request_id: int) -> None:
         """Passed when all that was submitted before is applied."""
@@ -177,7 +177,7 @@ class Loopback:
 
     def subscribe_metadata(self, *, is_needed: bool) -> None:
         """The last value of `subscribe_metadata`."""
-        self.metadata.is_needed = is_needed
+        self.metadata.is_used_locally = is_needed
 
     def fetch_records(self, group: int, slices: Any) -> None:
         """Nothing is relayed."""
@@ -308,8 +308,8 @@ class Loopback:
             for origin, parts in self._waiting.pop(group):
                 index = self._indexes[group] = self._indexes.get(group, 0) + 1
                 data = bytes(HEADER_BYTES) + b"".join(parts)
-                meta = Meta(index, self._now_ms, origin)
-                if group == TRANSIENT_GROUP + OTHER_NODE:
+                meta = ApplyContext(index, self._now_ms, origin)
+                if group == TRANSIENT_GROUP_BASE + OTHER_NODE:
                     self._apply_elsewhere(meta, data, parts)
                     continue
                 machine = self.machines.get(group, self.metadata)
@@ -322,7 +322,7 @@ class Loopback:
                 if index not in machine.live():
                     self.entries.pop((group, index), None)
                     self.entry_times.pop((group, index), None)
-        if self.frontend.lag_control.controlled_uids:
+        if self.frontend.lag_control.throttled_uids:
             self._report_flows()
         return bool(groups)
 
@@ -334,19 +334,20 @@ class Loopback:
         self.metadata.dependencies.clear()  # no other node has a lease
         self.frontend.on_effects(group, effects)
 
-    def _apply_elsewhere(self, meta: Meta, data: bytes, parts: tuple[bytes, ...]) -> None:
+    def _apply_elsewhere(self, meta: ApplyContext, data: bytes, parts: tuple[bytes, ...]) -> None:
         """What the other node does, and what this one makes of it."""
         for effect in self.other_memory.apply(meta, data, HEADER_BYTES):
             if isinstance(effect, QueueProbed):
                 self.submit_elsewhere(
-                    TRANSIENT_GROUP + effect.origin, commands.answer(effect.request_id, effect.is_here)
+                    TRANSIENT_GROUP_BASE + effect.origin,
+                    commands.answer_probe(effect.request_id, effect.is_here),
                 )
         replies = [Reply(request_id, 0) for request_id in commands.request_ids(parts)]
-        self.frontend.on_effects(TRANSIENT_GROUP + OTHER_NODE, replies)
+        self.frontend.on_effects(TRANSIENT_GROUP_BASE + OTHER_NODE, replies)
 
     def _drop_transient_queues(self, effects: Sequence[object]) -> None:
         for effect in effects:
-            if isinstance(effect, QueueDeleted) and effect.reason is not QueueEnd.DELETED:
+            if isinstance(effect, QueueDeleted) and effect.reason is not QueueEndReason.DELETED:
                 uid = effect.record.uid
                 delete = commands.delete_queue(0, uid, if_unused=False, if_empty=False)
                 self.submit(effect.record.group, delete)

@@ -38,7 +38,7 @@ def test_unexpected_exception_ends_only_the_connection_that_it_concerns(
     broker = Loopback()
     client, other = ready(broker), ready(broker)
     with monkeypatch.context() as patch:
-        patch.setattr("node.session.channels.consume.share_prefetch", lambda *_: 1 / 0)
+        patch.setattr("node.session.channels.consume.set_shared_prefetch", lambda *_: 1 / 0)
         client.send(1, m.BasicQos(prefetch_count=1))
     close = client.take_methods()[-1]
     assert isinstance(close, m.ConnectionClose)

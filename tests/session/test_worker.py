@@ -110,7 +110,7 @@ def test_first_client_gets_in(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_events_go_on_and_a_lost_answer_counts_as_a_drop(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(events, "STEPS_MAX", 10)
+    monkeypatch.setattr(events, "EVENTS_PER_TICK_MAX", 10)
     monkeypatch.setattr(sender, "IN_FLIGHT_BYTES_MAX", 2_000)
     audit = Audit("queue.deleted")
     audit.change(changes.add_vhost(0, "v"), *[declare(f"q{number}", vhost="v") for number in range(25)])
@@ -191,7 +191,7 @@ def test_peer_gets_all_pages_of_the_filters(monkeypatch: pytest.MonkeyPatch) -> 
 
 
 def test_queue_of_a_share_ends_with_its_last_member(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(mqtt, "SWEPT_MAX", 1)
+    monkeypatch.setattr(mqtt, "QUEUES_PER_TICK_MAX", 1)
     fleet = Fleet()
     member, hit = fleet.subscriber("$share/g/t", 1), plant(monkeypatch)
     fleet.wait(1_200)
@@ -204,13 +204,13 @@ def test_queue_of_a_share_ends_with_its_last_member(monkeypatch: pytest.MonkeyPa
 def test_retired_cluster_closes_its_clients(monkeypatch: pytest.MonkeyPatch) -> None:
     fleet = Fleet(1)
     device, hit = fleet.connect(), plant(monkeypatch)
-    fleet.change(changes.retire(0, "west", is_final=False))
+    fleet.change(changes.retire_cluster(0, "west", is_final=False))
     fleet.wait(500)
     assert ("RetirementController._close_clients" in hit, device.socket.is_open) == (True, False)
 
 
 def test_report_of_a_standby_is_saved(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(standby_reports, "SILENCE_MS", 200)
+    monkeypatch.setattr(standby_reports, "SAVE_DEBOUNCE_MS", 200)
     fleet = Fleet(1)
     api = apis_of(fleet.cluster)[1]
     report(api)

@@ -12,9 +12,9 @@ from typing import Any
 
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup
-from cluster.backup.merge import Base
-from cluster.backup.restore import FOUNDER, first_rows, first_snapshot
-from cluster.backup.stream import BackupFailed, Entries, Header, Live, Lost, Position, Record, Rows
+from cluster.backup.merge import BaseBackup
+from cluster.backup.restore import FOUNDER_NODE_ID, first_snapshot, restored_rows
+from cluster.backup.stream import BackupFailed, Entries, Header, LiveIndexes, Lost, Position, Record, Rows
 from cluster.replication import checkpoint
 from cluster.types import METADATA_GROUP, Entry, HardState
 from node.broker.metadata.machine import MetadataMachine
@@ -23,7 +23,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
 from node.broker.queues.state.queue import Queue
 from node.message.field_types import Table
-from node.runtime.restore import Change, founding_rows
+from node.runtime.restore import MetadataRowsEdit, new_cluster_rows
 from tests.amqp_client import Received
 from tests.sim.checks.history import Message, Violation, require
 from tests.sim.checks.hollow import serves
@@ -62,7 +62,7 @@ class Taken:
                     self.entries = {}
             case Rows(group, rows):
                 self.rows.setdefault(group, []).extend(rows)
-            case Live(group, indexes):
+            case LiveIndexes(group, indexes):
                 self.live.setdefault(group, []).extend(indexes)
             case Entries(group, entries):
                 self.entries |= {(group, entry.index): entry for entry in entries}
@@ -90,28 +90,33 @@ class Taken:
             .get(uid)
         )
 
-    def as_base(self) -> Base:
+    def as_base(self) -> BaseBackup:
         indexes = {group: position.index for group, position in enumerate(self.header.groups)}
         cuts = {
             gid: (each.index, each.incarnation)
             for gid, each in enumerate(self.header.groups)
             if each.incarnation
         }
-        return Base(self.header.lineage, self.header.time_ms, indexes, cuts)
+        return BaseBackup(self.header.lineage, self.header.time_ms, indexes, cuts)
 
 
 class RestoredCluster(SimCluster):
     """One node that was restored at `now_ms`, or a minute after the backup. `change` edits its metadata's rows."""
 
     def __init__(
-        self, taken: Taken, change: Change = lambda _: None, *, is_rollback: bool = True, now_ms: int = 0
+        self,
+        taken: Taken,
+        change: MetadataRowsEdit = lambda _: None,
+        *,
+        is_rollback: bool = True,
+        now_ms: int = 0,
     ) -> None:
         self._taken, self._change, self.is_rollback = taken, change, is_rollback
         self._begin_ms = now_ms or taken.header.time_ms + 60_000
         super().__init__(1, 1, len(taken.header.groups) - 1)
 
     def _form(self, sim: SimNode, *, recovering: bool) -> None:
-        if sim.id != FOUNDER:
+        if sim.id != FOUNDER_NODE_ID:
             super()._form(sim, recovering=recovering)
             return
         taken = self._taken
@@ -119,9 +124,9 @@ class RestoredCluster(SimCluster):
         for group, position in enumerate(taken.header.groups):
             index, term = position[:2]
             image = GroupImage(first_snapshot(position), HardState(term, 0, index), index, term, index)
-            rows = first_rows(taken.rows[group], is_rollback=self.is_rollback)
+            rows = restored_rows(taken.rows[group], is_rollback=self.is_rollback)
             if group == METADATA_GROUP:
-                rows = founding_rows(rows, [(taken.header.lineage, index)], change=self._change)
+                rows = new_cluster_rows(rows, [(taken.header.lineage, index)], change=self._change)
             image.rows = dict(rows)
             image.live = {index: taken.entries[group, index] for index in taken.live.get(group, ())}
             sim.disk.durable[group], sim.disk.images[group] = image, image.copy()
@@ -157,7 +162,7 @@ class Relay(Plain):
         require(found == expected, "restore is not the cut", difference)
 
     def _receive_all(self, cluster: SimCluster, events: list[object]) -> Counter[bytes]:
-        core = cluster.cores[FOUNDER]
+        core = cluster.cores[FOUNDER_NODE_ID]
         records = [core.metadata.topology.queue("/", name) for name in (self.name, self.dead_letter_queue)]
         for _ in range(100):
             wait(cluster, 200)
@@ -371,7 +376,7 @@ def machine_of(group: int, position: Position, rows: StoredRows) -> QueueMachine
 
 
 def check_restored(cluster: RestoredCluster, taken: Taken, parts: Sequence[Part]) -> None:
-    core = cluster.cores[FOUNDER]
+    core = cluster.cores[FOUNDER_NODE_ID]
     require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
     wait(cluster, 1_500)
     deadline_ms = cluster.world.now_ms + STALL_TIMEOUT_MS
@@ -384,7 +389,7 @@ def check_restored(cluster: RestoredCluster, taken: Taken, parts: Sequence[Part]
     require(not consumers and not exclusive, "restore keeps old sessions", f"{consumers} {exclusive}")
     for part in parts:
         if type(part).check_restore is not Part.check_restore:
-            part.check_restore(cluster, client_of(cluster, FOUNDER), taken)
+            part.check_restore(cluster, client_of(cluster, FOUNDER_NODE_ID), taken)
 
 
 def _no_messages(machine: QueueMachine | MetadataMachine) -> int:

@@ -21,7 +21,7 @@ from node.broker.effects import (
     Reply,
     TracedDelivery,
 )
-from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.version import NEWEST
 from node.control.usage_reports import DiskGauges
 from node.core import NodeCore
@@ -32,7 +32,7 @@ from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.protocols.mqtt import mqtt_services
 from node.session.access.token_scopes import Identity
 from node.session.context import SessionOptions
-from node.session.delivery.consumer_ids import RANGE_IDS, first_consumer_id
+from node.session.delivery.consumer_ids import IDS_PER_BOOT, first_consumer_id
 from node.session.frontend import Frontend
 from node.session.interfaces import (
     CheckLogin,
@@ -140,7 +140,7 @@ class WatchedFrontend(Frontend):
         next_id = _peek(core.next_id)
         for effect in effects:
             number = getattr(effect, "request_id", getattr(effect, "consumer", 0))
-            if number & ~UNWARNED >= next_id and not _names_a_consumer(core, effect, number):
+            if number & ~NO_REFUSAL_EXPECTED_BIT >= next_id and not _names_a_consumer(core, effect, number):
                 raise Violation("effect of an earlier process", f"n{core.node_id} g{group} {effect}")
             if group == METADATA_GROUP and type(effect) is Reply:
                 core.metadata_checks.on_reply(core, effect)
@@ -281,7 +281,7 @@ class SimCluster:
             silent_ms_max=limits.silent_ms_max,
             version=sim.version,
             dead_node_ms=limits.dead_node_ms,
-            work_ns=pace.work_ns if pace.chance else int,
+            work_clock_ns=pace.work_clock_ns if pace.chance else int,
         )
         rng = random.Random(world.random.random())
         core = NodeCore(
@@ -295,7 +295,7 @@ class SimCluster:
             disk=DiskGauges(),
         )
         core.frontend.__class__ = WatchedFrontend
-        core.consumer_ids = range(first_consumer_id(sim.boot), first_consumer_id(sim.boot) + RANGE_IDS)
+        core.consumer_ids = range(first_consumer_id(sim.boot), first_consumer_id(sim.boot) + IDS_PER_BOOT)
         core.metadata_checks = self.metadata_checks  # type: ignore[attr-defined]
         self.metadata_checks.watch(core)
         self.cores[sim.id] = core

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from cluster.interfaces import Compacted, DamagedRow, GroupWrite, ReadPending, Unavailable
+from cluster.interfaces import BeyondLogEnd, Compacted, DamagedRow, GroupWrite, ReadPending
 from cluster.replication.version import FIRST
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 
@@ -123,7 +123,7 @@ class GroupImage:
         if index < self.compacted:
             raise Compacted
         if index > self.last:
-            raise Unavailable
+            raise BeyondLogEnd
         return self.log[index].term
 
 
@@ -165,7 +165,7 @@ class DiskView:
         if lo <= image.compacted:
             raise Compacted
         if hi > image.last + 1:
-            raise Unavailable
+            raise BeyondLogEnd
         found: list[Entry] = []
         size = 0
         for index in range(lo, hi):

@@ -53,18 +53,18 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.replication.compactor, "TRIMS_MAX", (1, 5, 512)),
     (cluster.replication.read_barriers, "BARRIER_RETRY_MS", (100, 500)),
     (cluster.replication.origin, "BATCH_BYTES_MAX", (200, 2_000, 256 * 1024)),
-    (cluster.replication.origin, "BATCH_BESIDE_BYTES_MIN", (0, 200, 16 * 1024)),
+    (cluster.replication.origin, "PIPELINED_BATCH_BYTES_MIN", (0, 200, 16 * 1024)),
     (cluster.replication.origin, "TURNS_IN_FLIGHT_MAX", (1, 2, 6)),
     (cluster.replication.origin, "UNAPPLIED_BYTES_MAX", (500, 8 << 20)),
     (cluster.multiraft.group_runner, "RESEND_MS", (100, 400, 1_000)),
-    (cluster.membership.leader_balancer, "SETTLED_MS", (100, 500, 5_000)),
-    (cluster.membership.leader_balancer, "REBALANCE_MS", (5_000, 30_000)),
-    (cluster.multiraft.host, "TICK_TASKS", (1, 3, 10)),
+    (cluster.membership.leader_balancer, "PEER_STABLE_MS", (100, 500, 5_000)),
+    (cluster.membership.leader_balancer, "TRANSFER_BACKOFF_MS", (5_000, 30_000)),
+    (cluster.multiraft.host, "TASK_PERIOD_TICKS", (1, 3, 10)),
     (cluster.replication.transient_group, "RESEND_MS", (100, 1_000)),
     (cluster.repair.snapshot, "PART_BYTES_MAX", (1, 300, 1 << 20)),
     (cluster.repair.snapshot, "PARTS_IN_FLIGHT_MAX", (1, 4)),
     (cluster.repair.snapshot_senders, "STALLED_MS_MAX", (300, 10_000)),
-    (cluster.repair.snapshot_senders, "POSTPONE_MS_MAX", (500, 3_000)),
+    (cluster.repair.snapshot_senders, "NO_PROGRESS_GRACE_MS", (500, 3_000)),
     (cluster.repair.snapshot_senders, "SENDERS_MAX", (1, 2)),
     (cluster.raft.log, "TAIL_BYTES_MAX", (0, 300, 4 << 20)),
     (node.broker.queues.commands, "NO_ACK_WINDOW", (1, 10, 2_000)),
@@ -73,28 +73,28 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.broker.queues.checkpoint.layout, "CHUNK_SHIFT", (1, 3, 8)),
     (node.broker.queues.read_ahead, "READ_AHEAD_MAX", (1, 5, 2_000)),
     (node.session.publishing.route_cache, "PLANS_MAX", (1, 16_384)),
-    (node.session.delivery.locator, "RUNS_MAX", (1, 1024)),
-    (cluster.replication.compactor, "IDLE_BYTES", (1, 300, 256 * 1024)),
-    (cluster.replication.group, "IDLE_TICKS", (1, 10)),
+    (node.session.delivery.locator, "CACHED_RUNS_MAX", (1, 1024)),
+    (cluster.replication.compactor, "IDLE_CHECKPOINT_BYTES_MIN", (1, 300, 256 * 1024)),
+    (cluster.replication.group, "IDLE_CHECK_TICKS", (1, 10)),
     (cluster.raft.lazy_followers, "LAZY_BYTES_MAX", (0, 300, 64 << 10)),
     (cluster.raft.lazy_followers, "COMMIT_MS_MAX", (0, 10, 300)),
 )
 
 COMPARISONS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (cluster.repair.consistency_check, "COMPARE_MS", (50, 500, 3_000)),
-    (cluster.repair.consistency_check, "PART_MS", (0, 100)),
-    (cluster.repair.consistency_check, "FIRST_MS", (0, 300)),
+    (cluster.repair.consistency_check, "PART_INTERVAL_MS", (0, 100)),
+    (cluster.repair.consistency_check, "FIRST_CHECK_DELAY_MS", (0, 300)),
     (cluster.repair.consistency_check, "PART_SIZE", (1, 5, 500)),
 )
 """How often, and in which parts, replicas compare their states. Never as in the product: no run is long enough."""
 
 PACES: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.delivery.read_ahead, "AGE_MS_MAX", (50, 700)),
-    (node.session.delivery.read_ahead, "SLOW_MS", (200, 10_000)),
-    (node.session.flow_control.consumer_lag, "FAST_PER_S", (1, 1, 1_000)),
-    (node.session.flow_control.consumer_lag, "FREE_PER_S", (10, 4_000)),
-    (node.session.flow_control.consumer_lag, "FLOOD_PER_S", (10, 20_000)),
-    (node.broker.queues.read_ahead, "FAST_READ_AHEAD", (1, 1, 32)),
+    (node.session.delivery.read_ahead, "SLOW_MESSAGE_MS", (200, 10_000)),
+    (node.session.flow_control.consumer_lag, "FAST_ACKS_PER_S", (1, 1, 1_000)),
+    (node.session.flow_control.consumer_lag, "FREE_CONFIRMS_PER_S", (10, 4_000)),
+    (node.session.flow_control.consumer_lag, "FREE_UNCONFIRMED_PER_S", (10, 20_000)),
+    (node.broker.queues.read_ahead, "FAST_CONSUMER_READ_AHEAD", (1, 1, 32)),
 )
 """What counts as fast. Simulated clients are so slow that the product's values would leave most rules unused."""
 
@@ -117,19 +117,19 @@ BUDGETS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
 FANOUTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (node.session.delivery.fanouts, "TURN_WRITES_MAX", (1, 3, 64)),
     (node.session.delivery.fanouts, "PAUSE_CONSUMERS_MIN", (2, 256)),
-    (node.session.delivery.fanouts, "SLICES_MAX", (2, 256)),
-    (node.session.publishing.router, "WIDE_MIN", (8, 8, 256)),
-    (node.session.publishing.router, "CREATIONS_MAX", (8, 2_048)),
-    (node.session.publishing.audiences, "STEP_QUEUES", (16, 16_384)),
+    (node.session.delivery.fanouts, "WAITING_SLICES_MAX", (2, 256)),
+    (node.session.publishing.router, "WIDE_PLAN_QUEUES_MIN", (8, 8, 256)),
+    (node.session.publishing.router, "CREATIONS_PER_TURN_MAX", (8, 2_048)),
+    (node.session.publishing.audiences, "QUEUES_PER_STEP", (16, 16_384)),
 )
 """Small ones make a few dozen queues a wide fanout."""
 
 MEMBERSHIP: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (cluster.membership.manager, "IDLE_TICKS", (1, 1, 3, 10)),
+    (cluster.membership.manager, "CONTROL_LOOP_TICKS", (1, 1, 3, 10)),
     (cluster.membership.reconfiguration, "TRANSFER_BACKOFF_MS", (200, 1_000)),
     (cluster.membership.roster_requests, "RESEND_MS", (100, 500)),
-    (cluster.membership.leader_balancer, "SETTLED_MS", (100, 500)),
-    (cluster.membership.leader_balancer, "REBALANCE_MS", (1_500,)),
+    (cluster.membership.leader_balancer, "PEER_STABLE_MS", (100, 500)),
+    (cluster.membership.leader_balancer, "TRANSFER_BACKOFF_MS", (1_500,)),
 )
 """Of runs that change members. With the product's backoffs, most of a run would be spent waiting for them."""
 

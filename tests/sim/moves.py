@@ -7,7 +7,7 @@ from unittest import mock
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.records import MovePlan, MoveReason, Phase, QueueRecord
+from node.broker.metadata.records import MovePhase, MovePlan, MoveReason, QueueRecord
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates, Stage
 from node.broker.queues.state.queue import Queue
@@ -94,7 +94,7 @@ class Moves(Part):
         elif plans and roll < 0.04:
             uid = self._chance.choice(list(plans))
             self.run.world.note(f"n{core.node_id}", "cancels", plans[uid])
-            core.submit(METADATA_GROUP, changes.cancel_plan(0, uid, plans[uid].id))
+            core.submit(METADATA_GROUP, changes.cancel_move_plan(0, uid, plans[uid].id))
         elif plans and roll < 0.1:
             self._plan(core, core.metadata.topology.queue_by_uid(self._chance.choice(list(plans))))
         elif len(plans) < PLANS_MAX and (records := self._candidates(core)):
@@ -123,7 +123,7 @@ class Moves(Part):
         if not all(core.has_version(gid, Behaviour.RELEASE_0_4) for gid in core.host.handles):
             return
         for uid, move in core.metadata.moves.active.items():
-            if move.phase is Phase.DRAINING and move.source in core.shards:
+            if move.phase is MovePhase.DRAINING and move.source in core.shards:
                 state = core.shards[move.source].state_of(MoveStates).get(uid)
                 if state[:2] == (move.id, Stage.STOPPING) and core.host.roster.members.keys() <= set(
                     state.nodes
@@ -135,7 +135,9 @@ class Moves(Part):
             and _is_drained(core, record)
             and core.has_group(target := self._target(core, record))
         ):
-            core.submit(METADATA_GROUP, changes.begin_move(0, record.uid, source=record.group, target=target))
+            core.submit(
+                METADATA_GROUP, changes.begin_queue_cutover(0, record.uid, source=record.group, target=target)
+            )
 
     def _count_moves(self, sim: SimNode, turn: Any) -> None:
         for output in turn.outputs:
@@ -338,13 +340,13 @@ class BusyMoves(Moves):
         choose = self._chance.choice
         run.limits.constants += [
             (traffic, "WINDOW_PASSES", choose((2, 4))),
-            (traffic, "WINDOWS", choose((1, 1, 2))),
+            (traffic, "BUSY_WINDOWS_MIN", choose((1, 1, 2))),
             (traffic, "BUSY_PER_S", 1),
-            (busy_queues, "GAIN_MIN", choose((0.05, 0.25))),
+            (busy_queues, "LOCALITY_GAIN_MIN", choose((0.05, 0.25))),
             (busy_queues, "MEAN_LOAD_MIN", choose((1, 2_500))),
             (busy_queues, "SETTLING_MS", choose((0, 100))),
             (policy, "STEADY_PASSES", 2),
-            (policy, "PAUSE_MS", 0),
+            (policy, "ABORT_COOLDOWN_MS", 0),
             (policy, "BACKOFF_MS_MIN", 20),
         ]
         if self._chance.random() < 0.8:  # the moves that even out the numbers would take most of the time

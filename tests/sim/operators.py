@@ -34,7 +34,7 @@ EAGER = (
     (compactor, "CHECKPOINT_ENTRIES", (3, 10, 20)),
     (hollower, "KEPT_PERCENT_MAX", (1_000,)),
     (hollower, "FREED_BYTES_MIN", (-1_000,)),
-    (hollower, "ROUND_MS", (0, 0, 100)),
+    (hollower, "ROUND_INTERVAL_MS", (0, 0, 100)),
     (hollower, "STEP_ENTRIES_MAX", (3, 256)),
     (hollower, "STEP_RUNS_MAX", (30, 16_384)),
     (candidates, "ENTRIES_MAX", (5, 4096)),

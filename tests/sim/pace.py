@@ -23,7 +23,7 @@ def draw(limits: Limits, rng: random.Random) -> None:
         (origin, "COST_IN_FLIGHT_MAX", rng.choice((1, 6))),
         (origin, "COSTLY_IN_FLIGHT_MIN", 1),
         (transient_group, "DIRTY_ENTRIES_MAX", rng.choice((5, 4_096))),
-        (held_answers, "RELEASED_MAX", rng.choice((1, 256))),
+        (held_answers, "RELEASE_BATCH_MAX", rng.choice((1, 256))),
         (rows, "STEP_ROWS_MAX", 1),
         (snapshot, "READ_ROWS_MAX", rng.choice((5, 2_048))),
     ]
@@ -37,7 +37,7 @@ class Pace:
         self._rng = rng
         self._now_ns = 0
 
-    def work_ns(self) -> int:
+    def work_clock_ns(self) -> int:
         if self._rng.random() < self.chance:
             self._now_ns += steps.TURN_NS
         return self._now_ns

@@ -80,7 +80,7 @@ def plan_at(cluster: SimCluster, node: int, *lost: str) -> Plan:
 def shown_at(cluster: SimCluster, node: int, *lost: str) -> dict[str, Any]:
     """The plan as the operator gets it."""
     core, plan = cluster.cores[node], plan_at(cluster, node, *lost)
-    replies = ask_all(cluster, node, recovery.QueuesIn(list(plan.losses)))
+    replies = ask_all(cluster, node, recovery.QueuesInGroups(list(plan.losses)))
     return recovery.describe_plan(core, plan, replies)
 
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field, replace
 
 from cluster.membership import planner
-from cluster.membership.lifecycle import REVIEW_MS
+from cluster.membership.lifecycle import BALANCE_CHECK_MS
 from cluster.membership.usage import Usage
 from cluster.replication.envelope import PeerProtocolError
 from cluster.replication.version import FIRST
@@ -57,7 +57,7 @@ TRAITS = {
 CONVERGE_MS = 20_000
 REST_MS = 600
 """Longer than the pause between two passes of the planner."""
-LONG_REST_MS = 2 * REVIEW_MS
+LONG_REST_MS = 2 * BALANCE_CHECK_MS
 """Long enough for the metadata leader to review the usage again."""
 ELECTIONS_MAX = 30
 """Election timeouts within which a quorum in good health must serve."""
@@ -421,12 +421,15 @@ class Run:
         """Only the reports of usage may explain a plan that follows the rest. After it, the roster rests for good.
 
         Shards are gathered on fewer copysets only once they are known to be small, and the metadata leader reviews
-        the reports only every `REVIEW_MS`. To wait for that in every run would double its cost.
+        the reports only every `BALANCE_CHECK_MS`. To wait for that in every run would double its cost.
         """
         self.changes["late plans"] += 1
         voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
         planned = replace(before, placements=planner.plan(before, before.members, voting))
-        if planner.refine(planned, voting, Usage()) != before or self.model.roster.members != before.members:
+        if (
+            planner.add_and_regroup_shards(planned, voting, Usage()) != before
+            or self.model.roster.members != before.members
+        ):
             raise Violation("no rest", f"no report explains what follows revision {before.revision}")
         self._converge()
         at_rest = self.model.roster

@@ -93,7 +93,7 @@ def _peer_message(message: PeerMessage) -> str:
         case RelayFrame():
             end = "over" if message.is_over else len(message.payload)
             return f"g{message.group}:frame(e{message.epoch & 0xFFFF} {message.after}-{message.upto} {end})"
-        case _ if type(message) in notes.NUMBERS:
+        case _ if type(message) in notes.ENCODERS:
             return f"g{getattr(message, 'group', 0)}:note({len(notes.encode(message)[1])})"
         case RelayRequest():
             return f"g{message.group}:request(e{message.epoch & 0xFFFF} {message.cursor})"

@@ -13,7 +13,7 @@ from typing import Any
 from unittest.mock import patch
 
 from node.broker.metadata import changes
-from node.broker.metadata.policies.parameter import TRACE_RULE
+from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT
 from node.broker.version import Behaviour
 from node.message.properties import BasicProperties, decode_header
 from node.session.tracing.notes import TraceNote
@@ -70,7 +70,7 @@ class Tracing(Part):
         core = next(iter(self.run.cluster.cores.values()))
         if self.run.seed % 2 and core.has_version(0, Behaviour.RELEASE_1_0):
             rule = Rule("/", "all", None, "#", 1 << 60, "guest")
-            core.submit(0, changes.set_parameter(0, "", TRACE_RULE, "all", rule._asdict()))
+            core.submit(0, changes.set_parameter(0, "", TRACE_RULE_COMPONENT, "all", rule._asdict()))
             self.run.world.wake(self.run.world.nodes[core.node_id])
 
     def check(self) -> None:

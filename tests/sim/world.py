@@ -470,7 +470,7 @@ class World:
     def _hold_back_relayed(self, source: int, target: int, envelope: Envelope) -> Envelope:
         """A bad link stops Raft too, and then there is little to relay. This hits the relay alone."""
         held = [
-            message for message in envelope.peer_messages if type(message) in (RelayFrame, *notes.NUMBERS)
+            message for message in envelope.peer_messages if type(message) in (RelayFrame, *notes.ENCODERS)
         ]
         if not held or self._draw(0, 99) >= self.relay_trouble:
             return envelope

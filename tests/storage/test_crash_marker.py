@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 import node.storage
-from node.storage.crash_marker import FAULTS, FAULTS_MAX, CrashMarker
+from node.storage.crash_marker import CRASH_FILE, CRASHES_MAX, CrashMarker
 from node.storage.errors import DamagedStore
 
 PACKAGE = Path(node.storage.__file__).parent
@@ -14,7 +14,7 @@ PACKAGE = Path(node.storage.__file__).parent
 
 def record_crashes(directory: Path, source: Path) -> None:
     stack = f'Stack (most recent call first):\n  File "{source}", line 7 in read\n'
-    (directory / FAULTS).write_text(f"Fatal Python error: Bus error\n\n{stack}" * FAULTS_MAX)
+    (directory / CRASH_FILE).write_text(f"Fatal Python error: Bus error\n\n{stack}" * CRASHES_MAX)
 
 
 @pytest.mark.parametrize("source", ["group_log.py", "lmdb/integrity.py", "lmdb/meta_table.py"])

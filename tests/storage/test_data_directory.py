@@ -22,7 +22,7 @@ def config(path: Path, **flags: str) -> Config:
 def bootstrapped(settings: Config) -> None:
     """A start that founds a cluster, and its end."""
     directory = claim(settings)
-    directory.keep_identity("c1", FORMATION)
+    directory.write_identity("c1", FORMATION)
     directory.close()
 
 
@@ -135,7 +135,7 @@ def test_member_claims_its_directory_on_a_full_disk(tmp_path: Path, monkeypatch:
     bootstrapped(config(tmp_path))
     monkeypatch.setattr(os, "fsync", fail)
     directory = claim(config(tmp_path))
-    directory.keep_identity("c2", FORMATION)
+    directory.write_identity("c2", FORMATION)
     assert (read_pid(directory.path), stored_cluster_id(directory.path)) == (None, "c1")
     directory.close()
 

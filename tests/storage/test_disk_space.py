@@ -11,7 +11,7 @@ from cluster.interfaces import GroupWrite
 from node.runtime.resource_alarms import CLEAR_MS, DiskAlarm, disk_alarm
 from node.storage import flusher, writer
 from node.storage.disk_space import RESERVE_SEGMENTS, release_reserve
-from node.storage.errors import DiskFull, described
+from node.storage.errors import DiskFull, as_store_error
 from node.storage.journal.aio import AsyncWrite
 from tests.management.advice import advice_of
 from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness, entries, entry
@@ -184,6 +184,6 @@ def test_short_write_of_lmdb_is_lack_of_space_only_on_a_full_disk(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     error, disk = lmdb.Error(f"mdb_txn_commit: {os.strerror(errno.EIO)}"), os.statvfs(tmp_path)
-    assert not isinstance(described(error, tmp_path), DiskFull)
+    assert not isinstance(as_store_error(error, tmp_path), DiskFull)
     monkeypatch.setattr(os, "statvfs", lambda _: os.statvfs_result((*disk[:3], 0, 0, *disk[5:])))
-    assert isinstance(described(error, tmp_path), DiskFull)
+    assert isinstance(as_store_error(error, tmp_path), DiskFull)

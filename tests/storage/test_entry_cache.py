@@ -16,7 +16,7 @@ def test_sifting_spares_what_is_needed_new_or_not_durable_and_keeps_the_order() 
         cache.put(1, entry(index, bytes(10)), write)
     cache.settle(4)
     for left in ([1, 2, 3, 4], [2, 4], [2, 4]):
-        cache.sift(lambda _group, index: index == 2)
+        cache.prune_unneeded(lambda _group, index: index == 2)
         assert cached(cache) == left
     assert cache.bytes == 2 * ENTRY_BYTES
     cache.settle(5)

@@ -39,7 +39,7 @@ def test_blank_stores_do_not_repeat_a_boot_epoch(tmp_path: Path) -> None:
     boots = set()
     for name in "abc":
         environment = opened(tmp_path / name)
-        environment.begin_above(1 << 45)
+        environment.raise_boot_epoch(1 << 45)
         environment.close()
         boots.add(environment.boot)
     assert min(boots) > 1 << 45 and len(boots) > 1

@@ -16,7 +16,7 @@ from node.storage.delta import UnflushedDeltas
 from node.storage.delta_writer import DeltaWriter
 from node.storage.environment import Environment
 from node.storage.errors import StoreError
-from node.storage.flusher import UNFLUSHED_MAX
+from node.storage.flusher import UNFLUSHED_SEGMENTS_MAX
 from node.storage.journal import record
 from node.storage.journal.blocks import SECTOR_BYTES, file_bytes
 from node.storage.journal.journal import SEGMENTS
@@ -133,7 +133,7 @@ def test_what_finds_no_space_is_written_when_there_is_some(
         while journal.is_appending:  # turns that come meanwhile would share one record
             harness.wait()
     assert harness.durable[-1] == SEGMENTS
-    assert harness.writer._prepared is not None and not journal.reserve(SEGMENT_BYTES)
+    assert harness.writer._next_record is not None and not journal.reserve(SEGMENT_BYTES)
     may_flush.set()
     while harness.durable[-1] < turns:
         harness.wait()
@@ -197,7 +197,7 @@ class Steps:
             journal = self.environment.journal
             assert journal.reserve(body.length)
             end = journal._filled[journal.segment] + file_bytes(body.length)
-            journal._lengthen(journal.segment, end)  # as `append` does before it writes
+            journal._extend_segment(journal.segment, end)  # as `append` does before it writes
             before = self.journal_files() if self.random.random() < 0.1 else None
             journaled = finish(journal, body, [write])
             if before is not None:
@@ -211,12 +211,14 @@ class Steps:
     def full(self, length: int) -> bool:
         journal = self.environment.journal
         filled = journal._filled[journal.segment]
-        return not journal._free and filled > 0 and filled + length > SEGMENT_BYTES
+        return not journal._free_segments and filled > 0 and filled + length > SEGMENT_BYTES
 
     def flush_or_release(self) -> None:
         if self.flushed and self.random.random() < 0.5:
             self.environment.journal.release(self.flushed.pop(0))
-        elif len(self.unflushed) > 1 and (len(self.unflushed) > UNFLUSHED_MAX or self.random.random() < 0.5):
+        elif len(self.unflushed) > 1 and (
+            len(self.unflushed) > UNFLUSHED_SEGMENTS_MAX or self.random.random() < 0.5
+        ):
             delta = self.unflushed.take()
             self.lmdb_writer.flush(delta)
             self.flushed.append(delta.segment)
@@ -318,7 +320,7 @@ def test_deleted_replica_goes_in_small_steps_that_no_flush_waits_for(
     harness: Harness, monkeypatch: pytest.MonkeyPatch, *, is_followed: bool
 ) -> None:
     """The process ends when most of its rows are still there. They count no more, also for the next replica."""
-    monkeypatch.setattr(delta_writer, "TRIMS_MAX", 10)
+    monkeypatch.setattr(delta_writer, "TRIMS_PER_TXN_MAX", 10)
     harness.write(GroupWrite(1, entries=[entry(index, b"old" * 500) for index in range(1, 101)]))
     harness = harness.reopen()
     environment, used_bytes = harness.environment, harness.environment.used_bytes()
@@ -349,12 +351,12 @@ def test_deleted_replica_goes_in_small_steps_that_no_flush_waits_for(
 def test_each_piece_of_a_large_entry_counts_for_a_transaction(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(delta_writer, "TRIMS_MAX", 8)
+    monkeypatch.setattr(delta_writer, "TRIMS_PER_TXN_MAX", 8)
     monkeypatch.setattr(delta_writer, "BATCH_TRIMS_MAX", 1)
     harness.write(GroupWrite(1, entries=[entry(index, bytes(250_000)) for index in range(1, 10)]))
     harness = harness.reopen()
     lmdb = harness.environment.lmdb
     before = lmdb.info()["last_txnid"]
     DeltaWriter(harness.environment, harness.environment.journal.read).trim_early([(1, [*range(1, 9)])])
-    assert lmdb.info()["last_txnid"] - before > 8 * 4 // delta_writer.TRIMS_MAX
+    assert lmdb.info()["last_txnid"] - before > 8 * 4 // delta_writer.TRIMS_PER_TXN_MAX
     harness.close()

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from cluster.interfaces import Compacted, GroupWrite, Unavailable
+from cluster.interfaces import BeyondLogEnd, Compacted, GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore
@@ -74,9 +74,9 @@ def test_entries_stop_at_the_bound_but_give_at_least_one(harness: Harness) -> No
     view = harness.store.view(1)
     assert [e.index for e in view.entries(3, 10, 1)] == [3]
     assert [e.index for e in view.entries(3, 10, 250)] == [3, 4]
-    with pytest.raises(Unavailable):
+    with pytest.raises(BeyondLogEnd):
         view.entries(3, 11, BIG)
-    with pytest.raises(Unavailable):
+    with pytest.raises(BeyondLogEnd):
         view.term(10)
 
 
@@ -194,7 +194,7 @@ def test_compaction_hides_entries_from_raft_but_keeps_their_rows(harness: Harnes
 def test_stop_and_start_leave_the_most_of_many_trims_to_the_sweep(
     harness: Harness, monkeypatch: pytest.MonkeyPatch, is_killed: bool
 ) -> None:
-    monkeypatch.setattr("node.storage.delta_writer.TRIMS_MAX", 10)
+    monkeypatch.setattr("node.storage.delta_writer.TRIMS_PER_TXN_MAX", 10)
     harness.write(GroupWrite(1, entries=entries(1, 501), hard_state=HardState(1, 0, 500)))
     again = harness.reopen()
     again.write(

@@ -49,7 +49,7 @@ class Reader:
 
 @pytest.fixture
 def reader(harness: Harness, monkeypatch: pytest.MonkeyPatch) -> Iterator[Reader]:
-    monkeypatch.setattr("node.storage.group_log.FAULT_S_MIN", 0)
+    monkeypatch.setattr("node.storage.group_log.PAGE_FAULT_S_MIN", 0)
     harness.store.form(BESIDE_LOG, FIRST)
     harness.write(GroupWrite(IN_LOG, entries=ENTRIES), GroupWrite(BESIDE_LOG, live_rows=ENTRIES))
     again = harness.reopen()
@@ -78,7 +78,7 @@ def test_cold_entries_come_in_few_windows_and_the_loop_hardly_faults(reader: Rea
 
 def test_windows_of_earlier_readers_do_not_cut_the_read_ahead_short(reader: Reader, monkeypatch) -> None:
     monkeypatch.setattr(prefetcher, "major_faults", lambda: 1)
-    monkeypatch.setattr(prefetcher, "COLD_S", 3_600)
+    monkeypatch.setattr(prefetcher, "COLD_TIMEOUT_S", 3_600)
     for index in range(1_901, 0, -202):
         reader.read(IN_LOG, index)
     cold, starts = reader.store.prefetcher, []
@@ -110,7 +110,7 @@ def test_store_is_warm_again_after_a_time_without_faults(
     reader: Reader, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(prefetcher, "major_faults", lambda: 1)
-    monkeypatch.setattr(prefetcher, "COLD_S", 0)
+    monkeypatch.setattr(prefetcher, "COLD_TIMEOUT_S", 0)
     assert reader.attempt(IN_LOG, 1) is None
     reader.wait()
     assert reader.attempt(IN_LOG, 1_500) == ENTRIES[1_499]
@@ -161,7 +161,7 @@ def test_listing_visits_one_key_of_a_large_entry(reader: Reader, monkeypatch: py
 
 def test_scattered_entries_are_requested_together_and_bring_no_others(reader: Reader, monkeypatch) -> None:
     monkeypatch.setattr(prefetcher, "major_faults", lambda: 1)
-    monkeypatch.setattr(prefetcher, "COLD_S", 3_600)
+    monkeypatch.setattr(prefetcher, "COLD_TIMEOUT_S", 3_600)
     cold, indexes = reader.store.prefetcher, range(100, 2_000, 101)
     with pytest.raises(ReadPending):
         reader.store.unchecked_range(IN_LOG, 100, 60_000, 140_000)

@@ -10,7 +10,7 @@ from node.storage.quarantine import (
     QUARANTINES_MAX,
     cluster_of,
     discard,
-    protect,
+    protect_from_deletion,
     quarantine,
     quarantined,
 )
@@ -46,7 +46,7 @@ def test_store_of_a_removed_member_is_in_quarantine_like_a_damaged_one(tmp_path:
     former = quarantine(create_store(store, "first"), "c1", suffix=FORMER_SUFFIX)
     damaged = quarantine(create_store(store, "second"), "c1")
     assert (quarantined(store), cluster_of(former)) == ([damaged, former], "c1")
-    protect(store)
+    protect_from_deletion(store)
     assert cluster_of(former) == ""
 
 

@@ -25,7 +25,7 @@ STEPS = [
     (LegacyDirectory, "put_flushing"),
     (LegacyDirectory, "put_flushed"),
     (MetaTable, "put"),
-    (Journal, "_lengthen"),
+    (Journal, "_extend_segment"),
 ]
 
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from cluster.interfaces import GroupWrite, LostEntry
-from cluster.replication.origin import HEADER
+from cluster.replication.origin import BATCH_HEADER
 from cluster.types import Entry, EntryKind
 from node.broker.effects import Slice
 from node.broker.queues import commands
@@ -24,7 +24,7 @@ from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, Harness, entry
 
 INDEXES, RECORDS = range(1, 13), 400
-BEFORE = HEADER.pack(1, 1, 1) + b"".join(commands.settle(1, [(1, 1)]))
+BEFORE = BATCH_HEADER.pack(1, 1, 1) + b"".join(commands.settle(1, [(1, 1)]))
 AT = len(BEFORE)
 
 
@@ -85,7 +85,7 @@ class Node:
         )
         return bytes(records), due_ms
 
-    def take_turns(self, numbers: range, count: int = 1) -> None:
+    def take_round_robin(self, numbers: range, count: int = 1) -> None:
         for number in numbers:
             for index in INDEXES:
                 expected = b"".join([record(index, number + each) for each in range(count)])
@@ -118,28 +118,28 @@ def test_backlog_in_order_is_read_once_and_gets_no_block_index(node: Node) -> No
 
 
 def test_slices_may_span_blocks(node: Node) -> None:
-    node.take_turns(range(0, RECORDS, 16), count=16)
+    node.take_round_robin(range(0, RECORDS, 16), count=16)
     assert len(node.block_indexes.by_entry) == len(INDEXES)
 
 
 def test_damaged_block_is_not_served(node: Node, monkeypatch: pytest.MonkeyPatch) -> None:
-    node.take_turns(range(5))
+    node.take_round_robin(range(5))
     read = node.store.unchecked_range
     monkeypatch.setattr(node.store, "unchecked_range", lambda *args: read(*args).replace(b" ", b"!"))
-    node.take_turns(range(5, 10))
+    node.take_round_robin(range(5, 10))
 
 
 def test_entry_may_become_hollow_under_its_block_index(node: Node) -> None:
-    node.take_turns(range(5))
+    node.take_round_robin(range(5))
     node.keep_even_messages()
-    node.take_turns(range(6, 30, 2))
+    node.take_round_robin(range(6, 30, 2))
     with pytest.raises(LostEntry):
         node.locate(1, 31)
 
 
 def test_block_indexes_keep_to_their_budget_and_go_when_unused(node: Node) -> None:
     node.block_indexes.tick(0, 20_000)
-    node.take_turns(range(10))
+    node.take_round_robin(range(10))
     assert 0 < len(node.block_indexes.by_entry) < len(INDEXES)
     assert node.block_indexes.index_bytes + node.block_indexes.data_bytes < 20_000
     for sweep in (1, 2):

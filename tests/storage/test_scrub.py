@@ -16,7 +16,7 @@ from cluster.types import HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.lmdb import schema
 from node.storage.scrub.segments import SEGMENT_NAMES, check_segment
-from node.storage.scrub.state import Cursor, Damage, Harm
+from node.storage.scrub.state import Cursor, Damage, DamageKind
 from node.storage.scrub.tables import check_table, table_names
 from tests.storage.conftest import FIRST, Harness, entries, entry
 
@@ -83,13 +83,13 @@ def filled(harness: Harness) -> Harness:
 @pytest.mark.parametrize(
     ("text", "part", "harm"),
     [
-        (b"small entry", "log.1", Harm.ENTRY),
-        (b"large entry", "log.1", Harm.ENTRY),
-        (b"hollow entry", "live", Harm.ENTRY),
-        (b"small row", "rows", Harm.ROW),
-        (b"large row", "rows", Harm.ROW),
-        (b"TERM", "groups", Harm.ROW),
-        (b"cluster", "meta", Harm.FILE),
+        (b"small entry", "log.1", DamageKind.ENTRY),
+        (b"large entry", "log.1", DamageKind.ENTRY),
+        (b"hollow entry", "live", DamageKind.ENTRY),
+        (b"small row", "rows", DamageKind.ROW),
+        (b"large row", "rows", DamageKind.ROW),
+        (b"TERM", "groups", DamageKind.ROW),
+        (b"cluster", "meta", DamageKind.FILE),
     ],
 )
 def test_flipped_bit_is_found_in_each_kind_of_row(filled: Harness, text, part, harm) -> None:
@@ -101,7 +101,9 @@ def test_flipped_bit_is_found_in_each_kind_of_row(filled: Harness, text, part, h
 def test_flipped_bit_is_found_in_an_unflushed_record(harness: Harness, text) -> None:
     fill(harness)
     assert flip_all(harness.path / "journal.0", text)
-    assert [(each.part, each.harm) for each in scrub(harness.environment)] == [("journal.0", Harm.SEGMENT)]
+    assert [(each.part, each.harm) for each in scrub(harness.environment)] == [
+        ("journal.0", DamageKind.SEGMENT)
+    ]
 
 
 @pytest.mark.parametrize("segment", [0, 1, 5], ids=["used", "next", "free"])
@@ -152,7 +154,7 @@ def test_unreadable_page_hides_no_other_damage(filled: Harness, monkeypatch) -> 
         return preadv(fd, buffers, offset)
 
     monkeypatch.setattr(os, "preadv", failing)
-    assert [each.harm for each in scrub(filled.environment)] == [Harm.FILE, Harm.ENTRY]
+    assert [each.harm for each in scrub(filled.environment)] == [DamageKind.FILE, DamageKind.ENTRY]
 
 
 def test_cached_pages_are_read_from_the_disk(filled: Harness) -> None:

@@ -11,7 +11,7 @@ from lmdb.verify import verify
 
 from cluster.interfaces import GroupWrite
 from node.storage import sparse_file
-from node.storage.allocation import allocated_bytes, opened
+from node.storage.allocation import allocated_bytes, open_fd
 from node.storage.disk_space import RESERVE_SEGMENTS
 from node.storage.lmdb.free_list import FreeList
 from node.storage.lmdb.schema import PIECE_BYTES_MAX
@@ -144,7 +144,7 @@ def test_no_step_harms_the_file_or_a_reader(
             for key in range(400):
                 change([key], [1])
             change(list(range(400, 600)), [1])
-        with environment.begin() as reader, opened(tmp_path / "data.mdb") as fd:
+        with environment.begin() as reader, open_fd(tmp_path / "data.mdb") as fd:
             seen = dict(rows)
             change(list(range(600, 700)), [1])
             change([0], [1])
@@ -161,7 +161,7 @@ def test_no_step_harms_the_file_or_a_reader(
 
 
 def test_a_damaged_list_of_free_pages_is_not_followed(tmp_path: Path) -> None:
-    with lmdb.open(str(tmp_path), sync=False) as environment, opened(tmp_path / "data.mdb") as fd:
+    with lmdb.open(str(tmp_path), sync=False) as environment, open_fd(tmp_path / "data.mdb") as fd:
         for value in (BODY, b"", b"kept"):
             with environment.begin(write=True) as txn:
                 txn.put(b"key", value)

@@ -10,11 +10,11 @@ from typing import Any
 
 import pytest
 
-from cluster.backup.restore import first_rows
-from cluster.backup.rounds import PartialCopy, Received
+from cluster.backup.restore import restored_rows
+from cluster.backup.rounds import PartialCopy, ReceivedUpTo
 from cluster.backup.stream import Position
-from cluster.replication.checkpoint import MACHINE_ROWS
-from cluster.standby.copy import Instant
+from cluster.replication.checkpoint import MACHINE_ROW_PREFIX
+from cluster.standby.copy import RecoveryPoint
 from cluster.standby.follower import Follower
 from cluster.types import Entry, EntryKind
 from node.broker.metadata.ancestors import ancestors_of
@@ -46,7 +46,7 @@ SmallEnvironment = partial(Environment, segment_bytes=1 << 18, sync=False)
 def _small_steps(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(standby_copy, "Environment", SmallEnvironment)
     monkeypatch.setattr(bulk_load, "TRANSACTION_BYTES_MAX", 100_000)
-    monkeypatch.setattr(copy_tables, "DELETIONS_MAX", 2)
+    monkeypatch.setattr(copy_tables, "DELETIONS_PER_TXN_MAX", 2)
     monkeypatch.setattr(standby_copy, "STAGED_BYTES_MAX", 1_000)
 
 
@@ -54,8 +54,8 @@ def open_copy(path: Path, map_bytes: int = 1 << 30) -> DiskCopy:
     return DiskCopy(path, cluster="warren", node="a", map_bytes=map_bytes)
 
 
-def instant_at(index: int, groups: int) -> Instant:
-    return Instant("c/0", "warren", index, (Position(index, 1, 0, NEWEST),) * groups)
+def instant_at(index: int, groups: int) -> RecoveryPoint:
+    return RecoveryPoint("c/0", "warren", index, (Position(index, 1, 0, NEWEST),) * groups)
 
 
 def entries(*indexes: int) -> list[Entry]:
@@ -63,7 +63,7 @@ def entries(*indexes: int) -> list[Entry]:
 
 
 def begin(copy: DiskCopy, *, is_full: bool, groups: int = 3) -> None:
-    copy.begin(PartialCopy("c/0", is_full, (Received(0 if is_full else 10, 20, 1),) * groups))
+    copy.begin(PartialCopy("c/0", is_full, (ReceivedUpTo(0 if is_full else 10, 20, 1),) * groups))
 
 
 def first_round(copy: DiskCopy) -> None:
@@ -184,7 +184,7 @@ def test_damage_in_an_unfinished_copy_spares_the_whole_one(tmp_path: Path) -> No
 def fail_at(patch: pytest.MonkeyPatch, number: int, fault: Any) -> Iterator[int]:
     """Counts the steps that write, also those inside a transaction, and has a fault before one of them."""
     steps = count()
-    places = [(bulk_load, "put_all"), (bulk_load, "position_puts"), (copy_tables, "_delete_first")]
+    places = [(bulk_load, "put_all"), (bulk_load, "raft_state_puts"), (copy_tables, "_delete_first_entry")]
     places += [
         (Path, "rename"),
         (fsync, "sync_directory"),
@@ -286,19 +286,26 @@ def test_copy_becomes_the_restored_store_without_leftovers(
             restore_copy(config, copy, is_forced=True, change=changed.append)
         copy = open_copy(config.data)
     restore_copy(config, copy, is_forced=True, change=changed.append)
-    assert ([path.name for path in config.data.iterdir()], len(changed)) == ([restored_store.RESTORED], 1)
-    store = LmdbStore(SmallEnvironment(config.data / restored_store.RESTORED, cluster="warren", node="a"))
+    assert ([path.name for path in config.data.iterdir()], len(changed)) == (
+        [restored_store.RESTORED_DIRECTORY],
+        1,
+    )
+    store = LmdbStore(
+        SmallEnvironment(config.data / restored_store.RESTORED_DIRECTORY, cluster="warren", node="a")
+    )
     with closing(store.environment):
         assert (store.environment.path / "data.mdb").stat().st_ino == inode
         assert [store.view(gid).last_index() for gid in store.groups()] == [
             cut.index for cut in instant.groups
         ]
-        assert dict(store.rows(shard)) == dict(first_rows(expected.rows[shard].items()))
+        assert dict(store.rows(shard)) == dict(restored_rows(expected.rows[shard].items()))
         assert {i: store.entry(shard, i) for i in store.stored_below(shard, 1 << 40)} == expected.entries[
             shard
         ]
         metadata = MetadataMachine(1)
-        metadata.restore([(key[1:], value) for key, value in store.rows(0) if key.startswith(MACHINE_ROWS)])
+        metadata.restore(
+            [(key[1:], value) for key, value in store.rows(0) if key.startswith(MACHINE_ROW_PREFIX)]
+        )
         assert ancestors_of(metadata) == (("c/0", instant.groups[0].index),)
         assert metadata.parameters.get(*FOUNDING_PARAMETER).value["action"] == "promoted"
         store.form(len(instant.groups), store.view(0).snapshot_meta().configuration)

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from node.system import log_buffer
-from node.system.log_buffer import BYTES_MAX, LINES_MAX, TEXT_MAX, LogBuffer, LogQuery
+from node.system.log_buffer import BYTES_MAX, LINE_CHARS_MAX, LINES_MAX, LogBuffer, LogQuery
 
 
 @pytest.fixture
@@ -48,7 +48,7 @@ def test_oldest_lines_are_evicted(lines: LogBuffer) -> None:
         logger.info("%d", number)
     assert (texts(lines)[0], texts(lines)[-1], len(texts(lines))) == (str(LINES_MAX), "1", LINES_MAX)
     for _ in range(LINES_MAX):
-        logger.info(2 * TEXT_MAX * "a")
+        logger.info(2 * LINE_CHARS_MAX * "a")
     assert BYTES_MAX * 0.99 < sum(map(sys.getsizeof, texts(lines))) <= BYTES_MAX
 
 

@@ -28,8 +28,8 @@ from node.system.tls_client import verifying_context, without_system_cas
 
 NAME = "server.test"
 CLIENTS: dict[str, Callable[[Path], ssl.SSLContext]] = {
-    "OAuth": key_sources.client_context,
-    "LDAP and HTTP": lambda ca: backend.client_context("ldap", ca=ca, certificate=None, key=None),
+    "OAuth": key_sources.client_tls_context,
+    "LDAP and HTTP": lambda ca: backend.client_tls_context("ldap", ca=ca, certificate=None, key=None),
     "links": lambda ca: client_tls(parse_uri(f"amqps://{NAME}?cacertfile={ca}")).context,
     "the system's CAs": lambda _ca: verifying_context(),
 }

@@ -23,10 +23,10 @@ from cluster.replication.envelope import (
     UsageReport,
 )
 
-_COUNT = struct.Struct(">I")
+_COUNT_LAYOUT = struct.Struct(">I")
 _flat = chain.from_iterable
 
-NUMBERS: dict[type, Callable[[Any], Iterable[int]]] = {
+ENCODERS: dict[type, Callable[[Any], Iterable[int]]] = {
     RecordsRequest: lambda m: (1, *_flat(m.spans)),
     RecordsReply: lambda m: (2, *m.repairing),
     Flows: lambda m: (3, *_flat(m.flows)),
@@ -36,37 +36,37 @@ NUMBERS: dict[type, Callable[[Any], Iterable[int]]] = {
     MemoryReport: lambda m: (7, *m),
 }
 _READERS: dict[int, Callable[[int, tuple[int, ...], memoryview], PeerMessage]] = {
-    1: lambda group, numbers, _: RecordsRequest(group, _rows(numbers, 4)),
-    2: lambda group, numbers, excerpts: RecordsReply(group, numbers, _COUNT.pack(0) + excerpts),
-    3: lambda group, numbers, _: Flows(group, _rows(numbers, 4)),
+    1: lambda group, numbers, _: RecordsRequest(group, _split_into_rows(numbers, 4)),
+    2: lambda group, numbers, excerpts: RecordsReply(group, numbers, _COUNT_LAYOUT.pack(0) + excerpts),
+    3: lambda group, numbers, _: Flows(group, _split_into_rows(numbers, 4)),
     4: lambda group, numbers, _: FlowSubscription(group, numbers),
-    5: lambda group, numbers, _: StoredBytes(group, _ByDigest(numbers)),
-    6: lambda _, numbers, __: UsageReport(numbers[0], _rows(numbers[1:], 3)),
+    5: lambda group, numbers, _: StoredBytes(group, _SizesByVhostDigest(numbers)),
+    6: lambda _, numbers, __: UsageReport(numbers[0], _split_into_rows(numbers[1:], 3)),
     7: lambda _, numbers, __: MemoryReport(numbers[0], numbers[1]),
 }
 
 
 def encode(message: PeerMessage) -> tuple[int, bytes]:
     """The group and the note."""
-    numbers = [*NUMBERS[message.__class__](message)]
+    numbers = [*ENCODERS[message.__class__](message)]
     packed = struct.pack(f">I{len(numbers)}Q", len(numbers), *numbers)
     if type(message) is RecordsReply:
-        packed += memoryview(message.payload)[_COUNT.size :]
+        packed += memoryview(message.payload)[_COUNT_LAYOUT.size :]
     return getattr(message, "group", 0), packed
 
 
 def decode(group: int, note: bytes) -> PeerMessage | None:
     """None: its kind is of a newer release. Raises ValueError."""
     try:
-        (count,) = _COUNT.unpack_from(note)
-        numbers = struct.unpack_from(f">{count}Q", note, _COUNT.size)
+        (count,) = _COUNT_LAYOUT.unpack_from(note)
+        numbers = struct.unpack_from(f">{count}Q", note, _COUNT_LAYOUT.size)
         read = _READERS.get(numbers[0])
-        return read(group, numbers[1:], memoryview(note)[_COUNT.size + 8 * count :]) if read else None
+        return read(group, numbers[1:], memoryview(note)[_COUNT_LAYOUT.size + 8 * count :]) if read else None
     except (IndexError, ValueError, struct.error) as error:
         raise ValueError(f"a malformed note on group {group}: {error!r}") from error
 
 
-def _rows(numbers: Sequence[int], width: int) -> tuple[tuple[int, ...], ...]:
+def _split_into_rows(numbers: Sequence[int], width: int) -> tuple[tuple[int, ...], ...]:
     return tuple(zip(*[iter(numbers)] * width, strict=True))
 
 
@@ -74,7 +74,7 @@ def _digest(vhost: str) -> int:
     return int.from_bytes(blake2b(vhost.encode(errors="surrogatepass"), digest_size=8).digest())
 
 
-class _ByDigest(Counter[str]):
+class _SizesByVhostDigest(Counter[str]):
     """A note has only the digests of the vhosts' names."""
 
     def __init__(self, numbers: Sequence[int]) -> None:

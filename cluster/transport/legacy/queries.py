@@ -6,7 +6,7 @@ Both releases need "clients" and "close"; only 0.4.0 needs the others.
 from typing import Any
 
 
-def to_released(query: dict[str, Any]) -> dict[str, Any]:
+def to_legacy_form(query: dict[str, Any]) -> dict[str, Any]:
     match query:
         case {"about": "clients", "kind": kind, **fields}:
             query = {"about": kind, **fields}
@@ -25,7 +25,7 @@ def to_released(query: dict[str, Any]) -> dict[str, Any]:
     return query
 
 
-def from_released(query: dict[str, Any]) -> dict[str, Any]:
+def from_legacy_form(query: dict[str, Any]) -> dict[str, Any]:
     match query:
         case {"about": "connections", "first": _}:
             query = query | {"about": "first connections"}

@@ -7,7 +7,7 @@ from typing import Any, Final
 from node.session.access.token_scopes import ACTIONS, matches, read_wildcard
 
 USER_CLAIMS: Final = ("sub", "client_id")
-KEYCLOAK_SCOPES: Final = "authorization.permissions.scopes"
+KEYCLOAK_SCOPES_PATH: Final = "authorization.permissions.scopes"
 """Where a requesting party token has its scopes. Like `scope`, it is read without a setting."""
 USUAL_SCOPE_CLAIMS: Final = (
     "roles", "scp", "permissions", "groups", "authorities", "realm_access", "resource_access",
@@ -43,7 +43,7 @@ class ResourceServer:
     def scopes(self, claims: Mapping[str, Any]) -> list[str]:
         """All scopes with their prefixes, also those for other services. An alias in an alias is not resolved."""
         scopes = _strings(claims.get("scope"))
-        for path in (KEYCLOAK_SCOPES, *self.scope_claims):
+        for path in (KEYCLOAK_SCOPES_PATH, *self.scope_claims):
             scopes += self._scopes_at(claims, path)
         scopes = list(dict.fromkeys(scopes))
         scopes += [scope for alias in scopes for scope in self.scope_aliases.get(alias, "").split()]
@@ -107,7 +107,7 @@ def scopes_of_details(details: object, *, server_id: str, server_type: str) -> l
         resources = [
             resource
             for each in _as_string_list(entry.get("locations"))
-            if (resource := _resource(each, server_id))
+            if (resource := _location_to_resource(each, server_id))
         ]
         actions = _as_string_list(entry.get("actions")) if resources else []
         scopes += [f"{server_id}.tag:{tag}" for tag in _TAGS if tag in actions]
@@ -117,7 +117,7 @@ def scopes_of_details(details: object, *, server_id: str, server_type: str) -> l
     return scopes
 
 
-def _resource(location: str, server_id: str) -> str | None:
+def _location_to_resource(location: str, server_id: str) -> str | None:
     """`VHOST/NAME/KEY` of a location; None: it is in another cluster, or names a queue and another exchange."""
     pairs = [[word for word in part.split(":") if word] for part in location.split("/")]
     parts = {pair[0]: pair[1] for pair in pairs if len(pair) > 1}

@@ -37,7 +37,7 @@ class KeyRing:
         self._source = source
         self._clock = clock
         # When the last successful reads began.
-        self._reads_s = deque([-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX)
+        self._recent_read_times_s = deque([-math.inf] * READS_PER_INTERVAL_MAX, READS_PER_INTERVAL_MAX)
         self._backoff = Backoff(BACKOFF_MS_MIN, int(source.refresh_interval_s * 1000))
         self._read_task: asyncio.Task[None] | None = None
         self._thread = ThreadPoolExecutor(1, "oauth-keys")
@@ -47,14 +47,14 @@ class KeyRing:
 
     async def refresh(self) -> None:
         """Read the keys again if they are older than the source allows. Nobody waits for a source that has failed."""
-        if self._clock() - self._reads_s[-1] >= self._source.max_age_s:
+        if self._clock() - self._recent_read_times_s[-1] >= self._source.max_age_s:
             self._begin_read()
             if not self.error:
                 await self._wait()
 
     async def refresh_for_unknown_key(self) -> None:
         """Read the keys again for a token whose key is unknown, unless the rate limit or the backoff forbids it."""
-        if self._clock() - self._reads_s[0] >= self._source.refresh_interval_s:
+        if self._clock() - self._recent_read_times_s[0] >= self._source.refresh_interval_s:
             self._begin_read()
         await self._wait()
 
@@ -79,6 +79,6 @@ class KeyRing:
         else:
             self.error = ""
             self._backoff.reset()
-            self._reads_s.append(began_s)
+            self._recent_read_times_s.append(began_s)
         finally:
             self._read_task = None

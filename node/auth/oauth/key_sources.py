@@ -14,7 +14,7 @@ import aiohttp
 
 from cluster.backoff import Backoff
 from node.auth.oauth.keys import Key, KeysError, read_keys
-from node.config.pem import as_file, clean_pem, read_pem
+from node.config.pem import as_memory_file, clean_pem, read_pem
 from node.config.textfile import TextError
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.system.tls_client import verifying_context
@@ -80,7 +80,7 @@ class JwksUrl:
             raise KeysError(f"{self._url} does not answer in {FETCH_S_MAX:.0f} s") from None
 
     async def _fetch_keys(self) -> list[Key]:
-        connector = aiohttp.TCPConnector(ssl=client_context(self._ca_file))
+        connector = aiohttp.TCPConnector(ssl=client_tls_context(self._ca_file))
         # A compressed response could be much longer than it seems.
         async with aiohttp.ClientSession(connector=connector, auto_decompress=False) as session:
             return await asyncio.wait_for(self._request_keys(session), FETCH_S_MAX)
@@ -112,12 +112,12 @@ def discovery_url(*, issuer: str, path: str) -> str:
     return f"{url}{'&' if '?' in path else '?'}{query}" if query else url
 
 
-def client_context(ca_file: Path | None) -> ssl.SSLContext:
+def client_tls_context(ca_file: Path | None) -> ssl.SSLContext:
     """The TLS context for requests to the server. Raises KeysError."""
     if ca_file is None:
         return verifying_context()
     try:
-        with as_file(read_pem(ca_file)) as path:
+        with as_memory_file(read_pem(ca_file)) as path:
             return verifying_context(path)
     except TextError as error:
         raise KeysError(str(error)) from None
@@ -192,11 +192,11 @@ def proxy_for(url: str) -> Proxy | None:
     if not address or urllib.request.proxy_bypass(server.netloc.rpartition("@")[2]):
         return None
     with contextlib.suppress(ValueError):  # its text may quote the password
-        return _parse(address if "://" in address else f"http://{address}")
+        return _parse_proxy(address if "://" in address else f"http://{address}")
     raise ValueError(f"{server.scheme.upper()}_PROXY is not http://[user:password@]host:port")
 
 
-def _parse(address: str) -> Proxy:
+def _parse_proxy(address: str) -> Proxy:
     proxy = urlsplit(address)
     if proxy.scheme not in ("http", "https") or not proxy.hostname or proxy.port == 0:
         raise ValueError(address)

@@ -26,7 +26,7 @@ ALGORITHMS: Final = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", *ED25519_ALGORI
 KEYS_MAX: Final = 100
 
 _PEM = re.compile(rb"-----BEGIN ([A-Z ]+)-----.*?-----END \1-----", re.DOTALL)
-_PUBLIC_MEMBERS: Final = ("kty", "crv", "n", "e", "x", "y")
+_JWK_PUBLIC_FIELDS: Final = ("kty", "crv", "n", "e", "x", "y")
 _UAA_ALGORITHMS: Final = {"SHA256withRSA": "RS256", "SHA384withRSA": "RS384", "SHA512withRSA": "RS512"}
 
 PublicKey: TypeAlias = RSAPublicKey | EllipticCurvePublicKey | Ed25519PublicKey
@@ -48,7 +48,7 @@ class Key:
 def read_keys(data: bytes) -> list[Key]:
     """Read the keys of a file, or of an answer. Keys of no use for tokens are left out. Raises KeysError."""
     is_pem = b"-----BEGIN" in data and not data.lstrip().startswith(b"{")  # a set may have PEM inside
-    keys = _read_pem(data) if is_pem else _read_set(data)
+    keys = _read_pem(data) if is_pem else _read_jwks(data)
     if not keys:
         raise KeysError("there is no public key for signatures in it")
     if len(keys) > KEYS_MAX:
@@ -73,17 +73,17 @@ def _read_pem(data: bytes) -> list[Key]:
     return keys
 
 
-def _read_set(data: bytes) -> list[Key]:
+def _read_jwks(data: bytes) -> list[Key]:
     try:
         document = json.loads(data)
         entries = [document] if "kty" in document else document["keys"]
     except (ValueError, RecursionError, KeyError, TypeError):
         raise KeysError("it is neither PEM nor a JSON Web Key Set") from None
     members = [each for each in entries if isinstance(each, dict)] if isinstance(entries, list) else []
-    return [key for each in members if (key := _read_member(each)) is not None]
+    return [key for each in members if (key := _read_jwk(each)) is not None]
 
 
-def _read_member(member: dict[str, Any]) -> Key | None:
+def _read_jwk(member: dict[str, Any]) -> Key | None:
     """A key of a set; None: it is not for signatures, or of a kind that is not known here."""
     name, algorithm = member.get("kid"), member.get("alg")
     if member.get("use", "sig") != "sig" or member.get("kty") not in ("RSA", "EC", "OKP"):
@@ -101,7 +101,7 @@ def _public_key(member: dict[str, Any]) -> Any:
     """UAA also writes the key in PEM, as `value`. It counts where the numbers are missing."""
     if "value" in member and "n" not in member and "x" not in member:
         return load_pem_public_key(member["value"].encode())
-    return jwt.PyJWK({part: member[part] for part in _PUBLIC_MEMBERS if part in member}).key
+    return jwt.PyJWK({part: member[part] for part in _JWK_PUBLIC_FIELDS if part in member}).key
 
 
 def _algorithms(public: object) -> tuple[str, ...]:

@@ -25,16 +25,16 @@ HEADER_CONTAINERS_MAX: Final = 100
 """Arrays and objects in a header. It is parsed before any signature is checked, on a thread with a small stack."""
 NAME_CHARS_MAX: Final = 255
 """As for the users whom the cluster knows."""
-UNKNOWN_KEY: Final = "no known key has signed its token"
+UNKNOWN_KEY_TEXT: Final = "no known key has signed its token"
 WARNED_USERS_MAX: Final = 100
 """Users whose tokens the log names in one period as giving no permissions. It names each of them once."""
 WARNING_PERIOD_S: Final = 600.0
 
 # The library checks the signature and nbf. It would grant the leeway to exp too, and refuse an id that is a number.
-_OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "iat", "sub", "jti")}
+_JWT_DECODE_OPTIONS: Final[Any] = {f"verify_{claim}": False for claim in ("exp", "aud", "iat", "sub", "jti")}
 
 
-def make_tokens(config: Config) -> "TokenVerifier | None":
+def make_token_verifier(config: Config) -> "TokenVerifier | None":
     """None: OAuth 2 is not configured. Raises KeysError."""
     audience, prefix = config.oauth_resource_server_id, config.oauth_scope_prefix
     if not audience:
@@ -82,7 +82,7 @@ class TokenVerifier:
         leeway_s: int = 0,
     ) -> None:
         self._rings = rings
-        self._server = server
+        self._resource_server = server
         self._algorithms = algorithms
         self._leeway_s = leeway_s
         self._thread = ThreadPoolExecutor(1, "tokens")
@@ -101,19 +101,19 @@ class TokenVerifier:
             return "its token is too long"
         for ring in self._rings:
             result = await self._check_with(ring, token, user)
-            if result != UNKNOWN_KEY:
+            if result != UNKNOWN_KEY_TEXT:
                 return result
         ring = self._rings[-1]
         if ring.error:  # the token may be right
-            return TryLater(f"{UNKNOWN_KEY}, and {ring.error}" if ring.keys else ring.error)
-        return UNKNOWN_KEY
+            return TryLater(f"{UNKNOWN_KEY_TEXT}, and {ring.error}" if ring.keys else ring.error)
+        return UNKNOWN_KEY_TEXT
 
     async def _check_with(self, ring: KeyRing, token: str, user: str) -> Identity | str:
         before = ring.keys
         await ring.refresh()
         keys = ring.keys
         result = await self._verify(token, user, keys)
-        if result == UNKNOWN_KEY and keys is before:
+        if result == UNKNOWN_KEY_TEXT and keys is before:
             await ring.refresh_for_unknown_key()
             if ring.keys is not keys:
                 result = await self._verify(token, user, ring.keys)
@@ -124,7 +124,7 @@ class TokenVerifier:
 
     def _read(self, token: str, user: str, keys: Sequence[Key]) -> Identity | str:
         try:
-            claims = self._claims(token, keys)
+            claims = self._verified_claims(token, keys)
             if isinstance(claims, str):
                 return claims
             return self._identity(claims, user)
@@ -133,7 +133,7 @@ class TokenVerifier:
         except (jwt.PyJWTError, ValueError, TypeError, OverflowError, RecursionError):
             return "its token is malformed"
 
-    def _claims(self, token: str, keys: Sequence[Key]) -> dict[str, Any] | str:
+    def _verified_claims(self, token: str, keys: Sequence[Key]) -> dict[str, Any] | str:
         """The claims of a token that one of the keys has signed, or the reason for its rejection."""
         # The header alone is enough to choose a key. The library would also decode the rest, which may be long.
         header = _header(token.partition(".")[0])
@@ -144,13 +144,15 @@ class TokenVerifier:
             if algorithm not in self._algorithms:
                 return f"its token is signed with {algorithm}, which is not in oauth_algorithms"
             try:
-                return jwt.decode(token, key.public, [algorithm], options=_OPTIONS, leeway=self._leeway_s)
+                return jwt.decode(
+                    token, key.public, [algorithm], options=_JWT_DECODE_OPTIONS, leeway=self._leeway_s
+                )
             except jwt.InvalidSignatureError:
                 continue
-        return UNKNOWN_KEY
+        return UNKNOWN_KEY_TEXT
 
     def _identity(self, claims: dict[str, Any], user: str) -> Identity | str:
-        server = self._server
+        server = self._resource_server
         if claims.get("exp") is None or (server.verify_audience and not claims.get("aud")):
             return "its token lacks the claim exp or aud"
         ends_s = int(claims["exp"])
@@ -176,7 +178,9 @@ class TokenVerifier:
         if user not in self._warned_users and len(self._warned_users) < WARNED_USERS_MAX:
             self._warned_users.add(user)
             logger.warning(
-                "the token of user %r gives no rights: %s", user, self._server.explain_no_permissions(claims)
+                "the token of user %r gives no rights: %s",
+                user,
+                self._resource_server.explain_no_permissions(claims),
             )
 
 

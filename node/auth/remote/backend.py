@@ -7,10 +7,10 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Protocol
 
-from node.config.pem import as_file, read_pem
+from node.config.pem import as_memory_file, read_pem
 from node.config.settings import ConfigError
 from node.config.textfile import TextError
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 from node.system.tls_client import verifying_context
 
 
@@ -64,13 +64,15 @@ class Backend(Protocol):
     async def log_in(self, login: Login) -> Account | None:
         """None: refused."""
 
-    async def decide(self, account: Account, question: Question, *, address: str, client_id: str) -> bool: ...
+    async def decide(
+        self, account: Account, question: AccessQuestion, *, address: str, client_id: str
+    ) -> bool: ...
 
     async def close(self) -> None: ...
 
 
 def question_fields(
-    question: Question, own: Mapping[str, str], *, user: str, client_id: str
+    question: AccessQuestion, own: Mapping[str, str], *, user: str, client_id: str
 ) -> dict[str, str]:
     """A question under the names that RabbitMQ gives all its backends. `own` are those of one backend."""
     kind, vhost, name, action, routing_key = question
@@ -82,17 +84,17 @@ def question_fields(
     return {**who, **resource, **own, "routing_key": routing_key, **variables}
 
 
-def client_context(
+def client_tls_context(
     prefix: str, *, ca: Path | None, certificate: Path | None, key: Path | None
 ) -> ssl.SSLContext:
     """It always verifies the server and its name. `prefix` is that of the settings. Raises ConfigError."""
     setting = "ca_file"
     try:
-        with as_file(read_pem(ca)) if ca else nullcontext() as path:
+        with as_memory_file(read_pem(ca)) if ca else nullcontext() as path:
             context = verifying_context(path)
         if certificate is not None:
             setting = "certificate_file"
-            with as_file(b"\n".join([read_pem(each) for each in (certificate, key) if each])) as path:
+            with as_memory_file(b"\n".join([read_pem(each) for each in (certificate, key) if each])) as path:
                 context.load_cert_chain(path, password="")  # without one, OpenSSL would prompt
     except ssl.SSLError:
         needs = (

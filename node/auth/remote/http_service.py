@@ -8,9 +8,9 @@ import aiohttp
 from yarl import URL
 
 from cluster.rate_limited_log import RateLimitedLog
-from node.auth.remote.backend import Account, Login, Unavailable, client_context, question_fields
+from node.auth.remote.backend import Account, Login, Unavailable, client_tls_context, question_fields
 from node.config.settings import Config
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 
 logger = logging.getLogger(__name__)
 
@@ -18,7 +18,7 @@ BODY_BYTES_MAX: Final = 4096
 KEEPALIVE_S: Final = 4.0
 """Less than the five seconds after which many servers close an idle connection."""
 _BUSY_STATUSES: Final = (408, 429)
-_FORM: Final = {"Content-Type": "application/x-www-form-urlencoded"}
+_FORM_HEADERS: Final = {"Content-Type": "application/x-www-form-urlencoded"}
 
 
 class HttpService:
@@ -37,7 +37,7 @@ class HttpService:
         }
         self.has_topics = bool(config.auth_http_topic_url)
         self._is_post = config.auth_http_method == "post"
-        self._tls = client_context(
+        self._tls = client_tls_context(
             "auth_http",
             ca=config.auth_http_ca_file,
             certificate=config.auth_http_certificate_file,
@@ -59,7 +59,9 @@ class HttpService:
         tags = await self._ask("user", fields)
         return None if tags is None else Account(login.user, tuple(tags))
 
-    async def decide(self, account: Account, question: Question, *, address: str, client_id: str) -> bool:
+    async def decide(
+        self, account: Account, question: AccessQuestion, *, address: str, client_id: str
+    ) -> bool:
         own = ({"ip": address} if question.kind == "vhost" else {}) | {"tags": " ".join(account.tags)}
         fields = question_fields(question, own, user=account.user, client_id=client_id)
         return await self._ask(question.kind if question.kind in self._urls else "resource", fields) == []
@@ -104,7 +106,9 @@ class HttpService:
                 cookie_jar=aiohttp.DummyCookieJar(),
             )
         if self._is_post:
-            request = self._session.post(url, data=form.encode(), headers=_FORM, allow_redirects=False)
+            request = self._session.post(
+                url, data=form.encode(), headers=_FORM_HEADERS, allow_redirects=False
+            )
         else:
             address = URL(url).with_fragment(None)
             with_form = URL(f"{address}{'&' if address.query_string else '?'}{form}", encoded=True)

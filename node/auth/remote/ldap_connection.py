@@ -21,9 +21,9 @@ with warnings.catch_warnings():
     from ldap3.core.exceptions import LDAPException
 
 _SUCCESS: Final = 0
-_REFUSALS: Final = frozenset({19, 32, 34, 48, 49, 50, 53})
+_BIND_REFUSED_CODES: Final = frozenset({19, 32, 34, 48, 49, 50, 53})
 """Result codes of a bind (RFC 4511): the name or the password is wrong, or the account is locked."""
-_NO_ENTRY: Final = frozenset({10, 32, 34, 50})
+_NO_ENTRY_CODES: Final = frozenset({10, 32, 34, 50})
 """Those of a search: a referral, no such entry, no DN, no permission."""
 
 
@@ -77,7 +77,7 @@ class LdapConnection:
 
     def __init__(self, servers: LdapServers, timeout_s: float) -> None:
         self._servers = servers
-        self._ends_s = time.monotonic() + timeout_s
+        self._deadline_s = time.monotonic() + timeout_s
         self._connection: Any = None
         self._url = ""
         self._current_bind: Bind | None = None
@@ -102,11 +102,13 @@ class LdapConnection:
         if self._connection is None:
             self._connect()
         elif self._current_bind != bind:
-            with self._errors():
-                self._send_bind(self._ends_s)
+            with self._translate_errors():
+                self._send_bind(self._deadline_s)
 
     def exists(self, dn: str, attribute: str = "", value: str = "") -> bool | None:
-        entries = self._search(dn, ldap3.BASE, _equal(attribute, value) if attribute else "(objectClass=*)")
+        entries = self._search(
+            dn, ldap3.BASE, _equality_filter(attribute, value) if attribute else "(objectClass=*)"
+        )
         return None if entries is None else bool(entries)
 
     def values(self, dn: str, attribute: str) -> list[str] | None:
@@ -116,7 +118,9 @@ class LdapConnection:
         return None
 
     def find(self, base: str, attribute: str, value: str, *, is_deep: bool = True) -> list[str] | None:
-        entries = self._search(base, ldap3.SUBTREE if is_deep else ldap3.LEVEL, _equal(attribute, value))
+        entries = self._search(
+            base, ldap3.SUBTREE if is_deep else ldap3.LEVEL, _equality_filter(attribute, value)
+        )
         return None if entries is None else [entry["raw_dn"].decode(errors="replace") for entry in entries]
 
     def _search(self, base: str, scope: str, condition: str, attribute: str = "") -> list[Any] | None:
@@ -124,10 +128,10 @@ class LdapConnection:
             return None
         self.bind(self._wanted_bind)
         connection = self._connection
-        with self._errors():
-            self._limit(self._ends_s)
+        with self._translate_errors():
+            self._set_socket_timeout(self._deadline_s)
             connection.search(base, condition, scope, ldap3.DEREF_NEVER, [attribute or ldap3.NO_ATTRIBUTES])
-        if connection.result["result"] in _NO_ENTRY:
+        if connection.result["result"] in _NO_ENTRY_CODES:
             return None
         if connection.result["result"] != _SUCCESS:
             raise Unavailable(f"{self._url} answers a search with {connection.result['description']}")
@@ -138,9 +142,9 @@ class LdapConnection:
         urls, failures = self._servers.urls, []
         for tried, self._url in enumerate(urls):
             now_s = time.monotonic()
-            ends_s = now_s + (self._ends_s - now_s) / (len(urls) - tried)
+            ends_s = now_s + (self._deadline_s - now_s) / (len(urls) - tried)
             try:
-                with self._errors():
+                with self._translate_errors():
                     self._open(ends_s)
                     self._send_bind(ends_s)
             except Unavailable as error:
@@ -171,7 +175,7 @@ class LdapConnection:
         )
         self._connection.open(read_server_info=False)
         self._connection.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        self._limit(ends_s)
+        self._set_socket_timeout(ends_s)
         if self._servers.starts_tls and not is_tls and not self._connection.start_tls(read_server_info=False):
             raise Unavailable(f"{self._url} refuses StartTLS")
 
@@ -180,20 +184,20 @@ class LdapConnection:
         assert bind.password or not bind.name, "it would be an anonymous bind"
         connection.authentication = ldap3.SIMPLE if bind.password else ldap3.ANONYMOUS
         connection.user, connection.password = bind.name, bind.password.encode()
-        self._limit(ends_s)
+        self._set_socket_timeout(ends_s)
         connection.bind(read_server_info=False)
         code, text = connection.result["result"], connection.result["description"]
-        if code in _REFUSALS:
+        if code in _BIND_REFUSED_CODES:
             raise BindRefused(text, bind.setting)
         if code != _SUCCESS:
             raise Unavailable(f"{self._url} answers a bind with {text}")
         self._current_bind = bind
 
-    def _limit(self, ends_s: float) -> None:
+    def _set_socket_timeout(self, ends_s: float) -> None:
         self._connection.socket.settimeout(_left_s(ends_s))
 
     @contextmanager
-    def _errors(self) -> Iterator[None]:
+    def _translate_errors(self) -> Iterator[None]:
         try:
             yield
         except (LDAPException, OSError) as error:
@@ -208,7 +212,7 @@ def _left_s(ends_s: float) -> float:
     return left_s
 
 
-def _equal(attribute: str, value: str) -> str:
+def _equality_filter(attribute: str, value: str) -> str:
     """A filter (RFC 4515) in which every byte is escaped."""
     escaped = "".join([f"\\{byte:02x}" for byte in value.encode(errors="surrogateescape")])
     return f"({attribute}={escaped})"

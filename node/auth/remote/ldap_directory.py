@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from typing import Final, TypeVar
 
-from node.auth.remote.backend import Account, Login, Unavailable, client_context, question_fields
+from node.auth.remote.backend import Account, Login, Unavailable, client_tls_context, question_fields
 from node.auth.remote.ldap_connection import (
     ANONYMOUS,
     Bind,
@@ -31,7 +31,7 @@ from node.auth.remote.ldap_queries import (
     variables_of,
 )
 from node.config.settings import Config, ConfigError
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 
 T = TypeVar("T")
 
@@ -61,7 +61,7 @@ class LdapDirectory:
         self._lookup_bind = _bind_of("ldap_lookup_bind", config.ldap_lookup_bind, config.ldap_lookup_password)
         self._query_bind = _bind_of("ldap_query_bind", config.ldap_query_bind, config.ldap_query_password)
         self._group_base = config.ldap_group_base or config.ldap_lookup_base
-        tls = client_context(
+        tls = client_tls_context(
             "ldap", ca=config.ldap_ca_file, certificate=config.ldap_certificate_file, key=config.ldap_key_file
         )
         self._servers = LdapServers(config.ldap_servers, tls, starts_tls=config.ldap_starttls)
@@ -76,7 +76,14 @@ class LdapDirectory:
             return None
         return await self._in_thread(lambda connection: self._log_in(connection, login))
 
-    async def decide(self, account: Account, question: Question, *, address: str, client_id: str) -> bool:  # noqa: ARG002
+    async def decide(
+        self,
+        account: Account,
+        question: AccessQuestion,
+        *,
+        address: str,  # noqa: ARG002
+        client_id: str,
+    ) -> bool:
         own = variables_of(account.user) | {"user_dn": account.dn}
         variables = question_fields(question, own, user=account.user, client_id=client_id)
 
@@ -110,14 +117,14 @@ class LdapDirectory:
         name = fill_dn(config.ldap_user_bind_pattern, variables) if config.ldap_user_bind_pattern else dn
         if config.ldap_lookup_attribute and self._lookup_bind is not None:
             connection.use(self._lookup_bind)
-            if not (name := self._look_up(connection, variables)):
+            if not (name := self._find_user_dn(connection, variables)):
                 return None
             dn = name
         if login.password is not None:
             own = Bind(name, login.password)
         connection.bind(own or self._query_bind or ANONYMOUS)
         if config.ldap_lookup_attribute and self._lookup_bind is None:
-            dn = self._look_up(connection, variables) or dn
+            dn = self._find_user_dn(connection, variables) or dn
         connection.use(self._query_bind or own or ANONYMOUS)
         variables |= {"user_dn": dn} | ({"vhost": login.vhost} if login.vhost else {})
         context = Context(connection, variables, self._group_base)
@@ -125,7 +132,7 @@ class LdapDirectory:
         is_kept = own is not None and self._query_bind is None and len(self.open_kinds) < len(self._queries)
         return Account(login.user, tags, dn, own[:2] if own is not None and is_kept else None)
 
-    def _look_up(self, connection: LdapConnection, variables: dict[str, str]) -> str:
+    def _find_user_dn(self, connection: LdapConnection, variables: dict[str, str]) -> str:
         """The DN of the only entry that has the user's name; else empty."""
         config = self._config
         value = fill(config.ldap_user_dn_pattern, variables)

@@ -19,7 +19,7 @@ GROUPS_MAX: Final = 1000
 """That one query for a nested group visits."""
 _VARIABLE: Final = re.compile(r"\$\{([\w.]+)\}")
 _SPECIAL_IN_DN: Final = re.compile(r'[\x00-\x1f"+,;<=>\\]|\A[ #]| \Z')
-_SCOPES: Final = {"subtree": True} | dict.fromkeys(
+_IS_DEEP_BY_SCOPE: Final = {"subtree": True} | dict.fromkeys(
     ("singlelevel", "single_level", "onelevel", "one_level"), False
 )
 _ATOM_VARIABLES: Final = ("resource", "permission")
@@ -45,7 +45,7 @@ class Context(NamedTuple):
 
 
 Query = Callable[[Context], bool | None]
-_Text = Callable[[Context], list[str] | None]
+_TextOperand = Callable[[Context], list[str] | None]
 
 
 class _Undecidable(Exception):
@@ -58,7 +58,7 @@ def always(_context: Context) -> bool:
 
 def read_query(text: str) -> Query:
     """Raises ValueError with the reason. For `{constant, true}` it returns `always`."""
-    return _query(_parsed(text))
+    return _compile_query(_parsed(text))
 
 
 def read_tag_queries(text: str) -> list[tuple[str, Query]]:
@@ -70,9 +70,9 @@ def read_tag_queries(text: str) -> list[tuple[str, Query]]:
     for item in term:
         match item:
             case tuple((Atom() as tag, query)):
-                queries.append((str(tag), _query(query)))
+                queries.append((str(tag), _compile_query(query)))
             case _:
-                raise _unknown(item, "a tag with its query")
+                raise _unknown_term_error(item, "a tag with its query")
     return queries
 
 
@@ -124,7 +124,7 @@ def _parsed(text: str) -> Term:
         raise ValueError(f"is not an Erlang term: {error}") from None
 
 
-def _query(term: Term) -> Query:
+def _compile_query(term: Term) -> Query:
     match term if isinstance(term, tuple) else None:
         case ("constant", Atom() as value) if value in ("true", "false"):
             return always if value == "true" else lambda _context: False
@@ -138,34 +138,34 @@ def _query(term: Term) -> Query:
             return partial(_in_nested_group, dn, "member", True)
         case ("in_group_nested", str(dn), str(attribute)):
             return partial(_in_nested_group, dn, check_attribute(attribute), True)
-        case ("in_group_nested", str(dn), str(attribute), str(scope)) if scope in _SCOPES:
-            return partial(_in_nested_group, dn, check_attribute(attribute), _SCOPES[scope])
+        case ("in_group_nested", str(dn), str(attribute), str(scope)) if scope in _IS_DEEP_BY_SCOPE:
+            return partial(_in_nested_group, dn, check_attribute(attribute), _IS_DEEP_BY_SCOPE[scope])
         case ("for", list(clauses)):
-            return partial(_first_for, [_clause(each) for each in clauses])
+            return partial(_first_matching_clause, [_compile_clause(each) for each in clauses])
         case ("not", inner):
-            return partial(_not, _query(inner))
+            return partial(_not, _compile_query(inner))
         case ("and" | "or" as operator, list(inners)):
-            return partial(_all if operator == "and" else _any, [_query(each) for each in inners])
+            return partial(_all if operator == "and" else _any, [_compile_query(each) for each in inners])
         case ("equals", left, right):
-            return partial(_equals, _text(left), _text(right))
+            return partial(_equals, _compile_operand(left), _compile_operand(right))
         case ("match", subject, pattern):
-            return partial(_match, _text(subject), _text(pattern, is_pattern=True))
-    raise _unknown(term, "a query that Warren knows")
+            return partial(_match, _compile_operand(subject), _compile_operand(pattern, is_pattern=True))
+    raise _unknown_term_error(term, "a query that Warren knows")
 
 
-def _clause(term: Term) -> tuple[str, str, Query]:
+def _compile_clause(term: Term) -> tuple[str, str, Query]:
     match term:
         case tuple((Atom() as variable, str(value), query)):
             if isinstance(value, Atom if variable in _ATOM_VARIABLES else Binary):
-                return variable, value, _query(query)
+                return variable, value, _compile_query(query)
             right = Atom(value) if variable in _ATOM_VARIABLES else Binary(value)
             raise ValueError(
                 f"RabbitMQ never finds {variable} equal to {format_term(value)}: write {format_term(right)}"
             )
-    raise _unknown(term, "a clause such as {permission, read, QUERY}")
+    raise _unknown_term_error(term, "a clause such as {permission, read, QUERY}")
 
 
-def _text(term: Term, *, is_pattern: bool = False) -> _Text:
+def _compile_operand(term: Term, *, is_pattern: bool = False) -> _TextOperand:
     match term:
         case str(pattern) | tuple(("string", str(pattern))):
             if is_pattern:
@@ -177,10 +177,10 @@ def _text(term: Term, *, is_pattern: bool = False) -> _Text:
         case tuple(("attribute", str(dn), str(attribute))):
             check_attribute(attribute)
             return lambda context: context.directory.values(fill_dn(dn, context.variables), attribute)
-    raise _unknown(term, "a string or an attribute")
+    raise _unknown_term_error(term, "a string or an attribute")
 
 
-def _unknown(term: Term, wanted: str) -> ValueError:
+def _unknown_term_error(term: Term, wanted: str) -> ValueError:
     return ValueError(f"{format_term(term)[:100]} is not {wanted}")
 
 
@@ -209,7 +209,7 @@ def _in_nested_group(dn: str, attribute: str, is_deep: bool, context: Context) -
     return False
 
 
-def _first_for(clauses: list[tuple[str, str, Query]], context: Context) -> bool | None:
+def _first_matching_clause(clauses: list[tuple[str, str, Query]], context: Context) -> bool | None:
     for variable, value, query in clauses:
         if variable not in context.variables:
             break
@@ -238,13 +238,13 @@ def _any(queries: list[Query], context: Context) -> bool | None:
     return result
 
 
-def _equals(left: _Text, right: _Text, context: Context) -> bool:
+def _equals(left: _TextOperand, right: _TextOperand, context: Context) -> bool:
     """One value may be among the several of an attribute."""
     fewer, more = sorted((left(context) or [], right(context) or []), key=len)
     return bool(fewer) and (fewer == more or (len(fewer) == 1 and fewer[0] in more))
 
 
-def _match(subject: _Text, pattern: _Text, context: Context) -> bool:
+def _match(subject: _TextOperand, pattern: _TextOperand, context: Context) -> bool:
     texts, patterns = subject(context) or [], pattern(context) or []
     if len(texts) > 1 and len(patterns) > 1:
         return False

@@ -20,7 +20,7 @@ from node.auth.fair_queue import FairQueue, weight_of
 from node.auth.login_throttle import LoginThrottle
 from node.auth.remote.backend import Account, Backend, Login, Unavailable
 from node.broker.metadata.records import NAME_SIZE_MAX
-from node.session.access.remote_grant import ANSWERS_MAX, Answers, Question, RemoteGrant
+from node.session.access.remote_grant import CACHED_ANSWERS_MAX, AccessQuestion, Answers, RemoteGrant
 from node.session.access.token_scopes import TryLater
 from node.session.interfaces import BAD_CREDENTIALS, CheckAccess
 
@@ -28,17 +28,17 @@ logger = logging.getLogger(__name__)
 
 T = TypeVar("T")
 
-ALLOWED_MAX: Final = 100_000
-REFUSED_MAX: Final = 10_000
+ALLOWED_CACHE_MAX: Final = 100_000
+REFUSED_CACHE_MAX: Final = 10_000
 """Refusals have their own cache, so that guessing cannot evict what was allowed."""
-HOLD_MS_MIN: Final = 5000
+GRANT_TTL_MS_MIN: Final = 5000
 """A connection keeps what it is allowed for so long at least, also without a cache."""
 SHORT_TIMEOUT_S: Final = 0.1
 """How long one waits who was allowed the same before, and anybody while the server is down."""
 FAILURES_MAX: Final = 3
 QUESTIONS_AT_ONCE_MAX: Final = 8
 """New ones, of one batch."""
-GUESSING: Final = TryLater("its login was not checked, because too many others have failed")
+THROTTLED_ANSWER: Final = TryLater("its login was not checked, because too many others have failed")
 
 
 class _Verdict(NamedTuple):
@@ -60,14 +60,14 @@ class RemoteServer:
         self._ttl_s = ttl_ms / 1000
         self._timeout_s = timeout_ms / 1000
         self._caches_refusals = caches_refusals
-        self._key = secrets.token_bytes(32)
+        self._digest_key = secrets.token_bytes(32)
         self._allowed_cache: OrderedDict[bytes, _Verdict] = OrderedDict()  # by digest, oldest first
         self._refused_cache: OrderedDict[bytes, _Verdict] = OrderedDict()
         self._requests: dict[bytes, _Request] = {}  # in flight
         bounds = {"running_max": backend.requests_max, "running_per_address_max": backend.requests_max // 2}
-        self._logins: FairQueue[_Verdict | None] = FairQueue(**bounds)
-        self._questions: FairQueue[_Verdict | None] = FairQueue(**bounds)
-        self._guesses = LoginThrottle()
+        self._login_queue: FairQueue[_Verdict | None] = FairQueue(**bounds)
+        self._access_check_queue: FairQueue[_Verdict | None] = FairQueue(**bounds)
+        self._guess_throttle = LoginThrottle()
         # Passwords that have counted as guesses.
         self._wrong_passwords: OrderedDict[bytes, None] = OrderedDict()
         self._failures = 0  # in a row
@@ -76,8 +76,8 @@ class RemoteServer:
         self._log = RateLimitedLog(logger, backend.name, 60.0)
 
     async def close(self) -> None:
-        self._logins.close()
-        self._questions.close()
+        self._login_queue.close()
+        self._access_check_queue.close()
         for task in self._tasks:
             task.cancel()
         await self.backend.close()
@@ -106,7 +106,9 @@ class RemoteServer:
         address = network_of(login.address)
         weight = weight_of(user + login.client_id, login.password or "")
         work = partial(self._log_in, login, address)
-        verdict = await self._await(key, partial(self._submit, key, self._logins, address, work, weight))
+        verdict = await self._await_verdict(
+            key, partial(self._submit, key, self._login_queue, address, work, weight)
+        )
         if verdict is None:
             return TryLater(f"its login was not checked: {self.backend.name} does not answer, or is busy")
         return verdict.value or BAD_CREDENTIALS
@@ -114,31 +116,35 @@ class RemoteServer:
     async def _log_in(self, login: Login, address: str) -> Account | TryLater | None:
         """Only different wrong passwords count as guesses: devices with an old one must not lock out the others."""
         now_s, name = asyncio.get_running_loop().time, "".join(login.user.casefold().split())
-        if self._guesses.is_spent(address, name, now_s()):
-            return GUESSING
+        if self._guess_throttle.is_spent(address, name, now_s()):
+            return THROTTLED_ANSWER
         account = await self.backend.log_in(login)
         if account is None and (digest := self._digest(name, login.password)) not in self._wrong_passwords:
-            _put(self._wrong_passwords, digest, None, REFUSED_MAX)
-            self._guesses.wait_s(address, name, now_s())
+            _put_bounded(self._wrong_passwords, digest, None, REFUSED_CACHE_MAX)
+            self._guess_throttle.wait_s(address, name, now_s())
         return account
 
     # Questions
 
-    async def decide(self, principal: "Principal", question: Question) -> _Verdict | None:
+    async def decide(self, principal: "Principal", question: AccessQuestion) -> _Verdict | None:
         """None: the server has not decided."""
-        return await self._await(*self._question(principal, question))
+        return await self._await_verdict(*self._prepare_access_check(principal, question))
 
-    def renew(self, principal: "Principal", question: Question) -> "_Verdict | _Request | None":
+    def renew(self, principal: "Principal", question: AccessQuestion) -> "_Verdict | _Request | None":
         """The cached verdict or a request for one, without waiting. None: the server is down, and is being tried."""
-        key, submit = self._question(principal, question)
+        key, submit = self._prepare_access_check(principal, question)
         return self._cached(key) or self._requests.get(key) or (None if self._is_probing else submit())
 
-    def _question(self, principal: "Principal", question: Question) -> tuple[bytes, Callable[[], _Request]]:
+    def _prepare_access_check(
+        self, principal: "Principal", question: AccessQuestion
+    ) -> tuple[bytes, Callable[[], _Request]]:
         account, client_id = principal.account, principal.client_id
         address = principal.address if question.kind == "vhost" else ""
         key = self._digest(account, account.bind, question, address, client_id)
         work = partial(self.backend.decide, account, question, address=address, client_id=client_id)
-        return key, partial(self._submit, key, self._questions, f"{account.user}\n{client_id}", work, 1)
+        return key, partial(
+            self._submit, key, self._access_check_queue, f"{account.user}\n{client_id}", work, 1
+        )
 
     # Requests
 
@@ -150,7 +156,7 @@ class RemoteServer:
     def _is_probing(self) -> bool:
         return self.is_down and self._probe is not None and not self._probe.done()
 
-    async def _await(self, key: bytes, submit: Callable[[], _Request]) -> _Verdict | None:
+    async def _await_verdict(self, key: bytes, submit: Callable[[], _Request]) -> _Verdict | None:
         if verdict := self._cached(key):
             return verdict
         if self._probe is not None and self._is_probing:
@@ -195,15 +201,15 @@ class RemoteServer:
             logger.exception("%s could not be asked", self.backend.name)
             return None
         verdict = _Verdict(value, asyncio.get_running_loop().time() + self._ttl_s)
-        if value is GUESSING:
+        if value is THROTTLED_ANSWER:
             return verdict
         if self.is_down:
             logger.info("%s answers again", self.backend.name)
         self._failures = 0
         if self._ttl_s and value:
-            _put(self._allowed_cache, key, verdict, ALLOWED_MAX)
+            _put_bounded(self._allowed_cache, key, verdict, ALLOWED_CACHE_MAX)
         elif self._ttl_s and self._caches_refusals:
-            _put(self._refused_cache, key, verdict, REFUSED_MAX)
+            _put_bounded(self._refused_cache, key, verdict, REFUSED_CACHE_MAX)
         return verdict
 
     def _fail(self, error: Unavailable) -> None:
@@ -221,7 +227,7 @@ class RemoteServer:
 
     def _digest(self, *parts: object) -> bytes:
         """An HMAC, which reveals nothing of a password."""
-        return hmac.digest(self._key, repr(parts).encode(), "sha256")
+        return hmac.digest(self._digest_key, repr(parts).encode(), "sha256")
 
 
 class Principal:
@@ -234,7 +240,7 @@ class Principal:
         self.account = account
         self.address = address
         self.client_id = client_id
-        self._revoked: OrderedDict[Question, None] | None = None  # by refusals that came too late
+        self._revoked: OrderedDict[AccessQuestion, None] | None = None  # by refusals that came too late
 
     def answer(self, request: CheckAccess, result: Callable[[int, Answers, int], None]) -> None:
         """Call `result` with what `Frontend.access_result` takes."""
@@ -244,9 +250,9 @@ class Principal:
 
         self._server.start(report())
 
-    async def ask(self, questions: Mapping[Question, bool]) -> tuple[Answers, int]:
+    async def ask(self, questions: Mapping[AccessQuestion, bool]) -> tuple[Answers, int]:
         """An answer to each, and for how many ms they hold. `questions` has whether each was allowed before."""
-        verdicts: dict[Question, _Verdict | None] = dict.fromkeys(questions)
+        verdicts: dict[AccessQuestion, _Verdict | None] = dict.fromkeys(questions)
         revoked = self._revoked or ()
         old = {each: None for each, was_allowed in questions.items() if was_allowed and each not in revoked}
         new = deque(each for each in questions if each not in old)
@@ -256,9 +262,11 @@ class Principal:
         if not all(answers.values()):
             return answers, 0
         ends_s = min(verdict.ends_s for verdict in verdicts.values() if verdict is not None)
-        return answers, max(int((ends_s - asyncio.get_running_loop().time()) * 1000), HOLD_MS_MIN)
+        return answers, max(int((ends_s - asyncio.get_running_loop().time()) * 1000), GRANT_TTL_MS_MIN)
 
-    async def _ask_new(self, questions: deque[Question], verdicts: dict[Question, _Verdict | None]) -> None:
+    async def _ask_new(
+        self, questions: deque[AccessQuestion], verdicts: dict[AccessQuestion, _Verdict | None]
+    ) -> None:
         """After one failure the others are not tried: each might take the whole timeout."""
         while questions:
             question = questions.popleft()
@@ -268,7 +276,9 @@ class Principal:
             elif verdict.value and self._revoked:
                 self._revoked.pop(question, None)
 
-    async def _ask_again(self, questions: list[Question], verdicts: dict[Question, _Verdict | None]) -> None:
+    async def _ask_again(
+        self, questions: list[AccessQuestion], verdicts: dict[AccessQuestion, _Verdict | None]
+    ) -> None:
         outcomes = {question: self._server.renew(self, question) for question in questions}
         requests = [each for each in outcomes.values() if isinstance(each, asyncio.Future)]
         if requests and not self._server.is_down:
@@ -280,10 +290,10 @@ class Principal:
                 outcome = _result_of(outcome)
             verdicts[question] = outcome or _Verdict(True, 0)
 
-    def _on_late_verdict(self, question: Question, request: _Request) -> None:
+    def _on_late_verdict(self, question: AccessQuestion, request: _Request) -> None:
         if (verdict := _result_of(request)) is not None and not verdict.value:
             self._revoked = self._revoked or OrderedDict()
-            _put(self._revoked, question, None, ANSWERS_MAX)
+            _put_bounded(self._revoked, question, None, CACHED_ANSWERS_MAX)
 
 
 async def decided(grant: object, check: Callable[[], T]) -> T:
@@ -291,7 +301,7 @@ async def decided(grant: object, check: Callable[[], T]) -> T:
     if not isinstance(grant, RemoteGrant):
         return check()
     assert isinstance(grant.principal, Principal)
-    answers: dict[Question, bool | None] = {}
+    answers: dict[AccessQuestion, bool | None] = {}
     while True:
         result, wanted = grant.attempt(check)
         if not wanted:
@@ -306,7 +316,7 @@ def _result_of(request: _Request) -> _Verdict | None:
     return request.result() if request.done() and not request.cancelled() else None
 
 
-def _put(cache: OrderedDict[Any, T], key: object, value: T, size_max: int) -> None:
+def _put_bounded(cache: OrderedDict[Any, T], key: object, value: T, size_max: int) -> None:
     cache[key] = value
     cache.move_to_end(key)
     if len(cache) > size_max:

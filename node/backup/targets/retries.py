@@ -12,8 +12,8 @@ OUTAGE_S_MAX = 600.0
 """A node waits longer than this for the client of its backup."""
 BACKOFF_MS_MIN = 100
 BACKOFF_MS_MAX = 10_000
-NOTE_INTERVAL_S = 10.0
-BRIEF_ATTEMPTS = 3
+REPORT_INTERVAL_S = 10.0
+CLEANUP_ATTEMPTS_MAX = 3
 
 T = TypeVar("T")
 
@@ -35,28 +35,28 @@ class Retries:
     """
 
     def __init__(self, note: Callable[[str], None], attempts_max: int | None) -> None:
-        self._note = note
+        self._report_wait = note
         self._attempts_max = attempts_max
         self._has_answered = False
-        self._began: float | None = None
-        self._noted_at: float | None = None
+        self._request_began_at: float | None = None
+        self._reported_at: float | None = None
 
-    def brief(self) -> "Retries":
+    def for_cleanup(self) -> "Retries":
         """For tidying up, which is not worth a wait."""
-        return Retries(lambda _: None, min(BRIEF_ATTEMPTS, self._attempts_max or BRIEF_ATTEMPTS))
+        return Retries(lambda _: None, min(CLEANUP_ATTEMPTS_MAX, self._attempts_max or CLEANUP_ATTEMPTS_MAX))
 
     def run(self, attempt: Callable[[], T]) -> T:
         """Raises BackupError, but never Transient. A request that an attempt makes shares the attempt's time."""
-        if self._began is not None:
-            return self._repeat(attempt, self._began)
-        began = self._began = time.monotonic()
+        if self._request_began_at is not None:
+            return self._repeat(attempt, self._request_began_at)
+        began = self._request_began_at = time.monotonic()
         try:
             result = self._repeat(attempt, began)
         finally:
-            self._began = None
+            self._request_began_at = None
         waited_s = time.monotonic() - began
-        if self._noted_at is not None and self._noted_at >= began and waited_s >= NOTE_INTERVAL_S:
-            self._note(f"the store answers again after {waited_s:.0f} s: going on")
+        if self._reported_at is not None and self._reported_at >= began and waited_s >= REPORT_INTERVAL_S:
+            self._report_wait(f"the store answers again after {waited_s:.0f} s: going on")
         return result
 
     def _repeat(self, attempt: Callable[[], T], began: float) -> T:
@@ -71,9 +71,11 @@ class Retries:
                     began = now
                     backoff.reset()
                 self._raise_if_exhausted(error, attempts, now - began)
-                if self._noted_at is None or now - self._noted_at >= NOTE_INTERVAL_S:
-                    self._noted_at = now
-                    self._note(f"{error}; trying again ({self._describe_exhaustion(attempts, now - began)})")
+                if self._reported_at is None or now - self._reported_at >= REPORT_INTERVAL_S:
+                    self._reported_at = now
+                    self._report_wait(
+                        f"{error}; trying again ({self._describe_budget_used(attempts, now - began)})"
+                    )
             else:
                 self._has_answered = True
                 return result
@@ -86,7 +88,7 @@ class Retries:
             spent = f"{attempts} attempt{'s' * (attempts != 1)} in {waited_s:.0f} s"
             raise BackupError(f"{error}; gave up after {spent} (see AWS_MAX_ATTEMPTS)") from error
 
-    def _describe_exhaustion(self, attempts: int, waited_s: float) -> str:
+    def _describe_budget_used(self, attempts: int, waited_s: float) -> str:
         if self._attempts_max is None:
             return f"waited {waited_s:.0f} of at most {OUTAGE_S_MAX:.0f} s"
         return f"{attempts} of {self._attempts_max} attempts have failed"

@@ -6,7 +6,7 @@ from dataclasses import replace
 
 from node.backup.targets.retries import Retries
 from node.backup.targets.s3_client import connect
-from node.backup.targets.s3_lease import LOCKS, Lease
+from node.backup.targets.s3_lease import LOCKS_PREFIX, Lease
 from node.backup.targets.s3_objects import Objects
 from node.backup.targets.target import StoredFile
 
@@ -28,7 +28,7 @@ class S3Prefix:
     def files(self) -> dict[str, StoredFile]:
         # Consoles show a folder by an empty object whose name ends with a slash.
         objects = (each for each in self._objects.list("") if each.name and not each.name.endswith("/"))
-        return {each.name: each.stored for each in objects if not each.name.startswith(LOCKS)}
+        return {each.name: each.stored for each in objects if not each.name.startswith(LOCKS_PREFIX)}
 
     def read(self, name: str) -> bytes | None:
         return self._objects.read(name)
@@ -54,6 +54,6 @@ class S3Prefix:
                 self._objects, self._lease = patient, outer
 
     def stop_waiting(self) -> None:
-        self._objects = replace(self._objects, retries=self._objects.retries.brief())
+        self._objects = replace(self._objects, retries=self._objects.retries.for_cleanup())
         if self._lease is not None:
             self._lease.stop_waiting()

@@ -27,12 +27,12 @@ _CONFIG = Config(
     response_checksum_validation="when_required",
     s3={"payload_signing_enabled": True},
 )
-NO_S3 = "does S3 answer there? See AWS_ENDPOINT_URL"
-_KEYS = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
-_ADVICE = {
+ENDPOINT_HINT = "does S3 answer there? See AWS_ENDPOINT_URL"
+_CREDENTIALS_HINT = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY"
+_HINTS_BY_CODE = {
     "NoSuchBucket": "create the bucket first",
-    "InvalidAccessKeyId": _KEYS,
-    "SignatureDoesNotMatch": _KEYS,
+    "InvalidAccessKeyId": _CREDENTIALS_HINT,
+    "SignatureDoesNotMatch": _CREDENTIALS_HINT,
     "RequestTimeTooSkewed": "set the clock of this machine",
 }
 _TRANSIENT_STATUSES = {408, 429, *range(500, 600)} - {501, 505, 507}
@@ -46,7 +46,7 @@ _PERMANENT_CODES = {"AccessDenied", "NoSuchBucket", "InvalidAccessKeyId", "Signa
 """botocore gives the status 500 to every error in the body of a 200."""
 _LOCKED_CODES = {"RetentionPolicyNotMet", "ObjectUnderActiveHold", "ObjectLockedByBucketPolicy"}
 """Of GCS and R2. Amazon's Object Lock refuses nothing that Warren asks: it keeps the old version."""
-_BROKEN_LINK = (
+_CONNECTION_ERRORS = (
     exceptions.ConnectionError,
     exceptions.HTTPClientError,
     exceptions.IncompleteReadError,
@@ -96,11 +96,11 @@ def translate_errors(address: str) -> Iterator[None]:
     try:
         yield
     except ClientError as error:
-        raise _refusal(address, error) from error
+        raise _translate_client_error(address, error) from error
     except ResponseParserError as error:
-        raise BackupError(f"{address}: {NO_S3}") from error
-    except _BROKEN_LINK as error:
-        raise _link_failure(address, error) from error
+        raise BackupError(f"{address}: {ENDPOINT_HINT}") from error
+    except _CONNECTION_ERRORS as error:
+        raise _connection_failure(address, error) from error
     except (BotoCoreError, OSError) as error:
         raise BackupError(f"{address}: {_one_line(error)}") from error
 
@@ -110,7 +110,7 @@ def status_of(error: Exception) -> int:
     return int(error.response["ResponseMetadata"]["HTTPStatusCode"]) if isinstance(error, ClientError) else 0
 
 
-def _refusal(address: str, error: ClientError) -> BackupError:
+def _translate_client_error(address: str, error: ClientError) -> BackupError:
     code, message = (str(error.response.get("Error", {}).get(key) or "") for key in ("Code", "Message"))
     status = status_of(error)
     is_transient = code in _TRANSIENT_CODES or (
@@ -118,11 +118,11 @@ def _refusal(address: str, error: ClientError) -> BackupError:
     )
     kind = ObjectLocked if code in _LOCKED_CODES else TransientFailure if is_transient else BackupError
     if not code or code.isdigit():  # no error of S3, only an HTTP status
-        code, message = str(status), "the store is unavailable" if is_transient else NO_S3
-    return kind(f"{address}: {code} for {error.operation_name}: {_ADVICE.get(code, message)}")
+        code, message = str(status), "the store is unavailable" if is_transient else ENDPOINT_HINT
+    return kind(f"{address}: {code} for {error.operation_name}: {_HINTS_BY_CODE.get(code, message)}")
 
 
-def _link_failure(address: str, error: Exception) -> BackupError:
+def _connection_failure(address: str, error: Exception) -> BackupError:
     line, cause = f"{address}: {_one_line(error)}", str(getattr(error, "kwargs", {}).get("error", ""))
     if refused := _REFUSED_BY_PROXY.search(cause):
         return BackupError(f"{address}: the proxy answers {refused[1]}: see HTTPS_PROXY and NO_PROXY")

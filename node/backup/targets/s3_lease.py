@@ -17,7 +17,7 @@ from dataclasses import replace
 from node.backup.errors import BackupError, ObjectLocked
 from node.backup.targets.s3_objects import ListedObject, Objects
 
-LOCKS = "locks/"
+LOCKS_PREFIX = "locks/"
 RENEW_S = 10.0
 LEASE_S = 6 * RENEW_S
 
@@ -27,7 +27,7 @@ class Lease:
 
     def __init__(self, objects: Objects) -> None:
         self._objects = objects
-        self._own_key = self._name = LOCKS + secrets.token_hex(8)
+        self._own_key = self._name = LOCKS_PREFIX + secrets.token_hex(8)
         self._renewals = 0
         self._renewed_at = time.monotonic()
         self._is_lost = False
@@ -51,12 +51,12 @@ class Lease:
         self._release()
 
     def stop_waiting(self) -> None:
-        self._objects = self._impatient()
+        self._objects = self._with_few_retries()
 
     def require(self) -> None:
         """Raises BackupError if another writer has taken over."""
         with self._renew_lock:
-            self._require(self._objects)
+            self._require_held(self._objects)
 
     def keep(self) -> None:
         """Make sure that the lease outlasts the next request. It costs nothing unless renewals have failed."""
@@ -71,17 +71,17 @@ class Lease:
     def _renew_until_ended(self) -> None:
         while not self._ended.wait(RENEW_S):
             with self._renew_lock, contextlib.suppress(BackupError):  # `keep` finds out whether it mattered
-                self._renew(self._impatient())
+                self._renew(self._with_few_retries())
 
     def _renew(self, objects: Objects) -> None:
-        self._require(objects)
+        self._require_held(objects)
         self._write(objects)
         if time.monotonic() - self._renewed_at >= LEASE_S:  # another writer may have begun in this moment
             self._is_lost = any(left_s > 0 for _, left_s in self._other_leases(objects))
-            self._require(objects)
+            self._require_held(objects)
         self._renewed_at = time.monotonic()
 
-    def _require(self, objects: Objects) -> None:
+    def _require_held(self, objects: Objects) -> None:
         self._is_lost = self._is_lost or objects.read(self._name) is None
         if self._is_lost:
             raise BackupError(
@@ -113,18 +113,20 @@ class Lease:
 
     def _other_leases(self, objects: Objects) -> list[tuple[ListedObject, float]]:
         """The leases of other writers, oldest first, and the seconds that each has left."""
-        leases = sorted(objects.list(LOCKS), key=lambda each: each.modified)
+        leases = sorted(objects.list(LOCKS_PREFIX), key=lambda each: each.modified)
         now = next((each.modified for each in leases if each.name == self._name), None)
         if now is None:
             raise BackupError(
                 f"{objects}: the store does not list what was just written, so it cannot hold backups"
             )
-        others = (each for each in leases if each.name != LOCKS and not each.name.startswith(self._own_key))
+        others = (
+            each for each in leases if each.name != LOCKS_PREFIX and not each.name.startswith(self._own_key)
+        )
         return [(each, LEASE_S - (now - each.modified).total_seconds()) for each in others]
 
     def _release(self) -> None:
         with contextlib.suppress(BackupError):  # then it expires
-            self._impatient().delete(self._name)
+            self._with_few_retries().delete(self._name)
 
-    def _impatient(self) -> Objects:
-        return replace(self._objects, retries=self._objects.retries.brief())
+    def _with_few_retries(self) -> Objects:
+        return replace(self._objects, retries=self._objects.retries.for_cleanup())

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from node.backup.errors import BackupError, ObjectLocked
 from node.backup.targets.retries import Retries, TransientFailure
-from node.backup.targets.s3_client import NO_S3, status_of, translate_errors
+from node.backup.targets.s3_client import ENDPOINT_HINT, status_of, translate_errors
 from node.backup.targets.target import StoredFile
 
 CHUNK_BYTES = 64 << 10
@@ -63,7 +63,7 @@ class Objects:
         with translate_errors(str(self)):
             page = self.client.list_objects_v2(Bucket=self.bucket, Prefix=self.prefix + folder, **position)
         if not page.keys() & {"IsTruncated", "Contents", "Name", "KeyCount"}:
-            raise BackupError(f"{self}: {NO_S3}")
+            raise BackupError(f"{self}: {ENDPOINT_HINT}")
         return page
 
     def read(self, name: str) -> bytes | None:
@@ -120,10 +120,10 @@ class _Download:
         self._get = get
         self._data = bytearray()
         self._etag = ""
-        self._furthest = 0
+        self._received_bytes_peak = 0
 
     def resume(self) -> bytes:
-        reply = self._request_rest()
+        reply = self._request_remainder()
         if reply is None:
             self._data.clear()
             reply = self._get()
@@ -133,7 +133,7 @@ class _Download:
                 self._data += chunk
         return bytes(self._data)
 
-    def _request_rest(self) -> Any:
+    def _request_remainder(self) -> Any:
         """None if the download must begin anew."""
         if not self._data or not self._etag or self._etag.startswith("W/"):
             return None
@@ -151,8 +151,11 @@ class _Download:
 
     def has_advanced(self) -> bool:
         """Whether it has come further than at any earlier call."""
-        before, self._furthest = self._furthest, max(self._furthest, len(self._data))
-        return self._furthest > before
+        before, self._received_bytes_peak = (
+            self._received_bytes_peak,
+            max(self._received_bytes_peak, len(self._data)),
+        )
+        return self._received_bytes_peak > before
 
 
 def _etag(described: Any) -> str:

@@ -4,7 +4,7 @@ It drops what the link would drop after the transfer: messages that have come to
 
 RabbitMQ knows clusters by name only, and most of Warren's have the same. So a cluster that nobody has named gives
 RabbitMQ an alias when it pulls. When RabbitMQ pulls, it takes the name that all clients see. So those messages carry
-`ORIGIN`, which the next link of a Warren moves into the hop that RabbitMQ has written.
+`ORIGIN_HEADER`, which the next link of a Warren moves into the hop that RabbitMQ has written.
 """
 
 import hashlib
@@ -19,11 +19,11 @@ from node.errors import PreconditionFailed
 
 RECEIVED_FROM: Final = "x-received-from"
 """The header with the path of a message: a table for each hop, the newest first."""
-ORIGIN: Final = "x-warren-origin"
-PURPOSE: Final = "x-internal-purpose"
+ORIGIN_HEADER: Final = "x-warren-origin"
+PURPOSE_ARGUMENT: Final = "x-internal-purpose"
 """What has this argument is never federated itself, in Warren and in RabbitMQ."""
-MAX_HOPS: Final = "x-max-hops"
-DOWNSTREAM: Final = ("x-downstream-name", "x-downstream-id", "x-downstream-vhost")
+MAX_HOPS_ARGUMENT: Final = "x-max-hops"
+DOWNSTREAM_ARGUMENTS: Final = ("x-downstream-name", "x-downstream-id", "x-downstream-vhost")
 """The arguments that hold the link's `Site`."""
 
 
@@ -46,20 +46,20 @@ class Site(NamedTuple):
     def _is_named_by(self, hop: Arguments) -> bool:
         if hop.get("vhost") != self.vhost:
             return False
-        if ORIGIN in hop:
-            return bool(hop[ORIGIN] == origin_of(self.cluster_id))
+        if ORIGIN_HEADER in hop:
+            return bool(hop[ORIGIN_HEADER] == origin_hash(self.cluster_id))
         cluster_id = hop.get("cluster-id")  # None: RabbitMQ wrote the hop
         if cluster_id is not None and (cluster_id or self.cluster_id):
             return bool(cluster_id == self.cluster_id)
         return hop.get("cluster-name") == self.cluster_name
 
 
-def origin_of(cluster_id: str) -> int:
-    """The value of `ORIGIN`."""
+def origin_hash(cluster_id: str) -> int:
+    """The value of `ORIGIN_HEADER`."""
     return int.from_bytes(hashlib.sha256(cluster_id.encode(errors="replace")).digest()[:6])
 
 
-def path_in(table: Arguments, name: str = RECEIVED_FROM) -> list[Any]:
+def hops_in(table: Arguments, name: str = RECEIVED_FROM) -> list[Any]:
     """Clients can write anything there. What is no array is no path."""
     path = table.get(name)
     return path if isinstance(path, list) else []
@@ -71,20 +71,22 @@ def may_forward(path: list[Any], downstream: Site, hops_max: int) -> bool:
 
 class FederationUpstream(ExchangeType[BindingT], name="x-federation-upstream", since=Behaviour.RELEASE_0_5):
     __slots__ = ("_downstream", "_hops_max")
-    fixed_arguments = (MAX_HOPS,)
+    fixed_arguments = (MAX_HOPS_ARGUMENT,)
     uses_routing_key = False
     uses_message = True
 
     def __init__(self, arguments: Arguments, bindings: Collection[BindingT]) -> None:
         super().__init__(arguments, bindings)
-        self._hops_max: int = arguments[MAX_HOPS]
-        self._downstream = Site(*[str(arguments.get(name, "")) for name in DOWNSTREAM])
+        self._hops_max: int = arguments[MAX_HOPS_ARGUMENT]
+        self._downstream = Site(*[str(arguments.get(name, "")) for name in DOWNSTREAM_ARGUMENTS])
 
     @classmethod
     def check_arguments(cls, arguments: Arguments, version: int) -> None:
-        if type_class(arguments.get(MAX_HOPS)) != "int":
-            raise PreconditionFailed(f"an exchange of type {cls.name} needs the integer argument {MAX_HOPS}")
+        if type_class(arguments.get(MAX_HOPS_ARGUMENT)) != "int":
+            raise PreconditionFailed(
+                f"an exchange of type {cls.name} needs the integer argument {MAX_HOPS_ARGUMENT}"
+            )
 
     def match(self, routing_keys: Sequence[str], message: RoutableMessage) -> Collection[BindingT]:
-        is_forwarded = may_forward(path_in(message.headers()), self._downstream, self._hops_max)
+        is_forwarded = may_forward(hops_in(message.headers()), self._downstream, self._hops_max)
         return self.bindings if is_forwarded else ()

@@ -3,7 +3,7 @@
 from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Any
 
-from node.broker.argument_tables import Arguments, decode_table, term
+from node.broker.argument_tables import Arguments, decode_table, erlang_term
 from node.broker.exchanges.exchange_type import BindingT, ExchangeType
 from node.broker.exchanges.routable import RoutableMessage
 from node.errors import PreconditionFailed
@@ -40,11 +40,11 @@ class Headers(ExchangeType[BindingT], name="headers"):
         if not isinstance(mode, str):
             kind = type_name(mode)
             raise PreconditionFailed(
-                f"Invalid x-match field type {kind} (value {term(mode)}); expected longstr"
+                f"Invalid x-match field type {kind} (value {erlang_term(mode)}); expected longstr"
             )
         if mode not in X_MATCH_MODES:
             raise PreconditionFailed(
-                f"Invalid x-match field value {term(mode)}; expected all, any, all-with-x, or any-with-x"
+                f"Invalid x-match field value {erlang_term(mode)}; expected all, any, all-with-x, or any-with-x"
             )
 
     def add(self, binding: BindingT) -> None:

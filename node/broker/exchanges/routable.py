@@ -25,9 +25,9 @@ class DecodedMessage:
         self, properties: BasicProperties | Callable[[], BasicProperties], draw: Callable[[int], bytes]
     ) -> None:
         self._properties = properties
-        self._draw = draw
+        self._random_bytes = draw
         self.was_inspected = False  # the route depends on more than the routing key
-        self.is_drawn = False  # the route was chosen at random, so it must not be cached
+        self.is_route_random = False  # the route was chosen at random, so it must not be cached
 
     def headers(self) -> Mapping[str, Any]:
         return self.properties().headers or {}
@@ -37,8 +37,8 @@ class DecodedMessage:
         return self._properties if isinstance(self._properties, BasicProperties) else self._properties()
 
     def random_below(self, bound: int) -> int:
-        self.was_inspected = self.is_drawn = True
-        return random_integer(self._draw, bound)
+        self.was_inspected = self.is_route_random = True
+        return random_integer(self._random_bytes, bound)
 
 
 RANDOM_BYTES = 8

@@ -32,7 +32,7 @@ def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[Bi
             if previous_word == "#":
                 continue  # all nodes below are reached already
             for node in reached:
-                _reach_below(following, node)
+                _add_subtree(following, node)
         elif word == "*":
             for node in reached:
                 following.update(dict.fromkeys(node.children.values()))
@@ -42,7 +42,7 @@ def _matching(trie: TopicTrie[BindingT], pattern: str) -> Collection[TrieNode[Bi
     return reached
 
 
-def _reach_below(reached: dict[TrieNode[BindingT], None], top: TrieNode[BindingT]) -> None:
+def _add_subtree(reached: dict[TrieNode[BindingT], None], top: TrieNode[BindingT]) -> None:
     work = [top]
     while work:
         node = work.pop()

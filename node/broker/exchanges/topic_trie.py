@@ -65,9 +65,9 @@ class TopicTrie(Generic[T]):
 
     def reached(self, routing_key: str) -> Collection[TrieNode[T]]:
         """The nodes of all patterns that match the routing key."""
-        return self.reached_within(routing_key, sys.maxsize) or ()
+        return self.match_within_limit(routing_key, sys.maxsize) or ()
 
-    def reached_within(self, routing_key: str, paths_max: int) -> Collection[TrieNode[T]] | None:
+    def match_within_limit(self, routing_key: str, paths_max: int) -> Collection[TrieNode[T]] | None:
         """The same. None: the lookup would have to follow more paths at once."""
         reached: dict[TrieNode[T], None] = {}
         _reach(reached, self.root)

@@ -5,27 +5,27 @@ from typing import Final
 
 from node.broker.metadata.fields import pack_fields
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.policies.parameter import write_value
-from node.broker.metadata.rows import FIELDS, RowKind
+from node.broker.metadata.policies.parameter import encode_json_value
+from node.broker.metadata.rows import FIELD_FORMATS, RowKind
 
 Ancestor = tuple[str, int]
 """The lineage of a backup, and its index of the metadata."""
 
 ANCESTORS_MAX: Final = 64
-_NAME: Final = ("", "backup", "ancestors")
-_UID: Final = 0xFFFF
+_PARAMETER_KEY: Final = ("", "backup", "ancestors")
+_PARAMETER_UID: Final = 0xFFFF
 """It stands for the log index 0, whose only uids are the few of a new cluster's defaults."""
 
 
 def ancestors_of(metadata: MetadataMachine) -> tuple[Ancestor, ...]:
     """Oldest first. The cluster was restored from the last one."""
-    parameter = metadata.parameters.get(*_NAME)
+    parameter = metadata.parameters.get(*_PARAMETER_KEY)
     return () if parameter is None else tuple([(lineage, index) for lineage, index in parameter.value])
 
 
 def ancestors_row(ancestors: Sequence[Ancestor]) -> tuple[bytes, bytes]:
     """The row of the metadata machine that a restore writes. It replaces that of the backup."""
-    fields = (*_NAME, write_value(ancestors[-ANCESTORS_MAX:]))
-    return bytes([RowKind.PARAMETER]) + _UID.to_bytes(8, "big"), pack_fields(
-        FIELDS[RowKind.PARAMETER], fields
+    fields = (*_PARAMETER_KEY, encode_json_value(ancestors[-ANCESTORS_MAX:]))
+    return bytes([RowKind.PARAMETER]) + _PARAMETER_UID.to_bytes(8, "big"), pack_fields(
+        FIELD_FORMATS[RowKind.PARAMETER], fields
     )

@@ -1,6 +1,6 @@
 """The commands of the metadata group, and their encoding.
 
-A command is `kind u8 | body length u32 | body`. The body has the fields that `FIELDS` lists, beginning with a
+A command is `kind u8 | body length u32 | body`. The body has the fields that `FIELD_FORMATS` lists, beginning with a
 request id. Each builder returns one command as a tuple of parts that the host joins.
 
 The builders reject what must never enter a log: tables that nest too deep, and patterns that do not compile. `apply`
@@ -21,7 +21,7 @@ from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.accounts.topic_patterns import check_topic_pattern
 from node.broker.metadata.fields import pack_fields, unpack_fields
 from node.broker.metadata.policies.definition import check_definition
-from node.broker.metadata.policies.parameter import write_value
+from node.broker.metadata.policies.parameter import encode_json_value
 from node.broker.metadata.policies.policy import check_apply_to
 from node.broker.metadata.records import (
     LinkAction,
@@ -98,7 +98,7 @@ class ChangeKind(IntEnum):
     NOTE_PREDECESSOR_RETIRED = 69
 
 
-FIELDS: dict[int, str] = {
+FIELD_FORMATS: dict[int, str] = {
     ChangeKind.DECLARE_EXCHANGE: "QsssBBBx",
     ChangeKind.DELETE_EXCHANGE: "QssB",
     ChangeKind.BIND_QUEUE: "QssssxQ",
@@ -157,7 +157,7 @@ FIELDS: dict[int, str] = {
 }
 """The fields of each kind, one letter for each: Q u64, B bool, s string, x bytes (for tables see `argument_tables`)."""
 
-SESSION_OF_1_0 = (1 << 64) - 1
+LEGACY_IMPORT_SESSION = (1 << 64) - 1
 """In place of a session: an import declares the queue by the rules of that release, so arguments stay dormant."""
 PRIORITY_BIAS = 1 << 31
 """Added to the priority of a policy, which may be negative."""
@@ -412,7 +412,7 @@ def set_parameter(request_id: int, vhost: str, component: str, name: str, value:
 
     The vhost and the component of a global parameter are ''.
     """
-    return command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, write_value(value))
+    return command(ChangeKind.SET_PARAMETER, request_id, vhost, component, name, encode_json_value(value))
 
 
 def clear_parameter(request_id: int, vhost: str, component: str, name: str) -> Parts:
@@ -440,7 +440,7 @@ def set_link(
 
     `key` is random, and counts only if there is no record yet.
     """
-    fields = (write_value(value), is_paused, key, *creator)
+    fields = (encode_json_value(value), is_paused, key, *creator)
     return command(ChangeKind.SET_LINK, request_id, vhost, component, name, *fields)
 
 
@@ -458,7 +458,7 @@ def control_link(
     return command(ChangeKind.CONTROL_LINK, request_id, vhost, component, name, action, key, *creator)
 
 
-def save_link(request_id: int, record: LinkRecord, link: str, progress: LinkProgress) -> Parts:
+def save_link_progress(request_id: int, record: LinkRecord, link: str, progress: LinkProgress) -> Parts:
     """Add to the counts of one of a record's links, lower its `remaining`, and set any checkpoint. Reply: None."""
     counts = (
         *progress[:3],
@@ -468,7 +468,7 @@ def save_link(request_id: int, record: LinkRecord, link: str, progress: LinkProg
     return command(ChangeKind.SAVE_LINK, request_id, *record[:3], record.key, record.revision, link, *counts)
 
 
-def forget_link(record: LinkRecord, link: str) -> Parts:
+def forget_link_progress(record: LinkRecord, link: str) -> Parts:
     """Drop the progress of a link that is gone, while its parameter stays. No reply."""
     return command(ChangeKind.FORGET_LINK, 0, *record[:3], record.key, link)
 
@@ -493,12 +493,12 @@ def plan_move(request_id: int, uid: int, *, source: int, target: int, reason: Mo
     return command(ChangeKind.PLAN_MOVE, request_id, uid, source, target, int(reason))
 
 
-def cancel_plan(request_id: int, uid: int, plan: int) -> Parts:
+def cancel_move_plan(request_id: int, uid: int, plan: int) -> Parts:
     """Reply: whether this command has ended the plan. It cannot during a cutover."""
     return command(ChangeKind.CANCEL_PLAN, request_id, uid, plan)
 
 
-def begin_move(request_id: int, uid: int, *, source: int, target: int) -> Parts:
+def begin_queue_cutover(request_id: int, uid: int, *, source: int, target: int) -> Parts:
     """Begin a cutover (`Behaviour.RELEASE_0_4`). Reply: False if the queues of another shard are moving."""
     return command(ChangeKind.BEGIN_MOVE, request_id, uid, source, target)
 
@@ -518,7 +518,7 @@ def settle_move(request_id: int, uid: int, move: int, *, is_imported: bool) -> P
     return command(ChangeKind.SETTLE_MOVE, request_id, uid, move, is_imported)
 
 
-def retire(
+def retire_cluster(
     request_id: int, successor: str, *, is_final: bool, is_forced: bool = False, claim: str = ""
 ) -> Parts:
     """Take a step of a retirement (`Behaviour.RELEASE_1_0`, like the next five). No command takes a flag back.
@@ -538,7 +538,7 @@ def set_standby(request_id: int, name: str, instant_ms: int, age_ms_max: int) ->
     return command(ChangeKind.SET_STANDBY, request_id, name, instant_ms, age_ms_max)
 
 
-def save_standby(uid: int, instant_ms: int) -> Parts:
+def save_standby_instant(uid: int, instant_ms: int) -> Parts:
     """Raise the instant of a standby, unless that is forgotten. No reply."""
     return command(ChangeKind.SAVE_STANDBY, 0, uid, instant_ms)
 
@@ -554,7 +554,7 @@ def note_predecessor_retired(request_id: int) -> Parts:
 
 
 def command(kind: ChangeKind, *values: Any) -> Parts:
-    body = pack_fields(FIELDS[kind], values)
+    body = pack_fields(FIELD_FORMATS[kind], values)
     return (_HEAD.pack(kind, len(body)) + body,)
 
 
@@ -568,7 +568,7 @@ def decode_commands(data: bytes, offset: int) -> list[tuple[int, list[Any]]]:
     commands = []
     while offset < len(data):
         kind, size = _HEAD.unpack_from(data, offset)
-        fields = FIELDS.get(kind)
+        fields = FIELD_FORMATS.get(kind)
         if fields is None:
             raise UnknownCommand(f"metadata command kind {kind}")
         offset += _HEAD.size
@@ -581,14 +581,14 @@ def are_valid(data: bytes, offset: int) -> bool:
     """Whether `data[offset:]` has only commands that the functions above could have encoded."""
     while offset < len(data):
         head = data[offset : offset + _HEAD.size]
-        if len(head) < _HEAD.size or head[0] not in FIELDS:
+        if len(head) < _HEAD.size or head[0] not in FIELD_FORMATS:
             return False
         kind, size = _HEAD.unpack(head)
         start, offset = offset + _HEAD.size, offset + _HEAD.size + size
         try:
-            values = unpack_fields(FIELDS[kind], data, start)
+            values = unpack_fields(FIELD_FORMATS[kind], data, start)
         except (struct.error, IndexError):
             return False
-        if pack_fields(FIELDS[kind], tuple(values)) != data[start:offset]:
+        if pack_fields(FIELD_FORMATS[kind], tuple(values)) != data[start:offset]:
             return False
     return offset == len(data)

@@ -19,11 +19,11 @@ from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.records import ExchangeRecord, Owner, QueueRecord
 from node.broker.queue_arguments import (
     COLOCATE,
+    DEDUPLICATION_ARGUMENT,
     DORMANT_IN_OLD_QUEUES,
     INITIAL_OFFSET,
     QUEUE_ARGUMENTS,
     REFUSED_BY_STREAMS,
-    UNIQUE,
     age_ms,
     declares_stream,
     known_arguments,
@@ -35,16 +35,16 @@ from node.errors import AmqpError, PreconditionFailed, ResourceLocked
 from node.message.field_types import type_name
 
 NAME_PREFIX_BYTES_MAX = 64
-NO_TYPE = "undefined"
+UNDEFINED_QUEUE_TYPE = "undefined"
 """What RabbitMQ exports as the x-queue-type of some queues that were declared without one, and reads as none."""
-_NOT_COMPARED_FROM = {
+_UNCOMPARED_SINCE_VERSION = {
     "x-queue-type": Behaviour.RELEASE_0_3,
     "x-consumer-timeout": Behaviour.RELEASE_0_4,
     "x-consumer-disconnected-timeout": Behaviour.RELEASE_0_4,
     "x-quorum-target-group-size": Behaviour.RELEASE_0_4,
     "x-member-placement-tag": Behaviour.RELEASE_0_4,
     COLOCATE: Behaviour.RELEASE_1_1,
-    UNIQUE: Behaviour.RELEASE_1_1,
+    DEDUPLICATION_ARGUMENT: Behaviour.RELEASE_1_1,
 }
 """From these versions on, a redeclaration may differ in the argument. The queue keeps its first value."""
 _COMPARED_IN_STREAMS = (
@@ -61,13 +61,13 @@ def describe_exchange(vhost: str, name: str) -> str:
     return f"exchange '{name}' in vhost '{vhost}'"
 
 
-def are_plain(table: bytes, version: int, *, durable: bool, exclusive: bool) -> bool:
+def are_valid_as_given(table: bytes, version: int, *, durable: bool, exclusive: bool) -> bool:
     """Whether encoded arguments pass all checks of a new queue, and are kept as they are. False: check them."""
-    return len(table) <= CACHED_BYTES_MAX and _are_plain(table, version, durable, exclusive)
+    return len(table) <= CACHED_BYTES_MAX and _are_valid_cached(table, version, durable, exclusive)
 
 
 @lru_cache(CACHED_TABLES_MAX)
-def _are_plain(table: bytes, version: int, durable: bool, exclusive: bool) -> bool:
+def _are_valid_cached(table: bytes, version: int, durable: bool, exclusive: bool) -> bool:
     try:
         arguments = decode_table(table)
         check_queue_arguments("", "", arguments, durable=durable, exclusive=exclusive, version=version)
@@ -87,7 +87,7 @@ def check_queue_arguments(
     is_change: bool = False,
 ) -> None:
     """Raise 406 if an argument of a new queue is not valid. The error names the first such argument."""
-    if version >= Behaviour.RELEASE_0_4 and arguments.get("x-queue-type") == NO_TYPE:
+    if version >= Behaviour.RELEASE_0_4 and arguments.get("x-queue-type") == UNDEFINED_QUEUE_TYPE:
         arguments = {key: value for key, value in arguments.items() if key != "x-queue-type"}
     subject = describe_queue(vhost, name)
     target = arguments.get("x-dead-letter-exchange", "")
@@ -141,7 +141,7 @@ def _refuse_conflicts(subject: str, arguments: Arguments, given: Arguments) -> N
             raise PreconditionFailed(f"invalid arg '{names[0]}' for {subject}: \"{advice}\"")
 
 
-def check_key_limits(record: QueueRecord, given: Arguments) -> None:
+def check_limits_have_key(record: QueueRecord, given: Arguments) -> None:
     """Raise 406 if `given` sets a limit for each key, and the queue has no key, not even by a policy.
 
     `apply` does not check this: the policy can go later, and an export of such a queue must still be imported.
@@ -153,7 +153,7 @@ def check_key_limits(record: QueueRecord, given: Arguments) -> None:
             raise PreconditionFailed(f"invalid arg '{loser}' for {subject}: \"{advice}\"")
 
 
-def check_stream_lifetime(
+def refuse_temporary_stream(
     vhost: str, name: str, arguments: Arguments, *, auto_delete: bool, server_named: bool = False
 ) -> None:
     """Raise 406 for a new stream that is meant to be temporary."""
@@ -163,7 +163,7 @@ def check_stream_lifetime(
         raise PreconditionFailed(f"invalid property 'auto-delete' for {describe_queue(vhost, name)}")
 
 
-def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arguments:
+def merge_online_arguments(record: QueueRecord, updates: Arguments, version: int) -> Arguments:
     """Add a change to the arguments of a running queue. Returns all arguments that differ from the declaration.
 
     An update of None restores the declared value. Raises 406 for an invalid value, or one that cannot change online.
@@ -190,7 +190,7 @@ def changed_online(record: QueueRecord, updates: Arguments, version: int) -> Arg
         is_change=True,
     )
     if version >= Behaviour.RELEASE_1_1:
-        _refuse_conflicts(subject, {**decode_table(record.active_table), **online}, updates)
+        _refuse_conflicts(subject, {**decode_table(record.table_without_dormant), **online}, updates)
     return online
 
 
@@ -246,7 +246,7 @@ def check_same_queue(
             and _is_same_age(current.get(key), arguments.get(key))
         ):
             continue
-        if is_given and (key not in _NOT_COMPARED_FROM or version < _NOT_COMPARED_FROM[key]):
+        if is_given and (key not in _UNCOMPARED_SINCE_VERSION or version < _UNCOMPARED_SINCE_VERSION[key]):
             _check_same_argument(subject, key, current, arguments)
 
 

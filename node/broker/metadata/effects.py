@@ -32,7 +32,7 @@ class PolicyChanged(NamedTuple):
     policies: tuple[Policy, ...]
 
 
-class QueueEnd(Enum):
+class QueueEndReason(Enum):
     DELETED = "deleted"  # by delete_queue; the shard has deleted the queue before
     SESSION_CLOSED = "session closed"  # the queue was exclusive, and its session has ended
     ORIGIN_GONE = "origin gone"  # the queue was exclusive, and the node of its session has ended
@@ -48,7 +48,7 @@ class QueueDeleted(NamedTuple):
     """
 
     record: QueueRecord
-    reason: QueueEnd
+    reason: QueueEndReason
 
 
 class VhostDeleted(NamedTuple):

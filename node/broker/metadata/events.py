@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from node.broker.argument_tables import decode_table
-from node.broker.events import Event, pid, table_terms
+from node.broker.events import Event, erlang_pid, erlang_table_terms
 from node.broker.metadata.graph import Binding
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.parameter import Parameter
@@ -23,11 +23,11 @@ from node.broker.metadata.rows import (
     TopicPermissionRow,
     VhostMetadataRow,
 )
-from node.broker.metadata.vhost import PREDECLARED
+from node.broker.metadata.vhost import PREDECLARED_EXCHANGES
 
-_CREDENTIALS = re.compile(r"@|pass|pwd|secret|token|key|hash|credential", re.IGNORECASE)
+_CREDENTIAL_PATTERN = re.compile(r"@|pass|pwd|secret|token|key|hash|credential", re.IGNORECASE)
 """The value of a parameter that has any of this may hold a credential, such as the password in a URI."""
-_BUILT_IN_EXCHANGES = (("", "direct"), *PREDECLARED)
+_BUILT_IN_EXCHANGES = (("", "direct"), *PREDECLARED_EXCHANGES)
 
 
 def events_of(
@@ -39,7 +39,7 @@ def events_of(
             if old is None or new is None:  # otherwise it has moved to another shard
                 yield _queue_deleted(old) if new is None else _queue_created(new, node_name)
         elif kind is RowKind.POLICY:
-            yield from _queue_policies(old, new, metadata)
+            yield from _queue_policy_events(old, new, metadata)
             yield from _policy_cleared(old) if new is None else _policy_set(new)
         elif kind in _TRANSLATORS:
             yield from _TRANSLATORS[kind](old, new)
@@ -54,8 +54,8 @@ def _queue_created(record: QueueRecord, node_name: str) -> Event:
         "durable": record.durable,
         "auto_delete": record.auto_delete,
         "exclusive": record.exclusive,
-        "owner_pid": pid(node_name, record.owner.session) if record.owner is not None else "",
-        "arguments": table_terms({**record.arguments, "x-queue-type": record.type}),
+        "owner_pid": erlang_pid(node_name, record.owner.session) if record.owner is not None else "",
+        "arguments": erlang_table_terms({**record.arguments, "x-queue-type": record.type}),
     }
     return Event("queue.created", headers)
 
@@ -76,7 +76,7 @@ def _exchange(old: ExchangeRecord, new: ExchangeRecord | None) -> Iterator[Event
         "durable": new.durable,
         "auto_delete": new.auto_delete,
         "internal": new.internal,
-        "arguments": table_terms(new.arguments),
+        "arguments": erlang_table_terms(new.arguments),
         "policy": policy.name if policy is not None else "",
     }
     yield Event("exchange.created", headers)
@@ -91,7 +91,7 @@ def _binding(old: Binding, new: Binding | None) -> Iterator[Event]:
         "destination_name": binding.destination.record.name,
         "destination_kind": "exchange" if binding.to_exchange else "queue",
         "routing_key": binding.routing_key,
-        "arguments": table_terms(decode_table(binding.arguments)),
+        "arguments": erlang_table_terms(decode_table(binding.arguments)),
     }
     yield Event("binding.deleted" if new is None else "binding.created", headers)
 
@@ -161,13 +161,13 @@ def _parameter(old: Parameter, new: Parameter | None) -> Iterator[Event]:
     headers: dict[str, Any] = {"name": parameter.name, "component": parameter.component or "global"}
     if parameter.vhost:
         headers["vhost"] = parameter.vhost
-    if new is not None and not _CREDENTIALS.search(new.name + new.text):
+    if new is not None and not _CREDENTIAL_PATTERN.search(new.name + new.text):
         value = new.value
         headers["value"] = str(value) if isinstance(value, str) else value
     yield Event("parameter.cleared" if new is None else "parameter.set", headers)
 
 
-def _policy(policy: Policy) -> dict[str, Any]:
+def _policy_headers(policy: Policy) -> dict[str, Any]:
     return {
         "pattern": policy.pattern,
         "apply-to": policy.apply_to,
@@ -179,8 +179,10 @@ def _policy(policy: Policy) -> dict[str, Any]:
 def _policy_set(policy: Policy) -> Iterator[Event]:
     headers = {"name": policy.name, "vhost": policy.vhost}
     if policy.is_operator:
-        yield Event("parameter.set", {**headers, "component": "operator_policy", "value": _policy(policy)})
-    yield Event("policy.set", headers | _policy(policy))
+        yield Event(
+            "parameter.set", {**headers, "component": "operator_policy", "value": _policy_headers(policy)}
+        )
+    yield Event("policy.set", headers | _policy_headers(policy))
 
 
 def _policy_cleared(policy: Policy) -> Iterator[Event]:
@@ -190,7 +192,7 @@ def _policy_cleared(policy: Policy) -> Iterator[Event]:
     yield Event("operator.policy.cleared" if policy.is_operator else "policy.cleared", headers)
 
 
-def _queue_policies(
+def _queue_policy_events(
     old: Policy | None, new: Policy | None, metadata: MetadataMachine
 ) -> Iterator[Event | None]:
     """Events for the queues to which the policy applies now, or applied until now."""
@@ -205,7 +207,7 @@ def _queue_policies(
         if current is None:
             yield Event("queue.policy.cleared", _queue(record)) if was_applied else None
         elif was_applied or current is new:
-            yield Event("queue.policy.updated", _queue(record) | _policy(current))
+            yield Event("queue.policy.updated", _queue(record) | _policy_headers(current))
         else:
             yield None
 

@@ -7,12 +7,12 @@ whichever node dies. A cluster whose version has no audit trail keeps the row un
 from typing import Final, Literal, NamedTuple
 
 from node.broker.metadata.fields import pack_fields
-from node.broker.metadata.policies.parameter import write_value
-from node.broker.metadata.rows import FIELDS, RowKind
+from node.broker.metadata.policies.parameter import encode_json_value
+from node.broker.metadata.rows import FIELD_FORMATS, RowKind
 
 FOUNDING_PARAMETER: Final = ("", "backup", "founding")
 """The names of the parameter."""
-_UID: Final = 0xFFFD
+_PARAMETER_UID: Final = 0xFFFD
 """Like the uid in ancestors.py, it stands for the log index 0."""
 
 
@@ -25,7 +25,7 @@ class Founding(NamedTuple):
 
     def row(self) -> tuple[bytes, bytes]:
         """Of the metadata machine."""
-        fields = (*FOUNDING_PARAMETER, write_value(self._asdict()))
-        return bytes([RowKind.PARAMETER]) + _UID.to_bytes(8, "big"), pack_fields(
-            FIELDS[RowKind.PARAMETER], fields
+        fields = (*FOUNDING_PARAMETER, encode_json_value(self._asdict()))
+        return bytes([RowKind.PARAMETER]) + _PARAMETER_UID.to_bytes(8, "big"), pack_fields(
+            FIELD_FORMATS[RowKind.PARAMETER], fields
         )

@@ -10,14 +10,14 @@ from collections.abc import Container, Hashable, Iterable, Mapping
 from types import GeneratorType
 from typing import Any, Self
 
-from cluster.replication.state_machine import LiveEntries, Meta, Row
+from cluster.replication.state_machine import ApplyContext, LiveEntries, Row
 from cluster.replication.steps import Steps, finish
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
-from node.broker.metadata.audit.commands import PREFIXES
+from node.broker.metadata.audit.commands import PREFIX_COMMAND_KINDS
 from node.broker.metadata.changes import ChangeKind, are_valid, decode_commands
-from node.broker.metadata.effects import QueueEnd, RowsChanged, UserChanged, VhostDeleted
+from node.broker.metadata.effects import QueueEndReason, RowsChanged, UserChanged, VhostDeleted
 from node.broker.metadata.parts import MetadataParts
 from node.broker.metadata.records import UID_INDEX_SHIFT, Owner, Scope
 from node.broker.metadata.rows import FORMAT_VERSION, HeaderRow, RowChange, RowKind, decode_row
@@ -25,7 +25,7 @@ from node.broker.metadata.stepping import STEP_ITEMS, slices_of
 from node.broker.version import NEWEST
 from node.errors import AmqpError
 
-METHODS: dict[int, tuple[int, int]] = {
+AMQP_METHOD_IDS: dict[int, tuple[int, int]] = {
     ChangeKind.COUNT_CONNECTION: (10, 40),
     ChangeKind.DECLARE_EXCHANGE: (40, 10),
     ChangeKind.DELETE_EXCHANGE: (40, 20),
@@ -37,7 +37,7 @@ METHODS: dict[int, tuple[int, int]] = {
     ChangeKind.UNBIND_QUEUE: (50, 50),
 }
 """The class id and method id that an error names, for commands that stem from an AMQP method."""
-_BINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
+_BIND_COMMAND_KINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may create the first binding of the event exchange, which is itself an event."""
 _KINDS_WITHOUT_INVALIDATION = (
     ChangeKind.COUNT_CONNECTION,
@@ -71,7 +71,7 @@ class MetadataMachine(MetadataParts):
     def __init__(self, local_node: int) -> None:
         super().__init__()
         self._local_node = local_node
-        self.is_needed = False
+        self.is_used_locally = False
         """Whether a local session routes by this replica. Not replicated."""
         self.dependencies: dict[int, int] = {}
         self._changed_index: int | None = None  # of the last entry with a change; None: any before the next
@@ -96,7 +96,7 @@ class MetadataMachine(MetadataParts):
     @property
     def queues_version(self) -> int:
         """Rises whenever a queue may have got other settings or another shard, or has begun to move."""
-        return self._context.routes_version.value - self._context.routes_version.of_bindings
+        return self._context.routes_version.value - self._context.routes_version.topology_change_count
 
     @property
     def revision(self) -> int:
@@ -142,10 +142,10 @@ class MetadataMachine(MetadataParts):
     def understands(self, data: bytes, offset: int) -> bool:
         return are_valid(data, offset)
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         return finish(self.apply_in_steps(meta, data, offset))
 
-    def apply_in_steps(self, meta: Meta, data: bytes, offset: int) -> Steps[list[Any]]:
+    def apply_in_steps(self, meta: ApplyContext, data: bytes, offset: int) -> Steps[list[Any]]:
         """Run the commands in `data[offset:]`. Raises UnknownCommand before any of them has run."""
         context, audit, is_local = self._context, self.audit, meta.origin == self._local_node
         context.version, context.effects = self.version, []
@@ -153,25 +153,27 @@ class MetadataMachine(MetadataParts):
             self._changed_index = meta.index - 1
         for kind, fields in decode_commands(data, offset):
             request_id, fields[0] = fields[0], meta
-            if kind in PREFIXES:
+            if kind in PREFIX_COMMAND_KINDS:
                 self._handlers[kind](*fields)
                 continue
-            change_count, context.found_uid = context.rows.change_count, 0
-            if audit.actor or (is_local and (kind in _BINDS or self.topology.has_event_bindings)):
+            change_count, context.existing_entity_uid = context.rows.change_count, 0
+            if audit.actor or (
+                is_local and (kind in _BIND_COMMAND_KINDS or self.topology.has_event_bindings)
+            ):
                 context.rows.change_log = []
             try:
                 value = self._handlers[kind](*fields)
                 if type(value) is GeneratorType:
                     value = yield from value
             except AmqpError as error:
-                error.class_id, error.method_id = METHODS.get(kind, (0, 0))
+                error.class_id, error.method_id = AMQP_METHOD_IDS.get(kind, (0, 0))
                 value = error.with_traceback(None)
             if has_changed := context.rows.change_count != change_count:
                 self._changed_index = meta.index
             changed = self._take_row_changes(meta, request_id, is_told=is_local)
             yield from audit.end_command(meta, kind, changed)
             if len(changed) > STEP_ITEMS:
-                yield from _release(changed)
+                yield from _free_in_steps(changed)
             if audit.effects:
                 context.effects += audit.effects if is_local else ()
                 audit.effects.clear()
@@ -180,16 +182,16 @@ class MetadataMachine(MetadataParts):
                 is_idle_close = not has_changed and kind == ChangeKind.CLOSE_SESSION
                 if not (kind in _KINDS_WITHOUT_INVALIDATION or is_idle_close or isinstance(value, AmqpError)):
                     # What changes nothing may repeat a change that is not answered yet.
-                    found = context.found_uid
+                    found = context.existing_entity_uid
                     self.dependencies[request_id] = self.index_of(found) if found else self._changed_index
             yield
-        audit.forget_prefixes()
+        audit.clear_actor_and_detail()
         return self._take_effects()
 
-    def origin_gone(self, meta: Meta) -> list[Any]:
+    def origin_gone(self, meta: ApplyContext) -> list[Any]:
         return finish(self.origin_gone_in_steps(meta))
 
-    def origin_gone_in_steps(self, meta: Meta) -> Steps[list[Any]]:
+    def origin_gone_in_steps(self, meta: ApplyContext) -> Steps[list[Any]]:
         """End all sessions of `meta.origin`."""
         self._context.version = self.version
         self._context.rows.change_log = []
@@ -200,8 +202,8 @@ class MetadataMachine(MetadataParts):
         if self._context.rows.change_count != change_count:
             self._changed_index = meta.index
         changed = self._take_row_changes(meta, 0, is_told=True, is_everywhere=True)
-        yield from self.audit.record_loss(meta, changed)
-        yield from _release(changed)
+        yield from self.audit.record_node_loss(meta, changed)
+        yield from _free_in_steps(changed)
         return self._take_effects()
 
     def rolled_back(self, now: int) -> None:
@@ -209,7 +211,7 @@ class MetadataMachine(MetadataParts):
 
     def serves(self) -> bool:
         """Clients of all nodes wait for each step of a cutover, and so for any node that learns of it late."""
-        return self.is_needed or bool(self.moves.plans or self.moves.active)
+        return self.is_used_locally or bool(self.moves.plans or self.moves.active)
 
     def live(self) -> Mapping[int, int]:
         """No entry's data is needed once it is applied."""
@@ -271,14 +273,14 @@ class MetadataMachine(MetadataParts):
         self._context.rows.last_uid = header.last_uid
 
     def _create_defaults(self) -> None:
-        start = Meta(0, 0, 0)
+        start = ApplyContext(0, 0, 0)
         self.vhosts.apply_add(start, "/")
         self.accounts.apply_add_user(start, "guest", GUEST_SALT, GUEST_HASH, "administrator")
         self.accounts.apply_set_permissions(start, "guest", "/", ".*", ".*", ".*")
         self._context.effects = []
 
     def _take_row_changes(
-        self, meta: Meta, request_id: int, *, is_told: bool, is_everywhere: bool = False
+        self, meta: ApplyContext, request_id: int, *, is_told: bool, is_everywhere: bool = False
     ) -> list[RowChange]:
         """With `is_told`, they are also an effect, if anything wants their events."""
         rows = self._context.rows
@@ -293,14 +295,14 @@ class MetadataMachine(MetadataParts):
 
     # -- commands that span several parts; the order of the drops is the order of their events
 
-    def _close_session(self, meta: Meta, session: int) -> Steps[None]:
+    def _close_session(self, meta: ApplyContext, session: int) -> Steps[None]:
         yield from self.topology.drop_exclusive_queues(meta.origin, session)
         self.limits.drop_connection(Owner(meta.origin, session))
 
-    def _delete_vhost(self, _meta: Meta, name: str) -> Steps[None]:
+    def _delete_vhost(self, _meta: ApplyContext, name: str) -> Steps[None]:
         host = self._context.require_vhost(name)
         uids = [node.record.uid for node in host.queues.values()]
-        yield from self.topology.drop_queues(uids, QueueEnd.VHOST_DELETED)
+        yield from self.topology.drop_queues(uids, QueueEndReason.VHOST_DELETED)
         yield from self.tombstones.drop_all_in(name)
         self.policies.drop_all_in(name)
         self.parameters.drop_all_in(name)
@@ -310,7 +312,7 @@ class MetadataMachine(MetadataParts):
         self.vhosts.drop_vhost(host)
         self._context.effects.append(VhostDeleted(name))
 
-    def _delete_user(self, _meta: Meta, name: str) -> None:
+    def _delete_user(self, _meta: ApplyContext, name: str) -> None:
         record = self.accounts.require_user(name)
         self.accounts.drop_permissions_of(name)
         self.limits.drop_limits(Scope.USER, name)
@@ -318,7 +320,7 @@ class MetadataMachine(MetadataParts):
         self._context.effects.append(UserChanged(name, deleted=True))
 
 
-def _release(changed: list[RowChange]) -> Steps[None]:
+def _free_in_steps(changed: list[RowChange]) -> Steps[None]:
     """These are the last references to all that was deleted, and to free that takes time too."""
     while changed:
         del changed[-STEP_ITEMS:]

@@ -24,7 +24,7 @@ from node.broker.queue_arguments import (
 )
 from node.sizes import CountedByOwner
 
-OUTSIDE_METADATA = 1 << 63
+DIRECT_REPLY_UID_BIT = 1 << 63
 """If a uid has this bit, the metadata does not know the queue. Such a queue is for direct replies to one consumer."""
 UID_INDEX_SHIFT = 16
 """A uid's bits above this are the index of the metadata entry that created it, until a recovery skips uids."""
@@ -79,7 +79,7 @@ class QueueRecord(CountedByOwner):
         return decode_table(self.table)
 
     @property
-    def active_table(self) -> bytes:
+    def table_without_dormant(self) -> bytes:
         """`table` without its dormant arguments."""
         return without_dormant(self.table) if self.is_before_1_1 else self.table
 
@@ -101,7 +101,7 @@ class QueueRecord(CountedByOwner):
             return table
         policy, operator_policy = self.policy_lookup.policies
         if policy is not None or operator_policy is not None:
-            table = effective_table(table, _table(policy), _table(operator_policy))
+            table = effective_table(table, _policy_table(policy), _policy_table(operator_policy))
             if self.is_before_1_1:
                 table = _without_disconnected_timeout(table)
         if b"returned" in table and not self.is_before_1_1:
@@ -123,7 +123,7 @@ class QueueRecord(CountedByOwner):
         return self.owner is not None
 
 
-class Phase(IntEnum):
+class MovePhase(IntEnum):
     """Of a `Move`. The numbers are stored."""
 
     DRAINING = 1  # the record names the source
@@ -137,14 +137,14 @@ class Move(NamedTuple):
     id: int
     source: int
     target: int
-    phase: Phase
+    phase: MovePhase
 
 
-NO_MOVE = Move(0, 0, 0, Phase.ENDED)
-PLANS_MAX = 256
+NO_MOVE = Move(0, 0, 0, MovePhase.ENDED)
+MOVE_PLANS_MAX = 256
 """Each turn of a node looks at all of them."""
-TOGETHER_MAX = 32
-"""Queues of a colocation group that move at once, also beyond `PLANS_MAX`. A larger group moves in waves."""
+COLOCATED_MOVES_MAX = 32
+"""Queues of a colocation group that move at once, also beyond `MOVE_PLANS_MAX`. A larger group moves in waves."""
 ColocationKey = tuple[str, str]
 """A vhost, and the name of a colocation group."""
 
@@ -172,7 +172,7 @@ class MovePlan(NamedTuple):
         return self.reason is not MoveReason.OPERATOR
 
 
-def _table(policy: Policy | None) -> bytes:
+def _policy_table(policy: Policy | None) -> bytes:
     return policy.table if policy is not None else EMPTY
 
 

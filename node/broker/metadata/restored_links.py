@@ -2,7 +2,7 @@
 
 from node.broker.metadata.fields import pack_fields, unpack_fields
 from node.broker.metadata.records import LinkRecord
-from node.broker.metadata.rows import FIELDS, RowKind
+from node.broker.metadata.rows import FIELD_FORMATS, RowKind
 
 
 def with_links_paused(key: bytes, value: bytes) -> bytes:
@@ -12,5 +12,7 @@ def with_links_paused(key: bytes, value: bytes) -> bytes:
     """
     if key[0] != RowKind.LINK:
         return value
-    record = LinkRecord(*unpack_fields(FIELDS[RowKind.LINK], value, 0))
-    return pack_fields(FIELDS[RowKind.LINK], record._replace(is_restored=True, is_paused=True, has_run=False))
+    record = LinkRecord(*unpack_fields(FIELD_FORMATS[RowKind.LINK], value, 0))
+    return pack_fields(
+        FIELD_FORMATS[RowKind.LINK], record._replace(is_restored=True, is_paused=True, has_run=False)
+    )

@@ -37,7 +37,7 @@ from node.broker.metadata.records import (
 from node.broker.metadata.stepping import slices_of
 from node.broker.topics.filter_trie import needs_tree
 from node.broker.topics.subscriptions import SubscriberQueue
-from node.message.nesting import decoded_bytes
+from node.message.nesting import estimate_memory_bytes
 from node.sizes import NUMBER_BYTES, Holder, Sizes
 
 
@@ -101,7 +101,7 @@ BOOKKEEPING_KINDS = frozenset(
     )
 )
 """No node routes or checks a permission by these rows."""
-SILENT_KINDS = BOOKKEEPING_KINDS | {
+UNAUDITED_KINDS = BOOKKEEPING_KINDS | {
     RowKind.AUTHOR,
     RowKind.HOME_SHARDS,
     RowKind.SUBSCRIBER_NODE,
@@ -155,7 +155,7 @@ class ConnectionRow(NamedTuple):
     vhost: str
 
 
-class OnlineRow(NamedTuple):
+class OnlineArgumentsRow(NamedTuple):
     """The arguments of a queue that were changed while it ran. Each change has a new row."""
 
     queue_uid: int
@@ -181,18 +181,18 @@ _KINDS_BY_TYPE: dict[type, int] = {
     SubscriberQueue: RowKind.SUBSCRIBER_QUEUE,
     tuple: RowKind.SUBSCRIPTION,
 }
-_NUMEROUS_KINDS = frozenset(_KINDS_BY_TYPE.values())
+_UID_KEYED_KINDS = frozenset(_KINDS_BY_TYPE.values())
 """The entities of these kinds are filed under their bare uids, which saves a number for each."""
 _KINDS = {kind.value: kind for kind in RowKind}
-_new = tuple.__new__
+_new_tuple = tuple.__new__
 _uid_of = _UID_MASK.__and__
-_COUNTED_ROWS = 8
-EARLY_ROWS = 256
+_MEMORY_COUNT_STEP_ROWS = 8
+CHECKPOINT_STEP_ROWS = 256
 """So many changed rows are encoded in one step."""
-SINCE_1_1 = 1 << 63
+DECLARED_SINCE_1_1_BIT = 1 << 63
 """In the owner's node of a queue's row: the opposite of `QueueRecord.is_before_1_1`."""
 
-FIELDS: dict[int, str] = {
+FIELD_FORMATS: dict[int, str] = {
     RowKind.HEADER: "QQ",
     RowKind.VHOST: "s",
     RowKind.USER: "sxxs",
@@ -234,11 +234,11 @@ FIELDS: dict[int, str] = {
 """The fields of each kind of row, in the letters of `changes.FIELDS`."""
 
 
-def _user(record: UserRecord) -> tuple[Any, ...]:
+def _user_fields(record: UserRecord) -> tuple[Any, ...]:
     return (record.name, record.salt, record.password_hash, ",".join(record.tags))
 
 
-def _permission(row: PermissionRow) -> tuple[Any, ...]:
+def _permission_fields(row: PermissionRow) -> tuple[Any, ...]:
     return (row.user, row.vhost, *row.permission)
 
 
@@ -257,36 +257,36 @@ def _queue(record: QueueRecord) -> tuple[Any, ...]:
         record.auto_delete,
         record.table,
         record.owner is not None,
-        node if record.is_before_1_1 else node | SINCE_1_1,
+        node if record.is_before_1_1 else node | DECLARED_SINCE_1_1_BIT,
         session,
     )
 
 
-def _binding(binding: Binding) -> tuple[Any, ...]:
+def _binding_fields(binding: Binding) -> tuple[Any, ...]:
     source, target = binding.source.record, binding.destination.record
     ends = (source.vhost, source.name, binding.to_exchange, target.name)
     return (*ends, binding.routing_key, binding.arguments)
 
 
-def _policy(policy: Policy) -> tuple[Any, ...]:
+def _policy_fields(policy: Policy) -> tuple[Any, ...]:
     names = (policy.is_operator, policy.vhost, policy.name)
     meaning = (policy.pattern, policy.automaton, policy.apply_to)
     return (*names, *meaning, policy.priority + PRIORITY_BIAS, policy.table)
 
 
-_VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
+_FIELD_GETTERS: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.VHOST: lambda name: (name,),
-    RowKind.USER: _user,
-    RowKind.PERMISSION: _permission,
+    RowKind.USER: _user_fields,
+    RowKind.PERMISSION: _permission_fields,
     RowKind.EXCHANGE: _exchange,
     RowKind.QUEUE: _queue,
-    RowKind.BINDING: _binding,
+    RowKind.BINDING: _binding_fields,
     RowKind.TOPIC_PERMISSION: lambda row: (row.user, row.vhost, row.exchange, *row.permission),
     RowKind.LIMITS: lambda row: (row.scope is Scope.USER, row.name, encode_table(row.limits)),
     RowKind.VHOST_METADATA: lambda row: (row.vhost, row.metadata.description, ",".join(row.metadata.tags)),
     RowKind.CONNECTION: lambda row: (*row.owner, row.user, row.vhost),
     RowKind.TRACING: lambda vhost: (vhost,),
-    RowKind.POLICY: _policy,
+    RowKind.POLICY: _policy_fields,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
     RowKind.SUBSCRIBER_QUEUE: attrgetter("uid", "client_id", "session", "generation"),
     RowKind.AUDIT_MIXED_TALLY: lambda tally: tally.fields[:-2],
@@ -295,7 +295,7 @@ _VALUES: dict[int, Callable[[Any], tuple[Any, ...]]] = {
 }
 """Any other entity is the tuple of its fields."""
 
-_SIZES: dict[int, tuple[Holder, int]] = {
+_MEMORY_BY_KIND: dict[int, tuple[Holder, int]] = {
     RowKind.ONLINE: (Holder.QUEUES, 300),
     RowKind.MOVE: (Holder.QUEUES, 500),
     RowKind.PLACED_QUEUE: (Holder.QUEUES, 300),
@@ -307,12 +307,12 @@ _SIZES: dict[int, tuple[Holder, int]] = {
     RowKind.AUDIT_TALLY: (Holder.AUDIT, 700),
 }
 """The holder of a row, and the memory of its objects and of its places in the tables of its part, beside its texts."""
-_OTHER_SIZE = (Holder.DEFINITIONS, 700)
+_DEFAULT_ROW_MEMORY = (Holder.DEFINITIONS, 700)
 _QUEUE_BYTES, _OWNER_BYTES, _BINDING_BYTES, _SUBSCRIBER_BYTES, _FILTER_BYTES = 480, 350, 480, 480, 220
-"""The same for the `_NUMEROUS_KINDS` kinds."""
-_FORK_BYTES = 650
+"""The same for the `_UID_KEYED_KINDS` kinds."""
+_MATCHER_NODE_BYTES = 650
 """For a filter in a tree, or the pattern of a headers binding."""
-_WORD_BYTES = 280
+_TOPIC_WORD_BYTES = 280
 """For each word of a binding key, which a topic exchange keeps in a tree."""
 
 
@@ -327,7 +327,7 @@ class MetadataRows:
 
     Attributes:
         last_uid: the highest that was given out. It is stored in the header.
-        change_log: collects each change but the `SILENT_KINDS` ones, for the events (events.py) and the audit trail.
+        change_log: collects each change but the `UNAUDITED_KINDS` ones, for the events (events.py) and the audit trail.
             None if neither needs it.
         change_count: of all kinds but `BOOKKEEPING_KINDS`. Not replicated.
         change_counts: the same, by kind.
@@ -355,46 +355,46 @@ class MetadataRows:
 
     def put(self, kind: RowKind, uid: int, entity: Any) -> None:
         """Add or replace an entity. One that has changed in place is put again."""
-        place = uid if kind in _NUMEROUS_KINDS else kind << _KIND_SHIFT | uid
+        place = uid if kind in _UID_KEYED_KINDS else kind << _KIND_SHIFT | uid
         if kind not in BOOKKEEPING_KINDS:
             self.change_counts[kind] += 1
             self.change_count += 1
-            if self.change_log is not None and kind not in SILENT_KINDS:
-                self.change_log.append(_new(RowChange, (kind, self._entities.get(place), entity)))
+            if self.change_log is not None and kind not in UNAUDITED_KINDS:
+                self.change_log.append(_new_tuple(RowChange, (kind, self._entities.get(place), entity)))
         if uid <= self._saved_uid:
             self._dirty.setdefault(kind << _KIND_SHIFT | uid, place in self._entities)
         self._entities[place] = entity
 
     def drop(self, kind: RowKind, uid: int) -> None:
         key = kind << _KIND_SHIFT | uid
-        entity = self._entities.pop(uid if kind in _NUMEROUS_KINDS else key)
+        entity = self._entities.pop(uid if kind in _UID_KEYED_KINDS else key)
         if kind not in BOOKKEEPING_KINDS:
             self.change_counts[kind] += 1
             self.change_count += 1
-            if self.change_log is not None and kind not in SILENT_KINDS:
-                self.change_log.append(_new(RowChange, (kind, entity, None)))
+            if self.change_log is not None and kind not in UNAUDITED_KINDS:
+                self.change_log.append(_new_tuple(RowChange, (kind, entity, None)))
         if uid <= self._saved_uid and not self._dirty.setdefault(key, True):
             del self._dirty[key]
 
     def all(self) -> list[Row]:
         """Every row, in the order of the keys. It does not count as a checkpoint: the rows may go to another member."""
         self._update_header()
-        return sorted([_row(_key_of(*item), item[1]) for item in self._entities.items()])
+        return sorted([_row(_row_key_of(*item), item[1]) for item in self._entities.items()])
 
     def take_changes(self) -> list[Row]:
         """The rows that have changed since the last call, in the order of the keys. A deleted row has no value."""
         self._update_header()
-        self._unsaved = self._new_places()
+        self._unsaved = self._new_entity_keys()
         return sorted(self._take_rows(len(self._dirty) + len(self._unsaved)))
 
     def take_some_changes(self) -> list[Row]:
         """Some of these rows, which then count as saved. Empty if only a few are left."""
         while True:
-            if len(self._dirty) + len(self._unsaved) <= EARLY_ROWS:
-                self._unsaved = self._new_places()
-                if len(self._dirty) + len(self._unsaved) <= EARLY_ROWS:
+            if len(self._dirty) + len(self._unsaved) <= CHECKPOINT_STEP_ROWS:
+                self._unsaved = self._new_entity_keys()
+                if len(self._dirty) + len(self._unsaved) <= CHECKPOINT_STEP_ROWS:
                     return []
-            if rows := self._take_rows(EARLY_ROWS):
+            if rows := self._take_rows(CHECKPOINT_STEP_ROWS):
                 return rows
 
     def _take_rows(self, count: int) -> list[Row]:
@@ -403,15 +403,15 @@ class MetadataRows:
             place = self._unsaved.pop()
             self._saved_uid = place & _UID_MASK
             if (entity := entities.get(place)) is not None:
-                rows.append(_row(_key_of(place, entity), entity))
+                rows.append(_row(_row_key_of(place, entity), entity))
         for _ in range(min(count - len(rows), len(self._dirty))):
             key, _ = self._dirty.popitem()
-            rows.append(_row(key, entities.get(_place_of(key))))
+            rows.append(_row(key, entities.get(_entity_key_of(key))))
         if not self._dirty:
             self._dirty.clear()  # which frees its table
         return rows
 
-    def _new_places(self) -> list[int]:
+    def _new_entity_keys(self) -> list[int]:
         """Those above `_saved_uid`, by falling uid. They may be half a million, so no line of Python runs for each."""
         uids = map(_uid_of, reversed(self._entities))
         places = compress(reversed(self._entities), takewhile(bool, map(self._saved_uid.__lt__, uids)))
@@ -438,7 +438,7 @@ class MetadataRows:
         end, checksums = start + size, {}
         for place in islice(self._entities, start, end):
             entity = self._entities[place]
-            kind = _key_of(place, entity) >> _KIND_SHIFT
+            kind = _row_key_of(place, entity) >> _KIND_SHIFT
             checksums[place & _UID_MASK] = zlib.crc32(_encode(kind, entity), kind)
         return checksums, end if end < len(self._entities) else 0
 
@@ -450,17 +450,17 @@ class MetadataRows:
         sizes.add(Holder.DEFINITIONS, NUMBER_BYTES * len(self._dirty))
         places = list(self._entities)
         sizes.count_each(
-            range(0, len(places), _COUNTED_ROWS),
-            lambda at, _: self._count_rows(places[at : at + _COUNTED_ROWS], sizes),
+            range(0, len(places), _MEMORY_COUNT_STEP_ROWS),
+            lambda at, _: self._count_row_memory(places[at : at + _MEMORY_COUNT_STEP_ROWS], sizes),
         )
 
-    def _count_rows(self, places: list[int], sizes: Sizes) -> None:
+    def _count_row_memory(self, places: list[int], sizes: Sizes) -> None:
         of_queues = of_bindings = of_subscribers = 0
         for place in places:
             if (entity := self._entities.get(place)) is None:
                 continue
             if place > _UID_MASK:
-                holder, size_bytes = _SIZES.get(place >> _KIND_SHIFT, _OTHER_SIZE)
+                holder, size_bytes = _MEMORY_BY_KIND.get(place >> _KIND_SHIFT, _DEFAULT_ROW_MEMORY)
                 sizes.add(holder, size_bytes + _varying_bytes(entity))
             elif type(entity) is QueueRecord:
                 of_queues += _QUEUE_BYTES + entity.name.__sizeof__() + len(entity.table)
@@ -480,16 +480,16 @@ def _binding_bytes(binding: Binding) -> int:
     matcher, key = binding.source.matcher, binding.routing_key
     size_bytes = _BINDING_BYTES + key.__sizeof__() + len(binding.arguments)
     if isinstance(matcher, Topic):
-        size_bytes += _WORD_BYTES * (key.count(".") + 1) + len(key)
+        size_bytes += _TOPIC_WORD_BYTES * (key.count(".") + 1) + len(key)
     elif isinstance(matcher, Headers):
-        size_bytes += 2 * decoded_bytes(dict(decode_table(binding.arguments))) + _FORK_BYTES
+        size_bytes += 2 * estimate_memory_bytes(dict(decode_table(binding.arguments))) + _MATCHER_NODE_BYTES
     return size_bytes
 
 
 def _filter_bytes(text: str) -> int:
     """A tree, and a shared subscription, keep a copy of the text."""
     if needs_tree(text) or text[0] == "$":
-        return _FILTER_BYTES + _FORK_BYTES + 2 * text.__sizeof__()
+        return _FILTER_BYTES + _MATCHER_NODE_BYTES + 2 * text.__sizeof__()
     return _FILTER_BYTES + text.__sizeof__()
 
 
@@ -502,16 +502,16 @@ def _varying_bytes(entity: object) -> int:
         elif isinstance(field, tuple):
             size_bytes += sum(map(getsizeof, field))
     if isinstance(entity, ExchangeRecord):
-        size_bytes += decoded_bytes(dict(entity.arguments))
+        size_bytes += estimate_memory_bytes(dict(entity.arguments))
     return size_bytes
 
 
-def _key_of(place: int, entity: object) -> int:
+def _row_key_of(place: int, entity: object) -> int:
     return place if place > _UID_MASK else _KINDS_BY_TYPE[type(entity)] << _KIND_SHIFT | place
 
 
-def _place_of(key: int) -> int:
-    return key & _UID_MASK if key >> _KIND_SHIFT in _NUMEROUS_KINDS else key
+def _entity_key_of(key: int) -> int:
+    return key & _UID_MASK if key >> _KIND_SHIFT in _UID_KEYED_KINDS else key
 
 
 def _row(key: int, entity: object) -> Row:
@@ -519,10 +519,12 @@ def _row(key: int, entity: object) -> Row:
 
 
 def _encode(kind: int, entity: Any) -> bytes:
-    return pack_fields(FIELDS[kind], _VALUES[kind](entity) if kind in _VALUES else entity)
+    return pack_fields(
+        FIELD_FORMATS[kind], _FIELD_GETTERS[kind](entity) if kind in _FIELD_GETTERS else entity
+    )
 
 
 def decode_row(key: bytes, value: bytes) -> tuple[RowKind, int, list[Any]]:
     """Its kind, uid and fields."""
     kind = _KINDS.get(key[0]) or RowKind(key[0])
-    return kind, int.from_bytes(key[1:]), unpack_fields(FIELDS[kind], value, 0)
+    return kind, int.from_bytes(key[1:]), unpack_fields(FIELD_FORMATS[kind], value, 0)

@@ -3,10 +3,10 @@
 from typing import Final, NamedTuple
 
 from node.broker.metadata.fields import pack_fields, unpack_fields
-from node.broker.metadata.rows import FIELDS, RowKind
+from node.broker.metadata.rows import FIELD_FORMATS, RowKind
 
 STANDBY_TAG: Final = "standby"
-SITE_ROWS: Final = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
+SITE_ROW_KINDS: Final = (RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.STANDBY, RowKind.PREDECESSOR)
 RETIREMENT_PREFIX: Final = bytes([RowKind.RETIREMENT])
 """Of the key of its row."""
 PREDECESSOR_UID: Final = 0xFFFE
@@ -67,15 +67,15 @@ class Standby(NamedTuple):
 
 def is_site_row(key: bytes) -> bool:
     """Whether a row of the metadata machine is one that a promotion or a restore leaves out."""
-    return key[0] in SITE_ROWS
+    return key[0] in SITE_ROW_KINDS
 
 
 def read_retirement(value: bytes) -> Retirement:
     """From the value of its row."""
-    return Retirement(*unpack_fields(FIELDS[RowKind.RETIREMENT], value, 0))
+    return Retirement(*unpack_fields(FIELD_FORMATS[RowKind.RETIREMENT], value, 0))
 
 
 def predecessor_row(predecessor: Predecessor) -> tuple[bytes, bytes]:
     """The row of the metadata machine that a promotion adds."""
     key = bytes([RowKind.PREDECESSOR]) + PREDECESSOR_UID.to_bytes(8, "big")
-    return key, pack_fields(FIELDS[RowKind.PREDECESSOR], predecessor)
+    return key, pack_fields(FIELD_FORMATS[RowKind.PREDECESSOR], predecessor)

@@ -11,7 +11,7 @@ from sys import getsizeof
 from cluster.replication.steps import Steps
 from node.broker.argument_tables import EMPTY, intern_table
 from node.broker.compact import with_item, without_item
-from node.broker.events import EXCHANGES_SINCE, is_event_exchange
+from node.broker.events import EXCHANGE_VERSIONS_MIN, is_event_exchange
 from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.metadata.graph import IMPLICIT_UID, Binding, ExchangeNode, QueueNode
@@ -23,14 +23,14 @@ from node.broker.metadata.stepping import each_in_steps
 from node.broker.topics.names import TEMPORARY_KEY_PREFIX
 from node.sizes import Holder, Sizes, shallow_bytes
 
-VHOST_BYTES = 10 << 10
+EMPTY_VHOST_MEMORY_BYTES = 10 << 10
 """The memory of an empty one, with its predeclared exchanges."""
 ROUTE_CACHE_WEIGHT_MAX = 1 << 18
 """The cached routes of a vhost take some 16 MiB at most. This limit counts routes, and the queues in them."""
 INDEXED_EXCHANGES_MAX = 16
 """Each message is looked up in all `key_indexes` of its exchange, also in those of exchanges that it will not pass."""
 
-PREDECLARED = (
+PREDECLARED_EXCHANGES = (
     ("amq.direct", "direct"),
     ("amq.fanout", "fanout"),
     ("amq.headers", "headers"),
@@ -39,17 +39,17 @@ PREDECLARED = (
 )
 
 
-class Version:
+class RoutesVersion:
     """A counter that rises with every change, so that a cache can detect that it is stale.
 
     Attributes:
-        of_bindings: how many of these changes have only added or removed a binding, a queue or an exchange.
+        topology_change_count: how many of these changes have only added or removed a binding, a queue or an exchange.
     """
 
-    __slots__ = ("of_bindings", "value")
+    __slots__ = ("topology_change_count", "value")
 
     def __init__(self) -> None:
-        self.value = self.of_bindings = 0
+        self.value = self.topology_change_count = 0
 
     def increment(self) -> None:
         self.value += 1
@@ -64,13 +64,13 @@ class Vhost:
     """
 
     __slots__ = (
-        "_alternates",
+        "_alternate_use_counts",
         "_cache_weight",
+        "_exchange_edge_count",
         "_exchanges_with_cache",
-        "_has_looked_up_queues",
-        "_links",
+        "_has_cached_queue_lookups",
+        "_routes_version",
         "_rows",
-        "_version",
         "exchanges",
         "name",
         "queues",
@@ -78,29 +78,29 @@ class Vhost:
         "vhost_policies",
     )
 
-    def __init__(self, uid: int, name: str, rows: MetadataRows, version: Version) -> None:
+    def __init__(self, uid: int, name: str, rows: MetadataRows, version: RoutesVersion) -> None:
         self.uid = uid
         self.name = name
         self.queues: dict[str, QueueNode] = {}
         self.exchanges: dict[str, ExchangeNode] = {}
         self.vhost_policies = VhostPolicies()
         self._rows = rows
-        self._version = version
+        self._routes_version = version
         self._exchanges_with_cache: dict[ExchangeNode, None] = {}  # exchanges with cached routes
         self._cache_weight = 0  # of all cached routes
         # How many bindings lead to exchanges, and how many exchanges were declared with an alternate one.
-        self._links = 0
-        self._alternates: Counter[str] = Counter()  # how many exchanges were declared with each
+        self._exchange_edge_count = 0
+        self._alternate_use_counts: Counter[str] = Counter()  # how many exchanges were declared with each
         # Whether a cached route may have missed a queue of the default exchange: that is the alternate exchange of
         # another, or only some of several routing keys named a queue.
-        self._has_looked_up_queues = False
+        self._has_cached_queue_lookups = False
         self.exchanges[""] = ExchangeNode(ExchangeRecord(0, name, "", "direct"))
-        for exchange, kind in PREDECLARED:
+        for exchange, kind in PREDECLARED_EXCHANGES:
             policy_lookup = PolicyLookup(self.vhost_policies, "exchange", exchange)
             self.exchanges[exchange] = ExchangeNode(
                 ExchangeRecord(0, name, exchange, kind, policy_lookup=policy_lookup)
             )
-        for exchange in EXCHANGES_SINCE:
+        for exchange in EXCHANGE_VERSIONS_MIN:
             if is_event_exchange(name, exchange):
                 # No policy applies to it: an alternate exchange would show events to users who may not read them.
                 self.exchanges[exchange] = ExchangeNode(
@@ -108,16 +108,16 @@ class Vhost:
                 )
 
     @property
-    def _has_links(self) -> bool:
+    def _has_exchange_chains(self) -> bool:
         """Whether a route can lead through several exchanges."""
-        return self._links > 0 or self.vhost_policies.has_alternates
+        return self._exchange_edge_count > 0 or self.vhost_policies.has_alternates
 
     def add_queue(self, record: QueueRecord) -> QueueNode:
         """Add a queue. Its name must be free."""
         node = self.queues[record.name] = QueueNode(record)
         self._rows.put(RowKind.QUEUE, record.uid, record)
-        if self._has_looked_up_queues:
-            self._has_looked_up_queues = False
+        if self._has_cached_queue_lookups:
+            self._has_cached_queue_lookups = False
             self._invalidate(None)
         return node
 
@@ -129,7 +129,7 @@ class Vhost:
     def invalidate_routes(self) -> None:
         """Drop all cached routes, here and in the sessions, as after a policy change."""
         self._clear_route_cache()
-        self._version.increment()
+        self._routes_version.increment()
 
     def set_storage_quota(self, *, is_needed: bool) -> None:
         """Whether the queues must count their bytes from now on."""
@@ -154,9 +154,9 @@ class Vhost:
         """Add an exchange. Its name must be free."""
         node = self.exchanges[record.name] = ExchangeNode(record)
         self._rows.put(RowKind.EXCHANGE, record.uid, record)
-        self._links += ALTERNATE in record.arguments
-        self._alternates[str(record.arguments.get(ALTERNATE))] += 1
-        self._on_new_name()
+        self._exchange_edge_count += ALTERNATE in record.arguments
+        self._alternate_use_counts[str(record.arguments.get(ALTERNATE))] += 1
+        self._on_exchange_added()
         return node
 
     def remove_exchange(self, node: ExchangeNode) -> Steps[None]:
@@ -198,7 +198,7 @@ class Vhost:
         destination.incoming = with_item(destination.incoming, binding)
         source.matcher.add(binding)
         if isinstance(destination, ExchangeNode):
-            self._links += 1
+            self._exchange_edge_count += 1
             source.links[destination] = source.links.get(destination, 0) + 1
         self._rows.put(RowKind.BINDING, uid, binding)
         self._invalidate(source)
@@ -223,11 +223,11 @@ class Vhost:
         node = self.exchanges.get(exchange)
         if node is None:
             return None
-        key = routing_key if self._has_links or node.matcher.uses_routing_key else ""
+        key = routing_key if self._has_exchange_chains or node.matcher.uses_routing_key else ""
         route = node.routes.get(key)
         if route is not None:
             return route
-        route, is_cacheable, _ = self._walk(node, (routing_key,), message)
+        route, is_cacheable, _ = self._follow_bindings(node, (routing_key,), message)
         if is_cacheable:
             self._cache_route(node, key, route)
         return route
@@ -239,10 +239,10 @@ class Vhost:
         if not exchange:
             records = {key: self.queues[key].record for key in routing_keys if key in self.queues}
             if records and len(records) < len(set(routing_keys)):
-                self._has_looked_up_queues = True
+                self._has_cached_queue_lookups = True
             return tuple(sorted(records.values(), key=lambda record: record.uid))
         node = self.exchanges.get(exchange)
-        return self._walk(node, routing_keys, message)[0] if node is not None else None
+        return self._follow_bindings(node, routing_keys, message)[0] if node is not None else None
 
     def key_indexes(self, exchange: str) -> tuple[KeyIndex, ...] | None:
         """Those of an exchange and of all that it may lead to; see `ExchangeType.key_indexes`."""
@@ -262,7 +262,7 @@ class Vhost:
     def may_lead_to(self, exchange: str) -> bool:
         """Whether a message can come to an exchange from another one."""
         return (
-            bool(self.exchanges[exchange].incoming or self._alternates[exchange])
+            bool(self.exchanges[exchange].incoming or self._alternate_use_counts[exchange])
             or self.vhost_policies.has_alternates
         )
 
@@ -273,7 +273,7 @@ class Vhost:
         node = self.exchanges.get(exchange)
         if node is None:
             return (), False
-        route, _, visited = self._walk(node, routing_keys, message)
+        route, _, visited = self._follow_bindings(node, routing_keys, message)
         return route, self.exchanges[via] in visited
 
     def trace(
@@ -283,11 +283,11 @@ class Vhost:
         node = self.exchanges.get(exchange)
         if node is None:
             return None
-        route, _, visited = self._walk(node, routing_keys, message)
+        route, _, visited = self._follow_bindings(node, routing_keys, message)
         # An exchange may name a binding twice if there are several routing keys.
         return route, list(dict.fromkeys([binding for bindings in visited.values() for binding in bindings]))
 
-    def _walk(
+    def _follow_bindings(
         self, start: ExchangeNode, routing_keys: Sequence[str], message: RoutableMessage
     ) -> tuple[tuple[QueueRecord, ...], bool, dict[ExchangeNode, Collection[Binding]]]:
         """Follow the bindings from exchange to exchange. Each exchange is visited once, so a cycle of bindings ends.
@@ -319,7 +319,7 @@ class Vhost:
             if node.record.name == "amq.topic" and TEMPORARY_KEY_PREFIX in "".join(routing_keys):
                 matched = _without_wildcards_for_temporary_topics(node, routing_keys, message)
         else:  # the default exchange is the alternate exchange of another one, or a message is being traced
-            self._has_looked_up_queues = True
+            self._has_cached_queue_lookups = True
             queue_names = [key for key in routing_keys if key in self.queues]
             matched = [Binding(IMPLICIT_UID, node, self.queues[key], key, EMPTY) for key in queue_names]
         alternate = node.record.alternate
@@ -337,21 +337,21 @@ class Vhost:
         self._exchanges_with_cache[node] = None
         self._cache_weight += weight
 
-    def _on_new_name(self) -> None:
+    def _on_exchange_added(self) -> None:
         """A new exchange has taken a name that was free: drop the cached routes that this can alter.
 
         Only a route through several exchanges can have missed this name, for a missing alternate exchange.
         """
-        if self._has_links:
+        if self._has_exchange_chains:
             self._invalidate(None)
 
     def _invalidate(self, node: ExchangeNode | None) -> None:
         """Drop the cached routes that a change of this exchange can alter. None: a name was taken or became free."""
-        self._version.of_bindings += 1
-        self._version.increment()
+        self._routes_version.topology_change_count += 1
+        self._routes_version.increment()
         if not self._exchanges_with_cache:
             return
-        if self._has_links:
+        if self._has_exchange_chains:
             self._clear_route_cache()
         elif node is not None and node.routes:
             self._cache_weight -= sum(len(route) + 4 for route in node.routes.values())
@@ -365,19 +365,19 @@ class Vhost:
         self._cache_weight = 0
 
     def _remove_binding(self, binding: Binding) -> None:
-        self._unlink(binding)
+        self._unlink_binding(binding)
         self._drop_row(binding)
 
     def _drop_row(self, binding: Binding) -> None:
         self._rows.drop(RowKind.BINDING, binding.uid)
 
-    def _unlink(self, binding: Binding) -> None:
+    def _unlink_binding(self, binding: Binding) -> None:
         del binding.source.outgoing[binding.key]
         binding.destination.incoming = without_item(binding.destination.incoming, binding)
         binding.source.matcher.remove(binding)
         self._invalidate(binding.source)
         if isinstance(binding.destination, ExchangeNode):
-            self._links -= 1
+            self._exchange_edge_count -= 1
             links = binding.source.links
             links[binding.destination] -= 1
             if not links[binding.destination]:
@@ -389,17 +389,17 @@ class Vhost:
         It is out of reach before it loses a binding of its own. So a message follows all of these, or none.
         """
         bindings = [binding for binding in node.incoming if binding.source is not node]
-        yield from each_in_steps(bindings, self._unlink)
+        yield from each_in_steps(bindings, self._unlink_binding)
         self._invalidate(node)
         del self.exchanges[node.record.name]
         yield from each_in_steps(node.outgoing.values(), self._remove_binding)
         yield from each_in_steps(bindings, self._drop_row)
         self._rows.drop(RowKind.EXCHANGE, node.record.uid)
-        self._links -= ALTERNATE in node.record.arguments
+        self._exchange_edge_count -= ALTERNATE in node.record.arguments
         alternate = str(node.record.arguments.get(ALTERNATE))
-        self._alternates[alternate] -= 1
-        if not self._alternates[alternate]:
-            self._alternates.pop(alternate)
+        self._alternate_use_counts[alternate] -= 1
+        if not self._alternate_use_counts[alternate]:
+            self._alternate_use_counts.pop(alternate)
         return bindings
 
     def _auto_delete(self, removed: Iterable[Binding]) -> Steps[None]:
@@ -416,8 +416,8 @@ class Vhost:
 
     def count_memory(self, sizes: Sizes) -> None:
         """What is in no row."""
-        sizes.add(Holder.DEFINITIONS, VHOST_BYTES + shallow_bytes(self))
-        sizes.count_each(self._exchanges_with_cache, _count_routes)
+        sizes.add(Holder.DEFINITIONS, EMPTY_VHOST_MEMORY_BYTES + shallow_bytes(self))
+        sizes.count_each(self._exchanges_with_cache, _count_route_memory)
 
 
 def _without_wildcards_for_temporary_topics(
@@ -431,6 +431,6 @@ def _without_wildcards_for_temporary_topics(
     ]
 
 
-def _count_routes(node: ExchangeNode, sizes: Sizes) -> None:
+def _count_route_memory(node: ExchangeNode, sizes: Sizes) -> None:
     routes = node.routes
     sizes.add(Holder.ROUTES, sum(map(getsizeof, (routes, *routes, *routes.values()))))

@@ -3,7 +3,7 @@
 from collections.abc import Container, Sequence
 from typing import NamedTuple
 
-from node.broker.queues.state.books import FROM_QUEUE, LOSSES, name_of
+from node.broker.queues.state.books import EXITS_FROM_QUEUE, LOSS_EXITS, exit_name_of
 from node.broker.queues.state.queue import Queue
 
 
@@ -29,7 +29,7 @@ class BooksSummary(NamedTuple):
         counts: dict[str, int] = {}
         for account, count in self.left:
             if account in accounts:
-                counts[name_of(account)] = counts.get(name_of(account), 0) + count
+                counts[exit_name_of(account)] = counts.get(exit_name_of(account), 0) + count
         return counts
 
 
@@ -50,9 +50,9 @@ def losses_of(queue: Queue, now: int) -> tuple[int, int] | None:
     books = queue.books
     if not (books.last_lost_ms and books.since_ms):
         return None
-    return sum([count for account, count in books.left.items() if account in LOSSES]), books.lost_recently(
-        now
-    )
+    return sum(
+        [count for account, count in books.left.items() if account in LOSS_EXITS]
+    ), books.lost_recently(now)
 
 
 def bytes_of(queue: Queue) -> tuple[int, int, int] | None:
@@ -64,7 +64,7 @@ def bytes_of(queue: Queue) -> tuple[int, int, int] | None:
     history = queue.kind.history
     if not (queue.held_count or queue.outbox.run_count or queue.kind.keeps_messages):
         return 0, 0, 0
-    if not (queue.counts_bytes and not queue.backfill_pending[1]) and _has_older_than_books(queue):
+    if not (queue.counts_bytes and not queue.backfill_pending[1]) and _has_uncounted_messages(queue):
         return None
     if history is not None and not queue.kind.HAS_COMPETING_CONSUMERS:
         return queue.stored_bytes + history.size_bytes, history.size_bytes, 0
@@ -85,9 +85,11 @@ def bytes_of(queue: Queue) -> tuple[int, int, int] | None:
     )
 
 
-def _has_older_than_books(queue: Queue) -> bool:
+def _has_uncounted_messages(queue: Queue) -> bool:
     """They are taken to leave first."""
     books = queue.books
     if not (books.since_ms and books.opening):
         return not books.since_ms
-    return books.opening > sum([count for account, count in books.left.items() if account in FROM_QUEUE])
+    return books.opening > sum(
+        [count for account, count in books.left.items() if account in EXITS_FROM_QUEUE]
+    )

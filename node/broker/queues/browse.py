@@ -12,7 +12,7 @@ from itertools import islice
 from typing import NamedTuple
 
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer, read_ahead_count
-from node.broker.queues.state.delayed import Item, Remainder
+from node.broker.queues.state.delayed import BlockRemainder, DueRun
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import TIME_MAX, Queue
@@ -38,7 +38,7 @@ The last three numbers name the message: log index, command offset, record. Befo
 - dead letters in the outbox: 0, 0, their number
 - messages in the history: 0, 0, the position in the history
 """
-START: Position = (0, 0, 0, 0, 0, 0)
+START_POSITION: Position = (0, 0, 0, 0, 0, 0)
 RUNS_AT_ONCE = 250
 """Ready runs that one step finds."""
 DELAYED_AT_ONCE = 1000
@@ -118,10 +118,10 @@ def _browsed_run(position: Position, state: MessageState, run: Run, since_ms: in
 
 def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
     for lane in queue.in_order:
-        rank = 255 - queue.urgency(lane.priority)
+        rank = 255 - queue.lane_rank(lane.priority)
         if rank < start[0]:
             continue
-        begin = start if rank == start[0] else START
+        begin = start if rank == start[0] else START_POSITION
         if not begin[1]:
             runs = [] if begin[2] else lane.returned_from(begin[3:], RUNS_AT_ONCE)
             if runs:
@@ -129,8 +129,8 @@ def _ready(queue: Queue, start: Position) -> list[BrowsedRun]:
             for parked in () if lane.priority else queue.kind.parked:
                 if batch := _browse_parked(parked, begin):
                     return batch
-            begin = START
-        batch = _never_delivered(lane, rank, begin)
+            begin = START_POSITION
+        batch = _browse_never_delivered(lane, rank, begin)
         if batch:
             return batch
     return []
@@ -144,7 +144,7 @@ def _browse_parked(parked: ParkedRuns, start: Position) -> list[BrowsedRun]:
     return list(islice((each for each in runs if each.position >= start), RUNS_AT_ONCE))
 
 
-def _never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:
+def _browse_never_delivered(lane: Lane, rank: int, start: Position) -> list[BrowsedRun]:
     message = start[3:]
     index = _index_of(lane, max(start[2] - lane.head, 0), message)
     batch = []
@@ -164,19 +164,19 @@ def _index_of(lane: Lane, index: int, message: tuple[int, int, int]) -> int:
     The search needs runs in the order of the log. Messages that were delayed may stand elsewhere. So a lane in which
     nothing has moved must not be searched.
     """
-    if message == START[3:] or any(run[:2] == message[:2] for run in lane.part(index, 1)):
+    if message == START_POSITION[3:] or any(run[:2] == message[:2] for run in lane.part(index, 1)):
         return index
     low, high = 0, lane.end - lane.head
     while low < high:
         middle = (low + high) // 2
-        if _is_behind(lane, middle, message):
+        if _run_ends_after(lane, middle, message):
             high = middle
         else:
             low = middle + 1
     return low
 
 
-def _is_behind(lane: Lane, index: int, message: tuple[int, int, int]) -> bool:
+def _run_ends_after(lane: Lane, index: int, message: tuple[int, int, int]) -> bool:
     """Whether the run at an index ends behind the message."""
     (run,) = lane.part(index, 1)
     return (*run[:2], run[FIRST] + run[COUNT]) > message
@@ -236,7 +236,7 @@ def _first_read_ahead(consumer: Consumer) -> tuple[int, Run | None]:
 
 def _browse_outbox(queue: Queue, start: Position) -> list[BrowsedRun]:
     batch = []
-    for first, dead_letter in islice(queue.outbox.from_number(start[2]), RUNS_AT_ONCE):
+    for first, dead_letter in islice(queue.outbox.runs_from_number(start[2]), RUNS_AT_ONCE):
         skipped = max(start[2] - first, 0)
         run = last_part(dead_letter.run, skipped)
         batch.append(_browsed_run((0, 0, first + skipped, *run[:3]), MessageState.OUTBOX, run))
@@ -263,9 +263,9 @@ def _browse_delayed(queue: Queue, start: Position) -> Iterator[list[BrowsedRun]]
         begin = (due, *_run_end(run))
 
 
-def _merge_earliest(batch: list[Item], remainder: Remainder, begin: tuple[int, ...]) -> None:
+def _merge_earliest(batch: list[DueRun], remainder: BlockRemainder, begin: tuple[int, ...]) -> None:
     """Merge the runs of a block from `begin` on into the sorted list `batch`, and keep its first `DELAYED_AT_ONCE`."""
-    for item in remainder.items_from(begin[0]):
+    for item in remainder.items_due_from(begin[0]):
         if len(batch) == DELAYED_AT_ONCE and item > batch[-1]:
             return
         if _is_after(item, begin):
@@ -273,7 +273,7 @@ def _merge_earliest(batch: list[Item], remainder: Remainder, begin: tuple[int, .
             del batch[DELAYED_AT_ONCE:]
 
 
-def _is_after(item: Item, begin: tuple[int, ...]) -> bool:
+def _is_after(item: DueRun, begin: tuple[int, ...]) -> bool:
     return (item[0], *_run_end(item[1])) > begin
 
 

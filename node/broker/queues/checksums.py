@@ -18,7 +18,7 @@ from operator import mul
 from node.broker.queues.state import packed
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import LOG_INDEX, PLAIN, TRAITS, Run
+from node.broker.queues.state.runs import LOG_INDEX, PLAIN_TRAITS, TRAITS, Run
 
 _MASK = (1 << 63) - 1
 _IDLE_QUEUE_LAYOUT = struct.Struct("<7q")
@@ -105,7 +105,7 @@ def _add_lane(lane: Lane, numbers: list[int]) -> None:
 
 def _add_run(run: Run, numbers: list[int]) -> None:
     numbers += run[:6]
-    if run[TRAITS] != PLAIN:
+    if run[TRAITS] != PLAIN_TRAITS:
         numbers += run[TRAITS]
 
 

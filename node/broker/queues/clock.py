@@ -8,7 +8,7 @@ import struct
 from collections.abc import Mapping
 from dataclasses import astuple, dataclass
 
-from cluster.replication.state_machine import SITE_ROW, Meta, Row
+from cluster.replication.state_machine import CLUSTER_LOCAL_ROW, ApplyContext, Row
 from node.broker.queues.commands.framing import CommandKind, Parts, decode_exact, frame, frames
 from node.broker.queues.engine import Engine
 from node.broker.queues.part import Handler, ShardPart, StoredRows
@@ -34,7 +34,7 @@ class ShardClock:
 
 class ClockPart(ShardPart):
     SINCE = Behaviour.RELEASE_1_1
-    KEY_PREFIXES = SITE_ROW
+    KEY_PREFIXES = CLUSTER_LOCAL_ROW
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
@@ -44,7 +44,7 @@ class ClockPart(ShardPart):
     def handlers(self) -> Mapping[int, Handler]:
         return {CommandKind.NOTE_RETIREMENT: self._note_retirement}
 
-    def _note_retirement(self, meta: Meta, data: bytes, body: int, end: int) -> None:
+    def _note_retirement(self, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
         request_id, retirement_id, is_cleared = decode_exact(_COMMAND, data, body, end)
         if is_cleared and retirement_id >= self.state.retirement_id:
             self._set(retirement_id, stopped_ts=0)
@@ -62,12 +62,16 @@ class ClockPart(ShardPart):
 
     def take_rows(self, _version: int, *, full: bool) -> list[Row]:
         is_due, self._is_dirty = full or self._is_dirty, False
-        return [(SITE_ROW, _ROW.pack(*astuple(self.state)))] if is_due and self.state.retirement_id else []
+        return (
+            [(CLUSTER_LOCAL_ROW, _ROW.pack(*astuple(self.state)))]
+            if is_due and self.state.retirement_id
+            else []
+        )
 
     def restore(self, _version: int, rows: StoredRows) -> None:
         self.state, self._is_dirty = ShardClock(), False
         for key, value in rows:
-            if key != SITE_ROW or len(value) != _ROW.size:
+            if key != CLUSTER_LOCAL_ROW or len(value) != _ROW.size:
                 raise ValueError(f"row {key!r} is not of a queue machine")
             self.state = ShardClock(*_ROW.unpack(value))
 
@@ -75,7 +79,7 @@ class ClockPart(ShardPart):
         sizes.measure(Holder.QUEUES, self.state)
 
 
-def is_restarted_by(clock: ShardClock, data: bytes, offset: int) -> bool:
+def is_resumed_by_entry(clock: ShardClock, data: bytes, offset: int) -> bool:
     """Such an entry has its own time from its start: a message that follows in it must not be born old."""
     for kind, _, body, end in frames(data, offset):
         if kind == CommandKind.DROP_ALL_SOURCES:

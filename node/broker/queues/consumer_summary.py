@@ -12,14 +12,14 @@ class ConsumerSummary(NamedTuple):
     Args:
         settled: for each, about how many messages it has settled since it began.
         room: their credit, less the messages that wait.
-        has_lower: there are consumers of other priorities, too.
+        has_lower_priority: there are consumers of other priorities, too.
         attached_ever: of any priority.
     """
 
     settled: dict[tuple[int, int], int]
     windows: int
     room: int
-    has_lower: bool
+    has_lower_priority: bool
     attached_ever: int
     settings: Settings
 
@@ -31,7 +31,7 @@ def summarize(queue: Queue, priority: int) -> ConsumerSummary:
         settled={each.key: each.next_id - each.unacked for each in above},
         windows=sum([each.window for each in above]),
         room=sum([each.window - each.unacked for each in above if each.has_credit]) - queue.waiting_count,
-        has_lower=any(each.priority <= priority for each in everyone),
+        has_lower_priority=any(each.priority <= priority for each in everyone),
         attached_ever=queue.consumers.attached_ever,
         settings=queue.settings,
     )

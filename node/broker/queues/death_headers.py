@@ -26,10 +26,10 @@ Deaths = list[Any]
 def routing_keys_of(routing_key: str, properties: BasicProperties) -> list[str]:
     """The keys by which a message was routed: its routing key and those in the header CC."""
     copies = (properties.headers or {}).get("CC")
-    return [routing_key, *keys_in(copies)] if isinstance(copies, list) else [routing_key]
+    return [routing_key, *routing_keys_in(copies)] if isinstance(copies, list) else [routing_key]
 
 
-def keys_in(header: Sequence[FieldValue]) -> list[str]:
+def routing_keys_in(header: Sequence[FieldValue]) -> list[str]:
     """The routing keys in the array of a header CC or BCC. An entry that is no longstr is ignored."""
     return [
         key if isinstance(key, str) else key.decode("utf-8", "surrogateescape")
@@ -89,7 +89,7 @@ def with_death_headers(
     return replace(properties, headers=headers, expiration=None)
 
 
-def origin_of(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:
+def route_before_death(properties: BasicProperties, queue: str) -> tuple[str, str, str] | None:
     """Return the queue from which a dead letter came to `queue`, and the exchange and key by which it was there.
 
     None: it died nowhere else. Only a broker may have written the x-death that this reads.
@@ -97,7 +97,7 @@ def origin_of(properties: BasicProperties, queue: str) -> tuple[str, str, str] |
     deaths: Any = (properties.headers or {}).get("x-death")
     for table in deaths or ():
         if table["queue"] != queue:
-            return table["queue"], table["exchange"], keys_in(table["routing-keys"])[0]
+            return table["queue"], table["exchange"], routing_keys_in(table["routing-keys"])[0]
     return None
 
 
@@ -121,7 +121,7 @@ def properties_after_move(
         # In its next queue it will pass for a dead letter. Then its x-death must not be that of a client.
         headers = {name: value for name, value in (properties.headers or {}).items() if name != "x-death"}
         return replace(properties, headers=headers if properties.headers is not None else None), route
-    origin = origin_of(properties, queue) if is_redriven else None
+    origin = route_before_death(properties, queue) if is_redriven else None
     return properties, (origin[1], origin[2]) if origin is not None else route
 
 

@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 IDS_MAX = 8192
-TIMED_IDS_MAX = 1_000_000
+IDS_WITH_WINDOW_MAX = 1_000_000
 """The default of x-dedup-max, if there is an x-dedup-window."""
 
 

@@ -7,7 +7,7 @@ from functools import partial
 from operator import itemgetter
 from typing import Final
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.attempts import RETURNS_SHIFT
 from node.broker.effects import (
     Cancelled,
@@ -47,7 +47,7 @@ ReplyValue = (
 )
 
 _returns_of: Final = itemgetter(RETURNS)
-_new: Final = tuple.__new__  # makes a named tuple in a third of the time
+_new_tuple: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 NodeCounts = dict[int, dict[int, int]]
@@ -96,7 +96,7 @@ class EffectBuffer:
         self.now = 0
         self.late: Consumer | None = None
         self.unreported_overflows: set[int] = set()
-        self.observer = Observer(self._add_first)
+        self.observer = Observer(self._prepend_trace_effect)
 
     def add(self, origin: int, effect: QueueEffect) -> None:
         if origin == self.local_node:
@@ -104,7 +104,7 @@ class EffectBuffer:
         elif origin in self.relayed:
             self.others.setdefault(origin, []).append(effect)
 
-    def _add_first(self, origin: int, effect: TracedDelivery) -> None:
+    def _prepend_trace_effect(self, origin: int, effect: TracedDelivery) -> None:
         """The `Deliver` that it concerns may have been added already."""
         if origin == self.local_node or origin in self.relayed:
             effects = self.items if origin == self.local_node else self.others.setdefault(origin, [])
@@ -112,17 +112,17 @@ class EffectBuffer:
                 bisect_left(effects, True, key=lambda each: type(each) is not TracedDelivery), effect
             )
 
-    def is_awaited(self, meta: Meta, request_id: int) -> bool:
+    def is_awaited(self, meta: ApplyContext, request_id: int) -> bool:
         """Whether `reply` would keep a reply. If not, there is no need to compute it."""
         return request_id > 0 and (meta.origin == self.local_node or meta.origin in self.relayed)
 
-    def reply(self, meta: Meta, request_id: int, value: ReplyValue = None) -> None:
+    def reply(self, meta: ApplyContext, request_id: int, value: ReplyValue = None) -> None:
         if request_id and meta.origin == self.local_node:
-            self.items.append(_new(Reply, (request_id, value)))
+            self.items.append(_new_tuple(Reply, (request_id, value)))
         elif request_id and meta.origin in self.relayed:
             self.add(meta.origin, Reply(request_id, value))
 
-    def reply_overflowed(self, meta: Meta, request_id: int, overflowed: Overflowed) -> None:
+    def reply_overflowed(self, meta: ApplyContext, request_id: int, overflowed: Overflowed) -> None:
         """Report that queues rejected messages of this command, or of earlier ones that asked for no reply.
 
         A node asks for one reply to several commands until it learns that a queue rejects messages.
@@ -148,15 +148,17 @@ class EffectBuffer:
             return
         if run[RETURNS]:
             attempts = (run[RETURNS] << RETURNS_SHIFT | run[FAILURES]) & attempts_mask
-            piece = _new(Slice, (*run[:RETURNS], first_id, True, attempts, delivery_count_of(run)))
+            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, True, attempts, delivery_count_of(run)))
         else:
-            piece = _new(Slice, (*run[:RETURNS], first_id, False, 0, 0))
+            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, False, 0, 0))
         if key in self.deliveries:
             self.deliveries[key].append(piece)
             return
         slices = self.deliveries[key] = [piece]
         is_ending = consumer.timeout_ms > 0 and is_near_timeout(consumer, self.now)
-        effects.append(_new(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered)))
+        effects.append(
+            _new_tuple(Deliver, (number, slices, consumer is self.late and not is_ending, is_ordered))
+        )
         if is_ending and consumer.read_ahead:
             effects.append(Recall(number, needs_reply=True))
 
@@ -172,7 +174,7 @@ class EffectBuffer:
         if is_plain:
             self.delivered[key[0]][uid] += consumer.next_id - first_id
             if key in self.deliveries:
-                _extend(self.deliveries[key], runs[1:])
+                _extend_slices(self.deliveries[key], runs[1:])
             for run in runs[1:] if uid in self.observer.traced else ():
                 self.observer.assigned(consumer, run, first_id)
                 first_id += run[COUNT]
@@ -185,7 +187,7 @@ class EffectBuffer:
             first_ids = [consumer.next_id - count for consumer in consumers]
             self.add(node, DeliverMany([consumer.key[1] for consumer in consumers], first_ids, slices))
 
-    def date(self, reader: Consumer, ts: int, end: int) -> None:
+    def add_delivery_time(self, reader: Consumer, ts: int, end: int) -> None:
         """Call this before the next run is delivered to a reader. `end` is that of its stream."""
         if reader.key not in self.delivery_times:
             times = self.delivery_times[reader.key] = [(reader.next_id, ts)]
@@ -207,14 +209,14 @@ class EffectBuffer:
             self.add(origin, Recall(number, needs_reply, is_all))
 
 
-def _extend(slices: list[Slice], runs: list[Run]) -> None:
+def _extend_slices(slices: list[Slice], runs: list[Run]) -> None:
     """Add runs that were never delivered, as the last slice was not."""
     index, offset, first, count, first_id = slices.pop()[:5]
     for run in runs:
         if run[FIRST] == first + count and run[LOG_INDEX] == index and run[OFFSET] == offset:
             count += run[COUNT]
         else:
-            slices += (_new(Slice, (index, offset, first, count, first_id, False, 0, 0)),)
+            slices += (_new_tuple(Slice, (index, offset, first, count, first_id, False, 0, 0)),)
             first_id += count
             index, offset, first, count, _, _, _ = run
-    slices += (_new(Slice, (index, offset, first, count, first_id, False, 0, 0)),)
+    slices += (_new_tuple(Slice, (index, offset, first, count, first_id, False, 0, 0)),)

@@ -12,9 +12,9 @@ from cluster.replication.steps import Steps, finish
 from node.broker.effects import ActiveConsumerChanged
 from node.broker.queues.checkpoint.machine_rows import DirtyQueues
 from node.broker.queues.commands import QueueConfig
-from node.broker.queues.commands.consuming import pairs
+from node.broker.queues.commands.consuming import range_pairs
 from node.broker.queues.effect_buffer import EffectBuffer, new_counts
-from node.broker.queues.id_timers import IdTimers
+from node.broker.queues.id_timers import DedupIdTimers
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import ExitObservers
@@ -29,12 +29,12 @@ from node.broker.version import Behaviour
 
 ASSIGN_SLICES_MAX = 8192
 """Most slices assigned in one `apply`, some 20 ms of work. The rest waits for the next entry."""
-RELEASED_RUNS_MAX = 8192
+DUE_RUNS_PER_APPLY_MAX = 8192
 """Most delayed runs of a queue that one `apply` makes ready. The rest waits for the next entry."""
 RETRIED_RUNS_MAX = 100_000
 """Returned runs are not packed. While so many are ready in a queue, no delayed ones become ready."""
 STEP_TIMERS_MAX = 128
-ABSENT_CONSUMERS_MAX = 1_000
+DETACHED_CONSUMERS_MAX = 1_000
 """With more detached consumers, an auto-delete queue waits for no further link. Any client can claim to be one."""
 
 
@@ -44,10 +44,11 @@ class Engine:
     Attributes:
         now: the time of the present entry.
         slices_left: of its `ASSIGN_SLICES_MAX`.
-        fanout_offset: its enqueue commands up to this offset are applied, some with an earlier one; see `Fanout`.
-        has_refused: messages were refused in it, since its last command `prepare`.
-        settling: where the commands of that `prepare` end, and by uid and place the messages of unique queues that its
-            transaction settles. It may publish their ids again.
+        fanout_applied_offset: its enqueue commands up to this offset are applied, some with an earlier one; see
+            `Fanout`.
+        has_refused_messages: messages were refused in it, since its last command `prepare`.
+        transaction_settles: where the commands of that `prepare` end, and by uid and place the messages of unique
+            queues that its transaction settles. It may publish their ids again.
         expired: uids of queues that ended by themselves, and are still in the metadata. The values are not
             replicated: see `QueueMachine.messages_at_expiry`.
         ended: the outboxes of queues that have ended, each in an otherwise empty `Queue`. No client reaches them.
@@ -65,12 +66,12 @@ class Engine:
         with_many_names: streams whose unused names may be evicted.
         backfill_pending: by uid, the first and last entry that the leader must read again; see `reconfigure`.
         queue_changes: it grows when a queue comes, goes or gets other arguments. It is not replicated.
-        upgraded_to: no queue awaits an upgrade to this version; see `QueueConfig.awaits_upgrade`.
+        upgraded_version: no queue awaits an upgrade to this version; see `QueueConfig.awaits_upgrade`.
         targets: by the uid of a source queue, the queues that have accepted its dead letters.
         starved_queues: queues in which a consumer waits for messages that are in another's read-ahead.
         unsaved_runs: runs that time, a purge or a backfill has moved since the last checkpoint.
         settled: by uid, the acks since `QueueMachine.take_flows`.
-        enqueued: the new messages since `QueueMachine.take_enqueued`, once for each queue.
+        enqueued: the new messages since `QueueMachine.take_enqueued_count`, once for each queue.
         published: the new messages since `QueueMachine.take_traffic`.
     """
 
@@ -85,9 +86,9 @@ class Engine:
         self.version = self.incarnation = self.queue_changes = 0
         self.now = 0
         self.slices_left = 0
-        self.fanout_offset = -1
-        self.has_refused = False
-        self.settling: tuple[int, set[tuple[int, ...]]] | None = None
+        self.fanout_applied_offset = -1
+        self.has_refused_messages = False
+        self.transaction_settles: tuple[int, set[tuple[int, ...]]] | None = None
         finish(self.load({}, ()))
 
     def load(self, stored: Mapping[int, Queue], expired: Iterable[int]) -> Steps[None]:
@@ -106,7 +107,7 @@ class Engine:
         self.timers: TimerHeap[int] = TimerHeap(lambda uid: queues[uid].due_ts if uid in queues else 0)
         self.retimed = {uid: None for uid, queue in queues.items() if queue.is_timed}
         yield from self.rearm_in_steps()
-        self.id_timers = IdTimers(queues)
+        self.id_timers = DedupIdTimers(queues)
         for queue in queues.values():
             if queue.dedup_window.limits is not None:
                 self.id_timers.rearm(queue)
@@ -122,11 +123,11 @@ class Engine:
         self.backfill_pending = {
             uid: queue.backfill_pending for uid, queue in queues.items() if queue.backfill_pending[1]
         }
-        self.upgraded_to = 0
+        self.upgraded_version = 0
         self.queue_changes += 1
         self.targets: dict[int, dict[int, None]] = {}
         for queue in queues.values():
-            self.add_target(queue, queue.sources)
+            self.add_dead_letter_target(queue, queue.sources)
         self.starved_queues: dict[int, None] = {}
         self.unsaved_runs = 0
         self.enqueued = 0
@@ -155,8 +156,8 @@ class Engine:
         effects = self.effects
         effects.items, effects.deliveries, effects.delivery_times, self.observer.flagged = [], {}, {}, None
         self.now = effects.now = self.exit_observers.now = now
-        self.version, self.incarnation, self.has_refused = version, incarnation, False
-        self.fanout_offset, self.settling = -1, None
+        self.version, self.incarnation, self.has_refused_messages = version, incarnation, False
+        self.fanout_applied_offset, self.transaction_settles = -1, None
         self.slices_left = ASSIGN_SLICES_MAX
         return self.timers.next_ts <= now or self.id_timers.next_ts <= now or bool(self.unfinished)
 
@@ -174,8 +175,8 @@ class Engine:
 
     def sweep(self) -> Steps[None]:
         """Free the unique ids of messages that have left in bulk. No command may run before that."""
-        while self.exit_observers.unswept:
-            queue = self.stored.get(self.exit_observers.unswept.popitem()[0])
+        while self.exit_observers.unswept_queue_uids:
+            queue = self.stored.get(self.exit_observers.unswept_queue_uids.popitem()[0])
             if queue is not None and (ids := queue.unique_ids) is not None:
                 before = ids.count
                 yield from queue.sweep_unique_ids()
@@ -187,12 +188,12 @@ class Engine:
         queue.observer = self.observer
         self.queue_changes += 1
         self.open_books(queue)
-        self.pack_ids(queue)
+        self.pack_dedup_ids(queue)
         if queue.dedup_window.limits is not None:
             queue.dedup_window.expire(self.now)
             self.id_timers.rearm(queue)
 
-    def pack_ids(self, queue: Queue) -> None:
+    def pack_dedup_ids(self, queue: Queue) -> None:
         if self.version >= Behaviour.RELEASE_1_1 and queue.dedup_window.pack():
             self.dirty.touch(queue.uid)
 
@@ -223,12 +224,12 @@ class Engine:
             self.unfinished[uid] = None
         elif uid in self.unfinished:
             del self.unfinished[uid]
-        if queue.gone or queue.gone_blocks:
+        if queue.gone or queue.blocks_to_release:
             self.refcounts.release(queue, queue.gone)
             queue.gone = []
-            if queue.gone_blocks:
-                self._release_blocks(queue.gone_blocks)
-                queue.gone_blocks = []
+            if queue.blocks_to_release:
+                self._release_blocks(queue.blocks_to_release)
+                queue.blocks_to_release = []
         if queue.outbox.run_count:
             self.with_dead_letters[uid] = None
 
@@ -248,7 +249,7 @@ class Engine:
             case first, last:
                 runs = consumer.release(first, last)
             case _:
-                runs = [run for pair in pairs(ranges) for run in consumer.release(*pair)]
+                runs = [run for pair in range_pairs(ranges) for run in consumer.release(*pair)]
         if runs:
             queue.unacked_count -= before - consumer.unacked
             if queue.kind.HAS_BUSY_KEYS:
@@ -271,13 +272,13 @@ class Engine:
     def _release_blocks(self, blocks: Iterable[bytes]) -> None:
         for block in blocks:
             self.refcounts.release_block(block)
-            self.unsaved_runs += columns.length(block)
+            self.unsaved_runs += columns.record_count(block)
 
-    def add_target(self, queue: Queue, sources: Iterable[int]) -> None:
+    def add_dead_letter_target(self, queue: Queue, sources: Iterable[int]) -> None:
         for uid in sources:
             self.targets.setdefault(uid, {})[queue.uid] = None
 
-    def remove_target(self, queue: Queue, source: int) -> None:
+    def remove_dead_letter_target(self, queue: Queue, source: int) -> None:
         del self.targets[source][queue.uid]
         if not self.targets[source]:
             del self.targets[source]
@@ -327,7 +328,7 @@ class Engine:
             return
         queue.kind.on_timer(queue, now)
         if queue.delayed.count:
-            self.unsaved_runs += queue.release_delayed(now, self._release_budget(queue))
+            self.unsaved_runs += queue.release_delayed(now, self._delayed_release_budget(queue))
         if not (queue.has_timeouts and self._time_out_overdue(queue) and self.auto_delete(queue)):
             self.follow_up(queue, allow_read_ahead=False)  # a timer alone must change nothing: see `timers`
 
@@ -342,15 +343,17 @@ class Engine:
             self.time_out(consumer, queue)
         return bool(overdue)
 
-    def _release_budget(self, queue: Queue) -> int:
+    def _delayed_release_budget(self, queue: Queue) -> int:
         """Return how many delayed runs of a queue this `apply` may make ready."""
         settings = queue.settings
         is_bounded = settings.retries_failed or settings.retries_returned
         if queue.ready_count >= RETRIED_RUNS_MAX and self.version >= Behaviour.RELEASE_1_1:
             is_bounded = True  # a consumer can ask any queue for a delayed retry
         if self.version < Behaviour.RELEASE_0_4 or not is_bounded:
-            return RELEASED_RUNS_MAX
-        return min(RELEASED_RUNS_MAX, RETRIED_RUNS_MAX - sum([len(lane.returned) for lane in queue.in_order]))
+            return DUE_RUNS_PER_APPLY_MAX
+        return min(
+            DUE_RUNS_PER_APPLY_MAX, RETRIED_RUNS_MAX - sum([len(lane.returned) for lane in queue.in_order])
+        )
 
     def time_out(self, consumer: Consumer, queue: Queue) -> None:
         """Cancel a consumer that held a message for too long, and requeue all its messages."""
@@ -358,7 +361,7 @@ class Engine:
             queue.consumers.detach(consumer)
             self.effects.cancel(consumer)
         runs = queue.release(consumer, 1, consumer.next_id)
-        if self.awaits_link(consumer, queue):
+        if self.awaits_link_reconnect(consumer, queue):
             queue.consumers.dirty[consumer.key] = None
         else:
             self.consumers.remove(consumer, queue)
@@ -384,11 +387,11 @@ class Engine:
         self.expire_queue(queue)
         return True
 
-    def awaits_link(self, consumer: Consumer, queue: Queue) -> bool:
+    def awaits_link_reconnect(self, consumer: Consumer, queue: Queue) -> bool:
         """Whether a detached consumer stays, and keeps its auto-delete queue, until its link is back or is deleted."""
         if not (consumer.link and queue.config.auto_delete) or self.version < Behaviour.RELEASE_1_1:
             return False
-        return len(queue.consumers.by_key) - queue.consumers.attached_count <= ABSENT_CONSUMERS_MAX
+        return len(queue.consumers.by_key) - queue.consumers.attached_count <= DETACHED_CONSUMERS_MAX
 
     def expire_queue(self, queue: Queue) -> None:
         """End a queue without a command. It appears empty until it is deleted from the metadata."""
@@ -401,11 +404,11 @@ class Engine:
         if self.version < Behaviour.RELEASE_1_0 or queue.outbox.next_number == 1:
             self.drop(queue)
         else:
-            self.replace(queue, Queue(queue.uid, QueueConfig(), is_in_blocks=True, has_ended=True))
+            self.replace(queue, Queue(queue.uid, QueueConfig(), uses_block_format=True, has_ended=True))
 
     def replace(self, old: Queue, new: Queue) -> None:
         """Drop a queue, and give its outbox to an empty one with the same uid."""
-        new.take_outbox(old)
+        new.inherit_outbox(old)
         self.drop(old)
         self.add(new)
         self.dirty.touch(new.uid)
@@ -420,20 +423,20 @@ class Engine:
         else:
             queue.count_deletion()
         self.refcounts.release(queue, queue.gone + queue.unpacked_runs())
-        self._release_blocks(chain(queue.gone_blocks, queue.blocks()))
+        self._release_blocks(chain(queue.blocks_to_release, queue.blocks()))
         if not queue.is_sealed:
             for _, consumer in sorted(queue.consumers.by_key.items()):
                 consumer.release(1, consumer.next_id)
                 if consumer.attached:
                     self.effects.cancel(consumer)
                 self.consumers.remove(consumer, queue)
-            self._unlist(queue)
+            self._remove_from_indexes(queue)
         self.dirty.drop(queue)
 
     def seal(self, queue: Queue) -> None:
         for consumer in queue.consumers.by_key.values():
             self.consumers.forget(consumer)
-        self._unlist(queue)
+        self._remove_from_indexes(queue)
         if (limits := queue.dedup_window.limits) is not None:
             queue.dedup_window.expire(self.now)
             limits.is_stopped = True
@@ -441,10 +444,10 @@ class Engine:
         queue.is_sealed, self.sealed[queue.uid] = True, queue
         self.dirty.touch(queue.uid)
 
-    def _unlist(self, queue: Queue) -> None:
+    def _remove_from_indexes(self, queue: Queue) -> None:
         self.queue_changes += 1
         for uid in queue.sources:
-            self.remove_target(queue, uid)
+            self.remove_dead_letter_target(queue, uid)
         del (self.ended if queue.has_ended else self.queues)[queue.uid]
         for index in (
             self.unfinished,
@@ -453,7 +456,7 @@ class Engine:
             self.backfill_pending,
             self.to_merge,
             self.with_many_names,
-            self.id_timers.evicting,
+            self.id_timers.queues_evicting_early,
         ):
             index.pop(queue.uid, None)
         for by_node in (self.published, self.effects.delivered):

@@ -10,27 +10,27 @@ FREED_CHUNKS_MAX = 64
 """In one `apply`, for all queues together. The rest waits for the next entry."""
 
 
-class IdTimers(TimerHeap[int]):
+class DedupIdTimers(TimerHeap[int]):
     """Unlike `Engine.timers`, they are exact, and so the same on all replicas. Therefore they can share a budget.
 
     Attributes:
-        evicting: the queues whose present x-dedup-max has evicted an id before its window ended.
+        queues_evicting_early: the queues whose present x-dedup-max has evicted an id before its window ended.
     """
 
-    __slots__ = ("_queues", "evicting")
+    __slots__ = ("_queues", "queues_evicting_early")
 
     def __init__(self, queues: Mapping[int, Queue]) -> None:
         super().__init__(lambda uid: queues[uid].dedup_window.due_ts if uid in queues else 0)
         self._queues = queues
-        self.evicting: dict[int, None] = {}
+        self.queues_evicting_early: dict[int, None] = {}
 
     def rearm(self, queue: Queue) -> None:
         """Call this after each change to the ids of a queue that has `IdLimits`."""
         window = queue.dedup_window
         if window.limits is not None and window.limits.evicted_ms:
-            self.evicting[queue.uid] = None
-        elif queue.uid in self.evicting:
-            del self.evicting[queue.uid]
+            self.queues_evicting_early[queue.uid] = None
+        elif queue.uid in self.queues_evicting_early:
+            del self.queues_evicting_early[queue.uid]
         if (due_ts := window.next_due()) != window.due_ts:
             window.due_ts = due_ts
             if due_ts:

@@ -8,7 +8,7 @@ from abc import abstractmethod
 from collections.abc import Iterable, Sequence
 from typing import ClassVar, Generic, TypeVar
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply, QueueFlow, Rejection
 from node.broker.queue_arguments import Settings
@@ -16,7 +16,7 @@ from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.state.parked import ParkedRuns
-from node.broker.queues.state.rewrite import Rewrite
+from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import Run
 from node.sizes import Sizes
 
@@ -108,7 +108,9 @@ class Kind(Generic[Q, E]):
         """Whether there may be a message for the basic.get of this holder."""
         return False
 
-    def get(self, queue: Q, engine: E, holder: Consumer, meta: Meta, *, request_id: int, more: int) -> None:
+    def get(
+        self, queue: Q, engine: E, holder: Consumer, meta: ApplyContext, *, request_id: int, more: int
+    ) -> None:
         """Answer such a basic.get, now or later. It asks for `more` messages as read-ahead."""
         raise NotImplementedError
 
@@ -205,7 +207,7 @@ class Kind(Generic[Q, E]):
         """Whether a backfill must read the keys of the messages."""
         return False
 
-    def rewrite(self, step: Rewrite) -> None:
+    def rewrite(self, step: BackfillStep) -> None:
         """Apply a step of a backfill to the history."""
 
     def on_backfilled(self, queue: Q, now: int) -> None:

@@ -21,4 +21,4 @@ def kind_for(settings: Settings) -> Kind[Queue, Any]:
     """For a new queue. A stream stays one; `ordering.kind.reschedule` changes between the other two."""
     if settings.is_stream:
         return StreamKind(settings.initial_offset)
-    return KeyedKind(settings) if settings.is_scheduled else FifoKind()
+    return KeyedKind(settings) if settings.has_keys_or_throttles else FifoKind()

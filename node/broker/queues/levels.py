@@ -6,15 +6,15 @@ from typing import Final
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.dedup import NO_IDS
+from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
 
 BATCH_QUEUES: Final = 100
 
-Level = tuple[int, int, int, int]
+QueueCounts = tuple[int, int, int, int]
 """The uid of a queue, and its `QueueMachine.counts`."""
 
 
-def read_levels(machine: QueueMachine) -> Iterator[tuple[list[Level], list[int]]]:
+def read_queue_counts(machine: QueueMachine) -> Iterator[tuple[list[QueueCounts], list[int]]]:
     """For each batch: the levels of the plain queues, and the uids of the others. The machine may go on meanwhile.
 
     The others have a history, read-ahead, losses, or messages that their counts leave out. Or they have just left.
@@ -38,7 +38,7 @@ def read_levels(machine: QueueMachine) -> Iterator[tuple[list[Level], list[int]]
         yield levels, others
 
 
-def consumers_if_idle(machine: QueueMachine, uid: int) -> int | None:
+def consumer_count_if_idle(machine: QueueMachine, uid: int) -> int | None:
     """The number of a queue's consumers. None unless there is nothing else to tell of it, apart from its books."""
     queue = machine.state_of(Engine).queues.get(uid)
     if queue is None or queue.ready_count or queue.unacked_count or queue.kind.history is not None:
@@ -47,6 +47,6 @@ def consumers_if_idle(machine: QueueMachine, uid: int) -> int | None:
         return None
     return (
         queue.consumers.attached_count
-        if queue.consumers.pause is None and queue.dedup_window is NO_IDS
+        if queue.consumers.pause is None and queue.dedup_window is NO_DEDUP_WINDOW
         else None
     )

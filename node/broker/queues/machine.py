@@ -15,7 +15,7 @@ from collections.abc import Set as AbstractSet
 from functools import partial
 from typing import NamedTuple, TypeVar
 
-from cluster.replication.state_machine import Meta, RelayedEffects, Row
+from cluster.replication.state_machine import ApplyContext, RelayedEffects, Row
 from cluster.replication.steps import Steps, finish
 from node.broker.effects import MessageCounts, QueueEffect, QueueFlow, QueueState, Rejection
 from node.broker.queues.books_summary import BooksSummary, bytes_of, losses_of, summarize_books
@@ -26,7 +26,7 @@ from node.broker.queues.browse import (
     browse,
     first_waiting,
 )
-from node.broker.queues.clock import ShardClock, is_restarted_by
+from node.broker.queues.clock import ShardClock, is_resumed_by_entry
 from node.broker.queues.commands import CommandKind, MalformedCommand, TraceFlags, framing
 from node.broker.queues.commands.forgetting import RememberedState
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
@@ -35,7 +35,7 @@ from node.broker.queues.dedup_summary import DedupSummary
 from node.broker.queues.effect_buffer import EffectBuffer, by_queue, new_counts
 from node.broker.queues.engine import STEP_TIMERS_MAX, Engine
 from node.broker.queues.handlers import admin, gets, reconfigure
-from node.broker.queues.handlers.reconfigure import Backfill
+from node.broker.queues.handlers.reconfigure import BackfillRequest
 from node.broker.queues.handlers.transactions import ConditionFailed
 from node.broker.queues.legacy.empty_moves import import_queue
 from node.broker.queues.moves.rows import Snapshot, export_rows
@@ -50,7 +50,7 @@ from node.broker.queues.replay.summary import HistorySummary, summarize_history
 from node.broker.queues.state.books import Departure, Exit
 from node.broker.queues.state.consumer_set import Pause
 from node.broker.queues.state.dead_letter_outbox import DeadLetter
-from node.broker.queues.state.dedup import NO_IDS
+from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import TIME_MAX, Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
@@ -144,21 +144,21 @@ class QueueMachine:
 
     understands = staticmethod(are_valid)
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[QueueEffect]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[QueueEffect]:
         return finish(self.apply_in_steps(meta, data, offset))
 
-    def apply_in_steps(self, meta: Meta, data: bytes, offset: int) -> Steps[list[QueueEffect]]:
+    def apply_in_steps(self, meta: ApplyContext, data: bytes, offset: int) -> Steps[list[QueueEffect]]:
         """Run the commands in `data[offset:]`. Returns the effects for the local node, in order.
 
         Raises:
             UnknownCommand: a command is of a newer version. Nothing was changed.
         """
         batch, engine = iter(framing.frames(data, offset)), self._engine
-        if self._clock.stopped_ts and not is_restarted_by(self._clock, data, offset):
+        if self._clock.stopped_ts and not is_resumed_by_entry(self._clock, data, offset):
             meta = meta._replace(ts=self._clock.stopped_ts)
         if engine.begin(meta.ts, self.version, meta.incarnation):
             yield from engine.catch_up()
-        if engine.upgraded_to < self.version:
+        if engine.upgraded_version < self.version:
             yield from admin.upgrade_queues(engine, meta)
         for part in self._parts:
             if part.due_ts <= meta.ts:
@@ -166,7 +166,7 @@ class QueueMachine:
         for kind, start, body, end in batch:
             if start > offset:
                 yield
-            if engine.exit_observers.unswept:
+            if engine.exit_observers.unswept_queue_uids:
                 yield from engine.sweep()
             since, handler = self._handlers[kind]
             try:
@@ -176,16 +176,16 @@ class QueueMachine:
                 continue
             except ConditionFailed as failed:
                 failed.skip(batch)
-        if engine.exit_observers.unswept:
+        if engine.exit_observers.unswept_queue_uids:
             yield from engine.sweep()
         if engine.retimed and len(engine.retimed) > STEP_TIMERS_MAX:
             yield from engine.rearm_in_steps()
         return self._finish_entry()
 
-    def origin_gone(self, meta: Meta) -> list[QueueEffect]:
+    def origin_gone(self, meta: ApplyContext) -> list[QueueEffect]:
         return finish(self.origin_gone_in_steps(meta))
 
-    def origin_gone_in_steps(self, meta: Meta) -> Steps[list[QueueEffect]]:
+    def origin_gone_in_steps(self, meta: ApplyContext) -> Steps[list[QueueEffect]]:
         """End all sessions of the node `meta.origin`, because its process has ended."""
         meta = meta._replace(ts=self._clock.stopped_ts or meta.ts)
         if self._engine.begin(meta.ts, self.version, meta.incarnation):
@@ -307,14 +307,14 @@ class QueueMachine:
         refcounts = self._engine.refcounts
         refcounts.count_more()
         self.is_counting = refcounts.is_counting
-        self.is_save_due = self.is_save_due or refcounts.is_take_due
+        self.is_save_due = self.is_save_due or refcounts.has_dead_to_take
 
     def take_dead(self) -> list[int]:
         refcounts = self._engine.refcounts
         if not (refcounts.dead or refcounts.is_counting):
             return []
         dead = refcounts.take_dead()
-        self.is_save_due = self.is_save_due or (bool(refcounts.dead) and refcounts.is_take_due)
+        self.is_save_due = self.is_save_due or (bool(refcounts.dead) and refcounts.has_dead_to_take)
         return dead
 
     # --- queries ---
@@ -332,7 +332,7 @@ class QueueMachine:
         exported = uid in self._engine.moved_away_uids and self.state_of(MoveStates).get(uid).exported
         return import_queue(uid, exported) if exported else self._engine.sealed.get(uid)
 
-    def _readable(self, uid: int) -> Queue | None:
+    def _live_or_sealed_queue(self, uid: int) -> Queue | None:
         """Also while it is sealed with its messages."""
         return self._queues.get(uid) or self._engine.sealed.get(uid)
 
@@ -342,7 +342,7 @@ class QueueMachine:
 
     def export_rows(self, uid: int) -> Snapshot:
         """See `moves.rows.export_rows`. Empty: the queue is not here."""
-        queue = self._readable(uid)
+        queue = self._live_or_sealed_queue(uid)
         return export_rows(queue, self.version) if queue is not None else {}
 
     def is_empty(self, uid: int) -> bool:
@@ -352,17 +352,17 @@ class QueueMachine:
 
     def stream(self, uid: int) -> Stream | None:
         """None: there is no such stream here. Do not change it, or keep it."""
-        return stream_of(self._readable(uid))
+        return stream_of(self._live_or_sealed_queue(uid))
 
     def history(self, uid: int) -> History | None:
         """Like `stream`, for any queue that keeps messages."""
-        queue = self._readable(uid)
+        queue = self._live_or_sealed_queue(uid)
         return queue.kind.history if queue is not None else None
 
     def last_uses(self, uid: int, what: RememberedState, after: bytes) -> tuple[dict[bytes, int], bytes]:
-        """See `forgetting.last_uses`."""
+        """See `forgetting.scan_last_use_times`."""
         stream = stream_of(self._queues.get(uid))
-        return forgetting.last_uses(self._queues[uid], stream, what, after) if stream else ({}, b"")
+        return forgetting.scan_last_use_times(self._queues[uid], stream, what, after) if stream else ({}, b"")
 
     def attached_readers(self, uid: int) -> list[AttachedReader]:
         stream = self.stream(uid)
@@ -387,12 +387,17 @@ class QueueMachine:
 
     def dedup_ids(self, uid: int) -> DedupSummary | None:
         """None: no such queue here has ever had an id."""
-        queue = self._readable(uid)
-        return None if queue is None or queue.dedup_window is NO_IDS else queue.dedup_window.summary()
+        queue = self._live_or_sealed_queue(uid)
+        return (
+            None if queue is None or queue.dedup_window is NO_DEDUP_WINDOW else queue.dedup_window.summary()
+        )
 
-    def evicting_ids(self) -> Iterator[tuple[int, DedupSummary]]:
-        """With their uids; see `IdTimers.evicting`."""
-        return ((uid, self._queues[uid].dedup_window.summary()) for uid in self._engine.id_timers.evicting)
+    def early_dedup_evictions(self) -> Iterator[tuple[int, DedupSummary]]:
+        """With their uids; see `IdTimers.queues_evicting_early`."""
+        return (
+            (uid, self._queues[uid].dedup_window.summary())
+            for uid in self._engine.id_timers.queues_evicting_early
+        )
 
     def priority_counts(self, uid: int) -> list[tuple[int, int]] | None:
         queue = self._queues.get(uid)
@@ -400,7 +405,7 @@ class QueueMachine:
             count_by_priority(queue) if queue is not None and queue.settings.has_quorum_priorities else None
         )
 
-    def consumers_above(self, uid: int, priority: int) -> ConsumerSummary | None:
+    def consumers_above_priority(self, uid: int, priority: int) -> ConsumerSummary | None:
         queue = self._queues.get(uid)
         return summarize(queue, priority) if queue is not None else None
 
@@ -445,19 +450,19 @@ class QueueMachine:
 
     def waiting(self, uid: int) -> tuple[int, int]:
         """Return the numbers of (delayed messages, dead letters that are not forwarded yet) of a queue."""
-        queue = self._readable(uid) or self._engine.ended.get(uid)
+        queue = self._live_or_sealed_queue(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0, 0
         return queue.delayed.count, queue.outbox.message_count
 
     def stored_bytes(self, uid: int) -> int:
         """Return the bytes of all messages of a queue, wherever they wait, as far as it knows them."""
-        queue = self._readable(uid) or self._engine.ended.get(uid)
+        queue = self._live_or_sealed_queue(uid) or self._engine.ended.get(uid)
         if queue is None:
             return 0
         return queue.stored_bytes + (queue.kind.history.size_bytes if queue.kind.history is not None else 0)
 
-    def stored_by_uid(self) -> dict[int, int]:
+    def stored_bytes_by_uid(self) -> dict[int, int]:
         """The `stored_bytes` of the queues that may have some."""
         return {
             uid: queue.stored_bytes if queue.kind.history is None else self.stored_bytes(uid)
@@ -498,7 +503,7 @@ class QueueMachine:
 
     def first_waiting(self, uid: int) -> Run | None:
         """The run of the oldest message that waits in a queue."""
-        queue = self._readable(uid)
+        queue = self._live_or_sealed_queue(uid)
         return first_waiting(queue) if queue is not None and not stream_of(queue) else None
 
     def pause(self, uid: int) -> Pause | None:
@@ -516,13 +521,13 @@ class QueueMachine:
     def sole_consumer(self, uid: int) -> tuple[int, int] | None:
         """The node and the id of a queue's exclusive or single active consumer."""
         queue = self._queues.get(uid) or self._sealed_queue(uid)
-        return queue.consumers.sole() if queue is not None else None
+        return queue.consumers.sole_consumer_key() if queue is not None else None
 
     def browse(self, uid: int, state: MessageState, start: Position) -> Iterator[list[BrowsedRun]]:
-        queue = self._readable(uid)
+        queue = self._live_or_sealed_queue(uid)
         return browse(queue, state, start) if queue is not None else iter(())
 
-    def take_enqueued(self) -> int:
+    def take_enqueued_count(self) -> int:
         """Return how many messages have come into the queues since the last call."""
         count, self._engine.enqueued = self._engine.enqueued, 0
         return count
@@ -567,9 +572,9 @@ class QueueMachine:
         observer = self._engine.observer
         return observer.trace_flags_in(uid, dead_letter.run) if uid in observer.traced else {}
 
-    def to_backfill(self, uid: int, entries_max: int) -> Backfill:
+    def to_backfill(self, uid: int, entries_max: int) -> BackfillRequest:
         """Return what the leader must read next for a queue that is in `backfill_pending`."""
-        return reconfigure.to_backfill(self._queues[uid], entries_max)
+        return reconfigure.next_backfill(self._queues[uid], entries_max)
 
     def arguments_of(self, uid: int) -> tuple[bytes, int] | None:
         """The effective arguments of a queue, encoded, and their revision. None: the queue is not here."""
@@ -587,7 +592,7 @@ class QueueMachine:
         engine.published, engine.effects.delivered = new_counts(), new_counts()
         return traffic
 
-    def published_to(self, uid: int) -> dict[int, int]:
+    def published_by_node(self, uid: int) -> dict[int, int]:
         """By node, the new messages of one queue since the last `take_traffic`."""
         return {node: by_uid[uid] for node, by_uid in self._engine.published.items() if uid in by_uid}
 
@@ -598,7 +603,7 @@ class QueueMachine:
 
 
 def _drop_all_sources(
-    parts: Iterable[ShardPart], _meta: Meta, _data: bytes, _body: int, _finish_entry: int
+    parts: Iterable[ShardPart], _meta: ApplyContext, _data: bytes, _body: int, _end: int
 ) -> None:
     """The one command for all parts."""
     for part in parts:

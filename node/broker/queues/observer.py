@@ -19,16 +19,16 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, Run, returns_of
 from node.broker.queues.stream_timelines import StreamTimelines, TracedStreamMessage
 
-WINDOW_MS: Final = 5_000
+LOSS_WINDOW_MS: Final = 5_000
 LOSSES_PER_WINDOW_MAX: Final = 500
 """Of one queue or exchange. Further ones are only counted."""
-UNREAD_MAX: Final = 10_000
+PENDING_OBSERVATIONS_MAX: Final = 10_000
 """Lost messages whose ids the node has yet to read, and as many steps."""
 TRACED_MAX: Final = 8_192
 """Messages that the replicas of a node trace, and as many sampled ones. The oldest makes room."""
-HANDED_OVER_MAX = 2_048
+TRACES_PER_MOVE_MAX = 2_048
 """Traced messages that move with one queue, while its clients wait. A node has no room for the notes of more."""
-ATTEMPTS_MAX: Final = 100
+TRACED_ATTEMPTS_MAX: Final = 100
 """Of a message that is delivered more often, only the end is reported. It is traced for as many hops."""
 
 ALWAYS_TRACED_EXITS: Final = {
@@ -50,7 +50,7 @@ ALWAYS_TRACED_EXITS: Final = {
     Exit.UNREADABLE: "dead_letter_unreadable",
 }
 """The exits that are noted of any message, with their events."""
-_EVENTS: Final = ALWAYS_TRACED_EXITS | {
+_EVENTS_BY_EXIT: Final = ALWAYS_TRACED_EXITS | {
     Exit.ACKED: "acked",
     Exit.AUTO_ACKED: "acked",
     Exit.HANDED_OVER: "moved",
@@ -64,19 +64,19 @@ class _Queue(Protocol):
     uid: int
 
 
-class Allowances:
+class LossReportLimiter:
     """How many more losses of each source may be noted. A window is the same on all replicas, as is their time."""
 
-    __slots__ = ("_ends_ms", "_used")
+    __slots__ = ("_used", "_window_ends_ms")
 
     def __init__(self) -> None:
-        self._ends_ms = 0
+        self._window_ends_ms = 0
         self._used: dict[Hashable, int] = {}
 
     def take(self, source: Hashable, count: int, now_ms: int) -> int:
         """Returns how many of `count` may."""
-        if now_ms >= self._ends_ms:
-            self._ends_ms, self._used = now_ms - now_ms % WINDOW_MS + WINDOW_MS, {}
+        if now_ms >= self._window_ends_ms:
+            self._window_ends_ms, self._used = now_ms - now_ms % LOSS_WINDOW_MS + LOSS_WINDOW_MS, {}
         used = self._used.get(source, 0)
         granted = min(count, LOSSES_PER_WINDOW_MAX - used)
         self._used[source] = used + granted
@@ -141,7 +141,7 @@ class Timeline(NamedTuple):
 
 
 @dataclass(slots=True, eq=False)
-class _Message:
+class _TracedMessage:
     observer: "Observer"
     name: tuple[int, int, int, int]
     trace_flag: TraceFlag
@@ -164,7 +164,7 @@ class Observations:
         self.lost_count = 0
         self.steps: deque[TraceStep] = deque()
         self.skipped: dict[int, int] = {}
-        self.traced: tuple[dict[_Message, None], ...] = ({}, {})  # by `TraceFlag.is_sampled`
+        self.traced: tuple[dict[_TracedMessage, None], ...] = ({}, {})  # by `TraceFlag.is_sampled`
         self.streams = StreamTimelines()
 
     def skip(self, uid: int, count: int) -> None:
@@ -187,7 +187,7 @@ class Observer:
     __slots__ = (
         "_allowances",
         "_arriving_messages",
-        "_tell",
+        "_emit_effect",
         "exit_observers",
         "flagged",
         "group",
@@ -198,11 +198,11 @@ class Observer:
 
     def __init__(self, tell: Callable[[int, TracedDelivery], None] | None = None) -> None:
         self.exit_observers: ExitObservers[Any] = ExitObservers()
-        self._tell = tell
-        self._allowances = Allowances()
+        self._emit_effect = tell
+        self._allowances = LossReportLimiter()
         self.observations: Observations | None = None
         self.group = 0
-        self.traced: dict[int, dict[int, dict[tuple[int, int], _Message]]] = {}
+        self.traced: dict[int, dict[int, dict[tuple[int, int], _TracedMessage]]] = {}
         self.flagged: tuple[int, TraceFlags] | None = None
         self.streams = StreamTimelines()
         # Those of the last run, until their stream has given them offsets.
@@ -211,19 +211,19 @@ class Observer:
     def attach(self, group: int, observations: Observations) -> None:
         self.group, self.observations, self.streams = group, observations, observations.streams
         self.streams.drop_group(group)  # of an earlier replica
-        self._watch()
+        self._update_watched_exits()
 
-    def _watch(self) -> None:
-        self.exit_observers.watch(self._on_exit, _EVENTS if self.traced else ALWAYS_TRACED_EXITS)
+    def _update_watched_exits(self) -> None:
+        self.exit_observers.watch(self._on_exit, _EVENTS_BY_EXIT if self.traced else ALWAYS_TRACED_EXITS)
 
     def clear(self) -> None:
         """The state is replaced, so any step may have been missed."""
         self.streams.drop_group(self.group)
         for uid in list(self.traced):
             for message in self._messages_of(uid):
-                self._give_up(message)
+                self._abandon_trace(message)
 
-    def _messages_of(self, uid: int) -> list[_Message]:
+    def _messages_of(self, uid: int) -> list[_TracedMessage]:
         return [each for same in self.traced.get(uid, {}).values() for each in same.values()]
 
     def trace_flags_in(self, uid: int, run: Run) -> TraceFlags:
@@ -232,8 +232,8 @@ class Observer:
             each.name[3]: each.trace_flag._replace(
                 hop=each.trace_flag.hop + 1, sent_ms=each.at_ms, first_place=()
             )
-            for each in self._find(uid, (run,))
-            if each.trace_flag.hop < ATTEMPTS_MAX
+            for each in self._traced_in_runs(uid, (run,))
+            if each.trace_flag.hop < TRACED_ATTEMPTS_MAX
         }
 
     # --- a move to another shard; see moves/timelines.py ---
@@ -259,7 +259,7 @@ class Observer:
             )
             for each in self.streams.within(self.group, uid)
         ]
-        return sorted(timelines, key=lambda each: not each.trace_flag.is_sampled)[-HANDED_OVER_MAX:]
+        return sorted(timelines, key=lambda each: not each.trace_flag.is_sampled)[-TRACES_PER_MOVE_MAX:]
 
     def adopt(self, uid: int, timeline: Timeline, place: tuple[int, int, int]) -> None:
         """In the target. A new leader of the source may send the same again."""
@@ -268,7 +268,7 @@ class Observer:
         trace_flag = timeline.trace_flag._replace(
             first_place=timeline.trace_flag.first_place or timeline.place
         )
-        message = _Message(
+        message = _TracedMessage(
             self,
             (uid, *place),
             trace_flag,
@@ -279,9 +279,9 @@ class Observer:
         )
         message.holder = (timeline.node, timeline.consumer) if timeline.node or timeline.consumer else None
         message.delivery_id, message.has_left = timeline.number, timeline.has_left
-        self._trace(message, self.observations.traced[trace_flag.is_sampled])
+        self._start_tracing(message, self.observations.traced[trace_flag.is_sampled])
 
-    def adopt_stored(self, uid: int, timeline: Timeline) -> None:
+    def adopt_stream_timeline(self, uid: int, timeline: Timeline) -> None:
         offset, name = timeline.number, (uid, *timeline.place)
         if self.observations is not None and not self.streams.within(self.group, uid, offset, offset + 1):
             self.streams.add(
@@ -303,13 +303,13 @@ class Observer:
     def give_up(self, uid: int) -> None:
         """The source drops a sealed queue. Nobody traces what was not handed over."""
         for message in self._messages_of(uid):
-            self._release(message, "")
-            self._give_up(message)
+            self._clear_holder(message, "")
+            self._abandon_trace(message)
         if (stored := self.streams.within(self.group, uid)) and self.observations is not None:
             self.streams.drop(stored)
             self.observations.skip(uid, len(stored))
 
-    def _message_at(self, uid: int, place: tuple[int, int, int]) -> _Message | None:
+    def _message_at(self, uid: int, place: tuple[int, int, int]) -> _TracedMessage | None:
         return self.traced.get(uid, {}).get(place[0], {}).get(place[1:])
 
     # --- the steps of traced messages ---
@@ -323,12 +323,12 @@ class Observer:
         for record, trace_flag in trace_flags.items():
             if run[FIRST] <= record < run[FIRST] + run[COUNT]:
                 at_ms = max(self.exit_observers.now, trace_flag.sent_ms)
-                message = _Message(
+                message = _TracedMessage(
                     self, (uid, run[LOG_INDEX], command_offset, record), trace_flag, at_ms, at_ms
                 )
-                self._report(message, "arrived", {})
+                self._report_step(message, "arrived", {})
                 if is_traced:
-                    self._trace(message, self.observations.traced[trace_flag.is_sampled])
+                    self._start_tracing(message, self.observations.traced[trace_flag.is_sampled])
                 else:
                     self._arriving_messages.append(
                         TracedStreamMessage(self.group, 0, message.name, trace_flag, at_ms, message.step)
@@ -343,35 +343,35 @@ class Observer:
 
     def read(self, reader: Consumer, count: int) -> None:
         """The next messages of a stream are assigned to a reader. Its node notes the rest of their deliveries."""
-        assert self._tell is not None, "it belongs to a machine"
+        assert self._emit_effect is not None, "it belongs to a machine"
         node, number = reader.key
         for message in self.streams.within(
             self.group, reader.queue_uid, reader.next_id - 1, reader.next_id - 1 + count
         ):
-            if message.step <= ATTEMPTS_MAX:
+            if message.step <= TRACED_ATTEMPTS_MAX:
                 message.step += 1
                 numbers = (message.offset + 1, *message.name, message.step, 1, message.arrived_ms)
-                self._tell(node, TracedDelivery(number, *numbers, "read", message.trace_flag.pack()))
+                self._emit_effect(node, TracedDelivery(number, *numbers, "read", message.trace_flag.pack()))
 
     def delayed(self, uid: int, run: Run, due: int) -> None:
-        for message in self._find(uid, (run,)):
-            if message.attempt <= ATTEMPTS_MAX:
-                self._report(message, "delayed", {"deliver_at_ms": due})
+        for message in self._traced_in_runs(uid, (run,)):
+            if message.attempt <= TRACED_ATTEMPTS_MAX:
+                self._report_step(message, "delayed", {"deliver_at_ms": due})
 
     def assigned(self, consumer: Consumer, run: Run, first_id: int) -> None:
         """That is no step yet: only the consumer's node knows whether the message is sent."""
-        for message in self._find(consumer.queue_uid, (run,)):
-            self._release(message, "")
+        for message in self._traced_in_runs(consumer.queue_uid, (run,)):
+            self._clear_holder(message, "")
             message.step, message.attempt = message.step + 1, returns_of(run) + 1
-            if message.attempt <= ATTEMPTS_MAX:
+            if message.attempt <= TRACED_ATTEMPTS_MAX:
                 message.holder, message.delivery_id = consumer.key, first_id + message.name[3] - run[FIRST]
-                self._tell_holder(message, "assigned")
+                self._notify_holder_node(message, "assigned")
 
     def returned(self, uid: int, runs: Sequence[Run], *, was_sent: bool) -> None:
-        for message in self._find(uid, runs):
-            self._release(message, "returned" if was_sent else "")
-            if was_sent and message.attempt <= ATTEMPTS_MAX:
-                self._report(message, "returned", {})
+        for message in self._traced_in_runs(uid, runs):
+            self._clear_holder(message, "returned" if was_sent else "")
+            if was_sent and message.attempt <= TRACED_ATTEMPTS_MAX:
+                self._report_step(message, "returned", {})
                 message.ready_ms = message.at_ms
 
     # --- the end of any message ---
@@ -383,7 +383,7 @@ class Observer:
             self._end(uid, left)
         if left.reason not in ALWAYS_TRACED_EXITS:
             return
-        has_room = observations.lost_count < UNREAD_MAX
+        has_room = observations.lost_count < PENDING_OBSERVATIONS_MAX
         count = self._allowances.take(uid, left.messages, left.ts) if has_room else 0
         if count < left.messages:
             observations.skip(uid, left.messages - count)
@@ -398,25 +398,25 @@ class Observer:
                 return
 
     def _end(self, uid: int, left: Departure) -> None:
-        runs, event = list(left.runs), _EVENTS[left.reason]
+        runs, event = list(left.runs), _EVENTS_BY_EXIT[left.reason]
         indexes = sorted(self.traced[uid]) if left.blocks else []
         for block in left.blocks:
             low, high = columns.bounds(block, LOG_INDEX)
             if (start := bisect_left(indexes, low)) < (stop := bisect_left(indexes, high + 1)):
                 runs += packed.runs_of_entries(block, indexes[start], indexes[stop - 1]).values()
-        for message in self._find(uid, runs):
-            has_waited = not (message.holder or message.has_left or message.attempt > ATTEMPTS_MAX)
-            self._release(message, event)
+        for message in self._traced_in_runs(uid, runs):
+            has_waited = not (message.holder or message.has_left or message.attempt > TRACED_ATTEMPTS_MAX)
+            self._clear_holder(message, event)
             if event:
                 details = {"dead_lettered": True} if left.is_sent else {}
-                self._report(message, event, details, message.ready_ms if has_waited else 0)
+                self._report_step(message, event, details, message.ready_ms if has_waited else 0)
             message.has_left = True
             if not left.is_sent:
                 self._forget(message)
 
     # --- the table ---
 
-    def _find(self, uid: int, runs: Iterable[Run]) -> list[_Message]:
+    def _traced_in_runs(self, uid: int, runs: Iterable[Run]) -> list[_TracedMessage]:
         by_index = self.traced.get(uid, {})
         return [
             message
@@ -426,23 +426,23 @@ class Observer:
             if command_offset == run[OFFSET] and run[FIRST] <= record < run[FIRST] + run[COUNT]
         ]
 
-    def _trace(self, message: _Message, by_age: dict[_Message, None]) -> None:
+    def _start_tracing(self, message: _TracedMessage, by_age: dict[_TracedMessage, None]) -> None:
         if len(by_age) >= TRACED_MAX:
             oldest = next(iter(by_age))
-            oldest.observer._give_up(oldest)
+            oldest.observer._abandon_trace(oldest)
         uid, index, command_offset, record = message.name
         is_first = not self.traced
         self.traced.setdefault(uid, {}).setdefault(index, {})[command_offset, record] = message
         by_age[message] = None
         if is_first:
-            self._watch()
+            self._update_watched_exits()
 
-    def _give_up(self, message: _Message) -> None:
+    def _abandon_trace(self, message: _TracedMessage) -> None:
         assert self.observations is not None, "or nothing would be traced"
         self.observations.skip(message.name[0], 1)
         self._forget(message)
 
-    def _forget(self, message: _Message) -> None:
+    def _forget(self, message: _TracedMessage) -> None:
         assert self.observations is not None, "or nothing would be traced"
         uid, index, command_offset, record = message.name
         by_index = self.traced[uid]
@@ -455,12 +455,14 @@ class Observer:
         if not by_index:
             del self.traced[uid]
         if not self.traced:
-            self._watch()
+            self._update_watched_exits()
 
-    def _report(self, message: _Message, event: str, details: Mapping[str, int], since_ms: int = 0) -> None:
+    def _report_step(
+        self, message: _TracedMessage, event: str, details: Mapping[str, int], since_ms: int = 0
+    ) -> None:
         assert self.observations is not None, "or nothing would be traced"
         message.step, message.at_ms = message.step + 1, max(message.at_ms, self.exit_observers.now)
-        if len(self.observations.steps) < UNREAD_MAX:
+        if len(self.observations.steps) < PENDING_OBSERVATIONS_MAX:
             self.observations.steps.append(
                 TraceStep(
                     event,
@@ -476,14 +478,14 @@ class Observer:
         else:
             self.observations.skip(message.name[0], 1)
 
-    def _release(self, message: _Message, event: str) -> None:
+    def _clear_holder(self, message: _TracedMessage, event: str) -> None:
         if message.holder is not None:
-            self._tell_holder(message, event)
+            self._notify_holder_node(message, event)
             message.holder = None
 
-    def _tell_holder(self, message: _Message, event: str) -> None:
+    def _notify_holder_node(self, message: _TracedMessage, event: str) -> None:
         assert message.holder is not None, "the caller has looked"
         node, consumer = message.holder
         numbers = (message.delivery_id, *message.name, message.step, message.attempt, message.ready_ms)
-        assert self._tell is not None, "it belongs to a machine"
-        self._tell(node, TracedDelivery(consumer, *numbers, event, message.trace_flag.pack()))
+        assert self._emit_effect is not None, "it belongs to a machine"
+        self._emit_effect(node, TracedDelivery(consumer, *numbers, event, message.trace_flag.pack()))

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import ClassVar
 
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.steps import Steps
 from cluster.replication.version import FIRST
 from node.broker.queues.commands.publishing import RecordFinder
@@ -11,7 +11,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.state.queue import TIME_MAX
 from node.sizes import SelfSizing
 
-Handler = Callable[[Meta, bytes, int, int], Steps[None] | None]
+Handler = Callable[[ApplyContext, bytes, int, int], Steps[None] | None]
 """Applies a command. It gets the entry's data, and the start and end of the command's body in it.
 If that may take long, it returns the steps that are left. Between them, each single queue is whole."""
 StoredRows = list[tuple[bytes, bytes]]

@@ -6,7 +6,7 @@ from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 
 
-def pending_of(engine: Engine, key: ConsumerKey) -> PendingSupply:
+def pending_supply_of(engine: Engine, key: ConsumerKey) -> PendingSupply:
     consumer, queue = engine.consumers.by_key.get(key, (None, None))
     if consumer is None or queue is None or not _has_messages_for(consumer, queue):
         return PendingSupply.NOTHING

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from functools import partial
 
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.steps import Steps
 from node.broker.queues import checksums
 from node.broker.queues.checkpoint import machine_rows
@@ -24,15 +24,15 @@ from node.broker.queues.handlers import (
 from node.broker.queues.kinds import kind_for
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
-from node.broker.queues.sizes import count_queue
+from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.streams import handlers as streams
 from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 from node.sizes import Holder, Sizes
 
-_OVERFLOW = b"Z"
+_OVERFLOW_KEY_PREFIX = b"Z"
 
-HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | None]] = {
+HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[None] | None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
     CommandKind.ENQUEUE_WITH: publishing.enqueue,
     CommandKind.ENQUEUE_COLUMNS: publishing.enqueue,
@@ -42,9 +42,9 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | N
     CommandKind.ATTACH: consuming.attach,
     CommandKind.ATTACH_LINK: link_consumers.attach_link,
     CommandKind.RELEASE_LINK: link_consumers.release_link,
-    CommandKind.VOUCH: consuming.vouch,
+    CommandKind.VOUCH: consuming.confirm_liveness,
     CommandKind.DETACH: consuming.detach,
-    CommandKind.RESIZE: consuming.resize,
+    CommandKind.RESIZE: consuming.resize_window,
     CommandKind.SET_READ_AHEAD: consuming.set_read_ahead,
     CommandKind.CLOSE_SESSION: consuming.close_session,
     CommandKind.SETTLE: acks.settle,
@@ -61,7 +61,7 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | N
     CommandKind.BACKFILL: admin.backfill,
     CommandKind.DELETE_QUEUE: admin.delete_queue,
     CommandKind.PURGE: admin.purge,
-    CommandKind.FORGET: admin.forget,
+    CommandKind.FORGET: admin.forget_client_state,
     CommandKind.PAUSE: admin.pause,
     CommandKind.MESSAGE_OP: admin.message_op,
     CommandKind.TICK: internal.tick,
@@ -90,12 +90,12 @@ HANDLERS: Mapping[int, Callable[[Engine, Meta, bytes, int, int], Steps[None] | N
 class QueuePart(ShardPart):
     """Its state is the engine, whose timers and unfinished work the machine reads without this class."""
 
-    KEY_PREFIXES = b"0QX" + _OVERFLOW
+    KEY_PREFIXES = b"0QX" + _OVERFLOW_KEY_PREFIX
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
         self.state = engine
-        self._saved_overflows: set[int] = set()
+        self._saved_overflow_origins: set[int] = set()
 
     def handlers(self) -> Mapping[int, Handler]:
         return {kind: partial(handler, self._engine) for kind, handler in HANDLERS.items()}
@@ -106,9 +106,12 @@ class QueuePart(ShardPart):
         rows: list[Row] = [*take(engine.stored, engine.expired, version)]
         if is_new_format:
             origins = engine.effects.unreported_overflows
-            nodes = sorted(origins if full else origins ^ self._saved_overflows)
-            rows += [(OVERFLOW_KEY.pack(_OVERFLOW, node), b"" if node in origins else None) for node in nodes]
-            self._saved_overflows = set(origins)
+            nodes = sorted(origins if full else origins ^ self._saved_overflow_origins)
+            rows += [
+                (OVERFLOW_KEY.pack(_OVERFLOW_KEY_PREFIX, node), b"" if node in origins else None)
+                for node in nodes
+            ]
+            self._saved_overflow_origins = set(origins)
         return rows
 
     def take_early_rows(self, version: int) -> list[Row]:
@@ -116,16 +119,18 @@ class QueuePart(ShardPart):
 
     def restore(self, version: int, rows: StoredRows) -> Steps[None]:
         engine = self._engine
-        origins = {key for key, _ in rows if key[:1] == _OVERFLOW and len(key) == OVERFLOW_KEY.size}
+        origins = {
+            key for key, _ in rows if key[:1] == _OVERFLOW_KEY_PREFIX and len(key) == OVERFLOW_KEY.size
+        }
         rows[:] = [row for row in rows if row[0] not in origins]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
-        dirty.take_orphans(rows)
+        dirty.take_orphan_rows(rows)
         yield
         stored = yield from machine_rows.restore(rows, kind_for, in_blocks=version >= Behaviour.RELEASE_0_4)
         yield from engine.load(*stored)
         engine.dirty = dirty
-        self._saved_overflows = {OVERFLOW_KEY.unpack(key)[1] for key in origins}
-        engine.effects.unreported_overflows = set(self._saved_overflows)
+        self._saved_overflow_origins = {OVERFLOW_KEY.unpack(key)[1] for key in origins}
+        engine.effects.unreported_overflows = set(self._saved_overflow_origins)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         return checksums.checksums(self._engine.stored, self._engine.expired, start, size)
@@ -146,7 +151,7 @@ class QueuePart(ShardPart):
         internal.drop_all_sources(self._engine)
 
     def count_memory(self, sizes: Sizes) -> None:
-        sizes.count_each(self._engine.queues.values(), count_queue)
-        sizes.count_each(self._engine.sealed.values(), count_queue)
-        sizes.count_each(self._engine.ended.values(), count_queue)
-        sizes.measure(Holder.QUEUES, self._engine, self._saved_overflows)
+        sizes.count_each(self._engine.queues.values(), count_queue_memory)
+        sizes.count_each(self._engine.sealed.values(), count_queue_memory)
+        sizes.count_each(self._engine.ended.values(), count_queue_memory)
+        sizes.measure(Holder.QUEUES, self._engine, self._saved_overflow_origins)

@@ -16,9 +16,9 @@ from node.broker.queues.state.runs import EXPIRES_AT, TRAITS
 
 READ_AHEAD_MAX = 2000
 """The largest read-ahead of one consumer, in messages."""
-FAST_READ_AHEAD = 32
+FAST_CONSUMER_READ_AHEAD = 32
 """A consumer with this read-ahead needs hardly longer for a message than Raft needs for a round."""
-SHORT_COUNT = 4
+SHORT_QUEUE_PER_CONSUMER = 4
 """A queue is short while it has at most so many ready messages for each other consumer."""
 EXPIRY_MS_MIN = 1000
 """A message that expires in less time than this stays in its queue. There it expires in time."""
@@ -28,7 +28,7 @@ NEAR_TIMEOUT_MS = 2000
 """This close to its timeout, a consumer returns its read-ahead and gets no more."""
 
 
-def needs_more(consumer: Consumer) -> bool:
+def needs_more_read_ahead(consumer: Consumer) -> bool:
     """Whether a consumer has used all its credit, so that its node should raise the read-ahead."""
     return (
         consumer.unacked >= consumer.window + consumer.read_ahead
@@ -55,9 +55,9 @@ def is_worthwhile(queue: Queue, count: int) -> bool:
         return True
     is_fast = (
         queue.consumers.with_read_ahead_credit[max(queue.consumers.with_read_ahead_credit)][0].read_ahead
-        >= FAST_READ_AHEAD
+        >= FAST_CONSUMER_READ_AHEAD
     )
-    return is_fast or count > SHORT_COUNT * (queue.consumers.attached_count - 1)
+    return is_fast or count > SHORT_QUEUE_PER_CONSUMER * (queue.consumers.attached_count - 1)
 
 
 def may_read_ahead(queue: Queue, now: int) -> bool:

@@ -13,10 +13,10 @@ from node.broker.queues.state.queue import Queue
 
 NO_NODE: Final = 0
 _HELD_BACK_KEY_BASE: Final = 1 << 62
-"""The keys of `try_hold_back` begin here, above the uids of stored sessions."""
+"""The keys of `try_reserve_for_lost_node` begin here, above the uids of stored sessions."""
 
 
-def try_hold_back(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> bool:
+def try_reserve_for_lost_node(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> bool:
     """Keep what the detached consumer of a lost node holds for x-consumer-disconnected-timeout, without a successor.
 
     Its client may still be at work, so a single active consumer stays that. False: nothing has changed.
@@ -29,7 +29,7 @@ def try_hold_back(engine: Engine, consumer: Consumer, queue: Queue, now: int) ->
         key = (NO_NODE, key[1] + 1)
     was_active = queue.consumers.active is consumer
     engine.consumers.remove(consumer, queue)
-    reserve(engine, consumer, queue, key)
+    reserve_deliveries(engine, consumer, queue, key)
     consumer.request_id = consumer.prepared_id = 0
     wait_ms = min(queue.settings.disconnected_timeout_ms, EXPIRY_MS_MAX)
     if not 0 < consumer.deadline() < now + wait_ms:
@@ -40,7 +40,7 @@ def try_hold_back(engine: Engine, consumer: Consumer, queue: Queue, now: int) ->
     return True
 
 
-def reserve(engine: Engine, consumer: Consumer, queue: Queue, key: ConsumerKey) -> None:
+def reserve_deliveries(engine: Engine, consumer: Consumer, queue: Queue, key: ConsumerKey) -> None:
     """Turn a removed consumer into the holder."""
     consumer.key = consumer.session = key
     consumer.window = consumer.read_ahead = consumer.purged = 0
@@ -50,7 +50,7 @@ def reserve(engine: Engine, consumer: Consumer, queue: Queue, key: ConsumerKey) 
     engine.consumers.add(consumer, queue)
 
 
-def inherit(engine: Engine, successor: Consumer, holder: Consumer, queue: Queue) -> None:
+def inherit_deliveries(engine: Engine, successor: Consumer, holder: Consumer, queue: Queue) -> None:
     """Give the deliveries of a detached consumer to one that is not attached yet, and remove the former."""
     successor.chunks, successor.unacked = holder.chunks, holder.unacked
     successor.dirty_chunks = dict.fromkeys(holder.chunks)

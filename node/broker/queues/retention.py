@@ -4,18 +4,18 @@ from typing import Final
 
 from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings
 from node.broker.queues.state.books import Exit
-from node.broker.queues.state.history import BODIES, HEADS, History
+from node.broker.queues.state.history import BODY_MEASURE, HEAD_MEASURE, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import size_of
 
-PRECISION: Final = 1024
+SIZE_LIMIT_DIVISOR: Final = 1024
 """An extent with bodies of different sizes can only go as a whole. It takes at most this part of the size limit."""
-HEAD_BYTES_MIN = 256 << 10
+HEADER_BUDGET_BYTES_MIN = 256 << 10
 """What a stream's messages have beside their bodies may take as much as its size limit again, and at least this."""
 
 
-def uneven_bytes_max(settings: Settings) -> int:
-    return settings.bytes_max // PRECISION if settings.bytes_max >= 0 else NEVER_REACHED_BYTES
+def uneven_extent_bytes_max(settings: Settings) -> int:
+    return settings.bytes_max // SIZE_LIMIT_DIVISOR if settings.bytes_max >= 0 else NEVER_REACHED_BYTES
 
 
 def next_due(history: History, age_ms: int, end: int) -> int:
@@ -24,10 +24,10 @@ def next_due(history: History, age_ms: int, end: int) -> int:
     return -(-(history.first_ts + age_ms) // 1000) * 1000 if history.start < end else 0
 
 
-def expired_until(history: History, age_ms: int, end: int, now: int) -> int:
+def expired_end_position(history: History, age_ms: int, end: int, now: int) -> int:
     """The position, at most `end`, before which the messages are too old. 0: none is."""
     if history.first_ts + age_ms <= now and history.start < end:
-        return min(history.position_at(now - age_ms + 1), end)
+        return min(history.position_at_time(now - age_ms + 1), end)
     return 0
 
 
@@ -35,11 +35,14 @@ def enforce_size(queue: Queue, history: History) -> None:
     bytes_max = queue.settings.bytes_max
     if 0 <= bytes_max < history.size_bytes:
         truncate(
-            queue, history, history.position_behind(history.size_bytes - bytes_max, BODIES), Exit.RETENTION
+            queue,
+            history,
+            history.position_after_bytes(history.size_bytes - bytes_max, BODY_MEASURE),
+            Exit.RETENTION,
         )
-    if 0 <= bytes_max < history.head_bytes > HEAD_BYTES_MIN:
-        excess = history.head_bytes - max(bytes_max, HEAD_BYTES_MIN)
-        truncate(queue, history, history.position_behind(excess, HEADS), Exit.RETENTION)
+    if 0 <= bytes_max < history.head_bytes > HEADER_BUDGET_BYTES_MIN:
+        excess = history.head_bytes - max(bytes_max, HEADER_BUDGET_BYTES_MIN)
+        truncate(queue, history, history.position_after_bytes(excess, HEAD_MEASURE), Exit.RETENTION)
 
 
 def truncate(queue: Queue, history: History, position: int, reason: Exit | None) -> int:

@@ -6,12 +6,12 @@ from typing import Final
 
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import NO_OUTBOX
-from node.broker.queues.state.dedup import NO_IDS
+from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
 from node.broker.queues.state.delayed import NO_DELAYED
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import RUN_BYTES
+from node.broker.queues.state.runs import RUN_MEMORY_BYTES
 from node.broker.queues.state.unused import EMPTY_DICT
-from node.sizes import NUMBER_BYTES, PAIR_BYTES, TEXT_BYTES, Holder, Sizes
+from node.sizes import NUMBER_BYTES, PAIR_BYTES, STRING_OVERHEAD_BYTES, Holder, Sizes
 
 QUEUE_BYTES: Final = 1_100
 """An empty queue with one lane."""
@@ -28,7 +28,7 @@ _REFERENCE_BYTES: Final = 10
 """A place in a list, which grows in steps."""
 
 
-def count_queue(queue: Queue, sizes: Sizes) -> None:
+def count_queue_memory(queue: Queue, sizes: Sizes) -> None:
     uid, consumers = queue.uid, queue.consumers
     arguments_bytes = len(queue.config.arguments)
     own_bytes = QUEUE_BYTES + LANE_BYTES * len(queue.by_priority) + PAIR_BYTES * len(queue.books.others)
@@ -39,12 +39,12 @@ def count_queue(queue: Queue, sizes: Sizes) -> None:
         own_bytes += SETTINGS_BYTES + arguments_bytes
     for window in queue.sources.values():
         own_bytes += PAIR_BYTES * (3 + len(window.taken) + len(window.refused))
-    if queue.dedup_window is not NO_IDS:
+    if queue.dedup_window is not NO_DEDUP_WINDOW:
         own_bytes += PART_BYTES
         sizes.add(Holder.DEDUP_IDS, queue.dedup_window.size_bytes, uid=uid)
     if queue.unique_ids is not None:
         sizes.add(Holder.MESSAGE_INDEX, queue.unique_ids.index_bytes, uid=uid)
-    if not queue.is_bare:
+    if not queue.has_no_message_state:
         own_bytes += KIND_BYTES * ((queue.kind.history is not None) + len(queue.kind.parked))
         queue.kind.count_memory(uid, sizes)
         sizes.add(Holder.MESSAGE_INDEX, _index_bytes(queue) - _shared_bytes(queue, sizes), uid=uid)
@@ -53,7 +53,7 @@ def count_queue(queue: Queue, sizes: Sizes) -> None:
         sizes.add(Holder.CONSUMERS, _consumers_bytes(queue), uid=uid)
         sizes.add(
             Holder.UNACKED_MESSAGES,
-            sum([_held_bytes(each, sizes) for each in consumers.by_key.values()]),
+            sum([_unacked_index_bytes(each, sizes) for each in consumers.by_key.values()]),
             uid=uid,
         )
 
@@ -63,7 +63,7 @@ def _index_bytes(queue: Queue) -> int:
     delayed, outbox, history = queue.delayed, queue.outbox, queue.kind.history
     runs = len(delayed.fresh) + len(delayed.blocks) + outbox.unpacked_count
     runs += len(queue.dirty_delayed) + len(queue.dirty_dead_letters)
-    size_bytes = (RUN_BYTES + PAIR_BYTES) * runs
+    size_bytes = (RUN_MEMORY_BYTES + PAIR_BYTES) * runs
     blocks = [each.block for each in delayed.blocks.values()] + [block for _, block in outbox.blocks]
     for front in queue.ready_sources:
         size_bytes += front.unpacked_bytes
@@ -81,22 +81,26 @@ def _index_bytes(queue: Queue) -> int:
     distinct = dict(
         zip(map(id, blocks), blocks, strict=True)
     )  # a checkpoint keeps the ones that have changed
-    return size_bytes + sum(map(len, distinct.values())) + (TEXT_BYTES + PAIR_BYTES) * len(distinct)
+    return (
+        size_bytes + sum(map(len, distinct.values())) + (STRING_OVERHEAD_BYTES + PAIR_BYTES) * len(distinct)
+    )
 
 
 def _shared_bytes(queue: Queue, sizes: Sizes) -> int:
     """What `_index_bytes` has counted although another queue of a fanout has the same objects."""
     runs = chain.from_iterable([lane.unpacked_new_runs() for lane in queue.in_order])
     pairs = chain(
-        queue.delayed.fresh, queue.kind.history.open_extents() if queue.kind.history is not None else ()
+        queue.delayed.fresh, queue.kind.history.unpacked_extents() if queue.kind.history is not None else ()
     )
-    saved_bytes = RUN_BYTES - _REFERENCE_BYTES
+    saved_bytes = RUN_MEMORY_BYTES - _REFERENCE_BYTES
     is_repeated = queue.saved_blocks and not sizes.is_new(queue.saved_blocks)
     tables = queue.saved_blocks.values() if is_repeated else ()
-    blocks = {id(block): TEXT_BYTES + len(block) for each in tables for block in each.values()}
+    blocks = {id(block): STRING_OVERHEAD_BYTES + len(block) for each in tables for block in each.values()}
     tables_bytes = sum([PAIR_BYTES + getsizeof(each) for each in tables]) + sum(blocks.values())
     return (
-        tables_bytes + saved_bytes * sizes.repeats(runs) + (saved_bytes + PAIR_BYTES) * sizes.repeats(pairs)
+        tables_bytes
+        + saved_bytes * sizes.count_already_seen(runs)
+        + (saved_bytes + PAIR_BYTES) * sizes.count_already_seen(pairs)
     )
 
 
@@ -121,9 +125,9 @@ def _consumers_bytes(queue: Queue) -> int:
     )
 
 
-def _held_bytes(consumer: Consumer, sizes: Sizes) -> int:
+def _unacked_index_bytes(consumer: Consumer, sizes: Sizes) -> int:
     runs = sum(map(len, consumer.chunks.values()))
-    shared = sizes.repeats([run for _, run in next(iter(consumer.chunks.values()))]) if runs else 0
+    shared = sizes.count_already_seen([run for _, run in next(iter(consumer.chunks.values()))]) if runs else 0
     pairs = (
         len(consumer.chunks)
         + 2 * len(consumer.dirty_chunks)
@@ -132,5 +136,7 @@ def _held_bytes(consumer: Consumer, sizes: Sizes) -> int:
         + len(consumer.sequences)
     )
     return (
-        (RUN_BYTES + 3 * NUMBER_BYTES) * runs - (RUN_BYTES - _REFERENCE_BYTES) * shared + PAIR_BYTES * pairs
+        (RUN_MEMORY_BYTES + 3 * NUMBER_BYTES) * runs
+        - (RUN_MEMORY_BYTES - _REFERENCE_BYTES) * shared
+        + PAIR_BYTES * pairs
     )

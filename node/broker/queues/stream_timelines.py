@@ -11,7 +11,7 @@ from typing import Final
 
 from node.broker.queues.commands.tracing import TraceFlag
 
-STORED_MAX: Final = 4_096
+TRACED_MESSAGES_MAX: Final = 4_096
 """Messages of streams that the replicas of a node trace, and as many sampled ones. The oldest makes room."""
 
 _offset_of = attrgetter("offset")
@@ -43,7 +43,7 @@ class StreamTimelines:
     def add(self, message: TracedStreamMessage) -> None:
         """It has the highest offset of its stream, unless it comes from a replica that lags behind a move."""
         by_age = self._by_age[message.trace_flag.is_sampled]
-        if len(by_age) >= STORED_MAX:
+        if len(by_age) >= TRACED_MESSAGES_MAX:
             self._remove(by_age.popleft())
         by_age.append(message)
         insort(self.by_uid.setdefault(message.name[0], []), message, key=_offset_of)

@@ -14,7 +14,7 @@ from functools import lru_cache
 from node.errors import PreconditionFailed
 
 _HEAD = struct.Struct(">HH")  # states, classes of characters
-TABLES_KEPT_MAX = 1024
+CACHED_PATTERNS_MAX = 1024
 
 
 class Automaton:
@@ -26,13 +26,13 @@ class Automaton:
         accepting: for each state, whether a name may end there.
     """
 
-    __slots__ = ("_accepting", "_bounds", "_is_absorbing", "_rows")
+    __slots__ = ("_accepting", "_char_class_starts", "_is_absorbing", "_transitions")
 
     def __init__(
         self, bounds: Sequence[int], rows: Sequence[Sequence[int]], accepting: Sequence[bool]
     ) -> None:
-        self._bounds = bounds
-        self._rows = rows
+        self._char_class_starts = bounds
+        self._transitions = rows
         self._accepting = accepting
         # No character leaves an absorbing state, so matching can stop there.
         self._is_absorbing = [set(row) == {state} for state, row in enumerate(rows)]
@@ -43,15 +43,15 @@ class Automaton:
         for character in name:
             if self._is_absorbing[state]:
                 break
-            state = self._rows[state][bisect_right(self._bounds, ord(character))]
+            state = self._transitions[state][bisect_right(self._char_class_starts, ord(character))]
         return self._accepting[state]
 
     def encode(self) -> bytes:
-        bounds = struct.pack(f">{len(self._bounds)}I", *self._bounds)
-        cells = [cell for row in self._rows for cell in row]
+        bounds = struct.pack(f">{len(self._char_class_starts)}I", *self._char_class_starts)
+        cells = [cell for row in self._transitions for cell in row]
         return b"".join(
             (
-                _HEAD.pack(len(self._rows), len(self._bounds) + 1),
+                _HEAD.pack(len(self._transitions), len(self._char_class_starts) + 1),
                 bounds,
                 bytes(self._accepting),
                 struct.pack(f">{len(cells)}H", *cells),
@@ -59,7 +59,7 @@ class Automaton:
         )
 
 
-@lru_cache(TABLES_KEPT_MAX)
+@lru_cache(CACHED_PATTERNS_MAX)
 def decode_automaton(data: bytes) -> Automaton:
     """The inverse of `Automaton.encode`. Raises 406 for corrupt data."""
     try:

@@ -24,9 +24,9 @@ class Formulas:
     def __init__(self, spend: Callable[[], None]) -> None:
         self.nodes: list[tuple[int, Formula, Formula]] = [(-1, FALSE, FALSE), (-1, TRUE, TRUE)]
         self.tags = [0, 0]
-        self._spend = spend
+        self._spend_work_budget = spend
         self._variable_tags: list[int] = []
-        self._numbers: dict[tuple[int, Formula, Formula], Formula] = {}
+        self._formula_by_node: dict[tuple[int, Formula, Formula], Formula] = {}
         self._if_then_else_cache: dict[tuple[Formula, Formula, Formula], Formula] = {}
 
     def new_variable(self, tag: int) -> Formula:
@@ -37,7 +37,7 @@ class Formulas:
     def choose(self, condition: Formula, then: Formula, otherwise: Formula) -> Formula:
         """If-then-else, of which AND, OR and NOT are special cases."""
         formula = self._lookup(condition, then, otherwise)
-        return formula if formula is not None else run(self._expand((condition, then, otherwise)))
+        return formula if formula is not None else run(self._shannon_expand((condition, then, otherwise)))
 
     def _lookup(self, condition: Formula, then: Formula, otherwise: Formula) -> Formula | None:
         """The result of `choose`, if it is trivial or memoized."""
@@ -49,20 +49,20 @@ class Formulas:
             return condition
         return self._if_then_else_cache.get((condition, then, otherwise))
 
-    def _expand(self, key: tuple[Formula, Formula, Formula]) -> Call[Formula]:
+    def _shannon_expand(self, key: tuple[Formula, Formula, Formula]) -> Call[Formula]:
         """Shannon expansion of `choose` on the top variable."""
-        self._spend()
+        self._spend_work_budget()
         nodes = self.nodes
         top = max(nodes[key[0]][0], nodes[key[1]][0], nodes[key[2]][0])
         a, b, c = [nodes[each] if nodes[each][0] == top else (0, each, each) for each in key]
         if (if_true := self._lookup(a[1], b[1], c[1])) is None:
-            if_true = yield self._expand((a[1], b[1], c[1]))
+            if_true = yield self._shannon_expand((a[1], b[1], c[1]))
         if (if_false := self._lookup(a[2], b[2], c[2])) is None:
-            if_false = yield self._expand((a[2], b[2], c[2]))
+            if_false = yield self._shannon_expand((a[2], b[2], c[2]))
         formula = self._if_then_else_cache[key] = self._node(top, if_true, if_false)
         return formula
 
-    def holds_without_variables(self, formula: Formula) -> bool:
+    def holds_if_all_false(self, formula: Formula) -> bool:
         """Whether it is true if all variables are false."""
         while formula > TRUE:
             formula = self.nodes[formula][2]
@@ -72,8 +72,8 @@ class Formulas:
         if if_true == if_false:
             return if_true
         node = (variable, if_true, if_false)
-        if node not in self._numbers:
-            self._numbers[node] = len(self.nodes)
+        if node not in self._formula_by_node:
+            self._formula_by_node[node] = len(self.nodes)
             self.nodes.append(node)
             self.tags.append(self._variable_tags[variable] | self.tags[if_true] | self.tags[if_false])
-        return self._numbers[node]
+        return self._formula_by_node[node]

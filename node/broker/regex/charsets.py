@@ -52,7 +52,7 @@ def _from_ranges(*pairs: str) -> Charset:
 
 
 NEWLINE: Final = _from_ranges("\n")
-POSIX: Final = {
+POSIX_CLASSES: Final = {
     "alnum": _from_ranges("09", "AZ", "az"),
     "alpha": _from_ranges("AZ", "az"),
     "ascii": _from_ranges("\x00\x7f"),
@@ -69,14 +69,14 @@ POSIX: Final = {
     "xdigit": _from_ranges("09", "AF", "af"),
 }
 """By the name in `[[:name:]]`."""
-_ESCAPED: Final = {
-    "d": POSIX["digit"],
-    "h": POSIX["blank"],
-    "s": POSIX["space"],
+_LOWERCASE_ESCAPE_CLASSES: Final = {
+    "d": POSIX_CLASSES["digit"],
+    "h": POSIX_CLASSES["blank"],
+    "s": POSIX_CLASSES["space"],
     "v": _from_ranges("\n\r"),
-    "w": POSIX["word"],
+    "w": POSIX_CLASSES["word"],
 }
-ESCAPE_CLASSES: Final = _ESCAPED | {
-    letter.upper(): complement(charset) for letter, charset in _ESCAPED.items()
+ESCAPE_CLASSES: Final = _LOWERCASE_ESCAPE_CLASSES | {
+    letter.upper(): complement(charset) for letter, charset in _LOWERCASE_ESCAPE_CLASSES.items()
 }
 """By the letter after the backslash."""

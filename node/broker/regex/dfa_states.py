@@ -15,8 +15,8 @@ are false. Equal formulas are one state, so the number of states is finite.
 from typing import Final, NamedTuple
 
 from node.broker.regex.bdd import FALSE, TRUE, Formula, Formulas
-from node.broker.regex.nfa import Assert, Consume, Goal, Iterate, LoopBack, Nfa, Node, Split
-from node.broker.regex.syntax_tree import TOO_COMPLEX, PatternError
+from node.broker.regex.nfa import Assert, ConsumeCharacter, Goal, LoopBack, LoopEntry, Nfa, Node, Split
+from node.broker.regex.syntax_tree import TOO_COMPLEX_MESSAGE, PatternError
 from node.broker.regex.trampoline import Call, run
 
 WORK_MAX: Final = 100_000
@@ -41,24 +41,26 @@ class DfaBuilder:
 
     def __init__(self, nfa: Nfa) -> None:
         self._nfa = nfa
-        self._spend = _Budget().spend
-        self._formulas = Formulas(self._spend)
-        self._lookbehinds = {goal: index for index, (_, goal) in enumerate(nfa.lookbehinds.values())}
-        self._threads: list[tuple[Consume | Goal, Goal]] = []  # by variable
-        self._variables: dict[tuple[Consume | Goal, Goal], Formula] = {}
+        self._spend_work_budget = _Budget().spend
+        self._formulas = Formulas(self._spend_work_budget)
+        self._lookbehind_index_by_goal = {
+            goal: index for index, (_, goal) in enumerate(nfa.lookbehinds.values())
+        }
+        self._thread_by_variable: list[tuple[ConsumeCharacter | Goal, Goal]] = []  # by variable
+        self._variable_by_thread: dict[tuple[ConsumeCharacter | Goal, Goal], Formula] = {}
         self._closures: dict[tuple[Node, Goal, LookbehindConditions, frozenset[Split]], Formula] = {}
         self._advance_cache: dict[tuple[Formula, int, LookbehindConditions], Formula] = {}
-        self._arrivals: dict[tuple[Formula, Goal], Formula] = {}
+        self._goal_condition_cache: dict[tuple[Formula, Goal], Formula] = {}
 
     def first(self) -> DfaState:
-        trackers, behind = self._track((FALSE,) * len(self._lookbehinds), 0)
+        trackers, behind = self._advance_lookbehinds((FALSE,) * len(self._lookbehind_index_by_goal), 0)
         return DfaState(run(self._closure(self._nfa.start, self._nfa.goal, behind)), trackers)
 
     def after(self, state: DfaState, character: int) -> DfaState:
         if state.formula in (FALSE, TRUE):
             return DfaState(state.formula, ())
-        self._spend()
-        trackers, behind = self._track(state.trackers, character)
+        self._spend_work_budget()
+        trackers, behind = self._advance_lookbehinds(state.trackers, character)
         formula = run(self._advance(state.formula, character, behind))
         return DfaState(formula, () if formula in (FALSE, TRUE) else trackers)
 
@@ -71,19 +73,19 @@ class DfaBuilder:
 
     def is_accepting(self, state: DfaState) -> bool:
         """Whether a name that ends here matches."""
-        return self._formulas.holds_without_variables(state.formula)
+        return self._formulas.holds_if_all_false(state.formula)
 
-    def _track(
+    def _advance_lookbehinds(
         self, trackers: tuple[Formula, ...], character: int
     ) -> tuple[tuple[Formula, ...], LookbehindConditions]:
         """Advance the lookbehinds. Each depends only on those before it."""
         advanced: list[Formula] = []
         behind: LookbehindConditions = ()
         for tracker, (start, goal) in zip(trackers, self._nfa.lookbehinds.values(), strict=True):
-            self._spend()
+            self._spend_work_budget()
             running = run(self._advance(tracker, character, behind))
             advanced.append(self._formulas.choose(running, TRUE, run(self._closure(start, goal, behind))))
-            behind += (run(self._arrival(advanced[-1], goal)),)
+            behind += (run(self._goal_condition(advanced[-1], goal)),)
         return tuple(advanced), behind
 
     def _advance(self, formula: Formula, character: int, behind: LookbehindConditions) -> Call[Formula]:
@@ -91,11 +93,11 @@ class DfaBuilder:
             return formula
         key = (formula, character & self._formulas.tags[formula], behind)
         if key not in self._advance_cache:
-            self._spend()
+            self._spend_work_budget()
             variable, if_true, if_false = self._formulas.nodes[formula]
-            node, goal = self._threads[variable]
+            node, goal = self._thread_by_variable[variable]
             advanced = yield self._advance(if_false, character, behind)
-            if isinstance(node, Consume) and character & node.bit:
+            if isinstance(node, ConsumeCharacter) and character & node.bit:
                 continuation = yield self._closure(node.following, goal, behind)
                 advanced = self._formulas.choose(
                     continuation, (yield self._advance(if_true, character, behind)), advanced
@@ -103,40 +105,46 @@ class DfaBuilder:
             self._advance_cache[key] = advanced
         return self._advance_cache[key]
 
-    def _arrival(self, tracker: Formula, goal: Goal) -> Call[Formula]:
+    def _goal_condition(self, tracker: Formula, goal: Goal) -> Call[Formula]:
         """Under which condition a thread of a lookbehind is at its goal."""
         if tracker in (FALSE, TRUE):
             return tracker
-        if (tracker, goal) not in self._arrivals:
-            self._spend()
+        if (tracker, goal) not in self._goal_condition_cache:
+            self._spend_work_budget()
             variable, if_true, if_false = self._formulas.nodes[tracker]
-            node, its_goal = self._threads[variable]
+            node, its_goal = self._thread_by_variable[variable]
             # Threads with other goals belong to lookaheads and atomic groups inside the lookbehind.
             value = (
-                self._variables[node, its_goal] if its_goal is not goal else TRUE if node is goal else FALSE
+                self._variable_by_thread[node, its_goal]
+                if its_goal is not goal
+                else TRUE
+                if node is goal
+                else FALSE
             )
-            self._arrivals[tracker, goal] = self._formulas.choose(
-                value, (yield self._arrival(if_true, goal)), (yield self._arrival(if_false, goal))
+            self._goal_condition_cache[tracker, goal] = self._formulas.choose(
+                value,
+                (yield self._goal_condition(if_true, goal)),
+                (yield self._goal_condition(if_false, goal)),
             )
-        return self._arrivals[tracker, goal]
+        return self._goal_condition_cache[tracker, goal]
 
     def _closure(
         self, node: Node, goal: Goal, behind: LookbehindConditions, begun: frozenset[Split] = frozenset()
     ) -> Call[Formula]:
         """The formula of "this node leads to the goal". Args: begun: loops whose iteration has read nothing yet."""
-        if isinstance(node, Consume):
+        if isinstance(node, ConsumeCharacter):
             return self._variable(node, goal)
         key = (node, goal, behind, begun)
         if key in self._closures:
             return self._closures[key]
-        self._spend()
+        self._spend_work_budget()
         choose, formula = self._formulas.choose, FALSE
         match node:
             case Goal(following) if following is not None and node is not goal:
                 formula = yield self._closure(following, goal, behind, begun)
             case Goal():
                 formula = self._variable(node, goal) if node.is_behind else TRUE
-            case Iterate(loop, following):
+            case LoopEntry(loop, following):
                 formula = yield self._closure(following, goal, behind, begun | {loop})
             case LoopBack(loop, following):
                 formula = yield self._closure(
@@ -144,7 +152,7 @@ class DfaBuilder:
                 )
             case Assert(start, inner, is_negated, following):
                 holds = (
-                    behind[self._lookbehinds[inner]]
+                    behind[self._lookbehind_index_by_goal[inner]]
                     if inner.is_behind
                     else (yield self._closure(start, inner, behind))
                 )
@@ -154,7 +162,7 @@ class DfaBuilder:
                 )
             case Split(branches, inner):
                 for branch in reversed(branches):
-                    self._spend()
+                    self._spend_work_budget()
                     taken = yield self._closure(branch, goal, behind, begun)
                     if inner is goal:
                         formula = choose(taken, TRUE, formula)
@@ -163,12 +171,12 @@ class DfaBuilder:
         self._closures[key] = formula
         return formula
 
-    def _variable(self, node: Consume | Goal, goal: Goal) -> Formula:
-        if (node, goal) not in self._variables:
-            self._threads.append((node, goal))
-            tag = node.bit if isinstance(node, Consume) else 0
-            self._variables[node, goal] = self._formulas.new_variable(tag)
-        return self._variables[node, goal]
+    def _variable(self, node: ConsumeCharacter | Goal, goal: Goal) -> Formula:
+        if (node, goal) not in self._variable_by_thread:
+            self._thread_by_variable.append((node, goal))
+            tag = node.bit if isinstance(node, ConsumeCharacter) else 0
+            self._variable_by_thread[node, goal] = self._formulas.new_variable(tag)
+        return self._variable_by_thread[node, goal]
 
 
 class _Budget:
@@ -180,4 +188,4 @@ class _Budget:
     def spend(self) -> None:
         self._work += 1
         if self._work > WORK_MAX:
-            raise PatternError(TOO_COMPLEX)
+            raise PatternError(TOO_COMPLEX_MESSAGE)

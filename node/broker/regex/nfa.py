@@ -25,7 +25,7 @@ class Goal:
 
 
 @dataclass(slots=True, eq=False)
-class Consume:
+class ConsumeCharacter:
     """Reads one character. Args: bit: of its charset in `Nfa.charsets`."""
 
     bit: int
@@ -41,7 +41,7 @@ class Split:
 
 
 @dataclass(slots=True, eq=False)
-class Iterate:
+class LoopEntry:
     """Begins an iteration of a loop."""
 
     loop: Split
@@ -66,7 +66,7 @@ class Assert:
     following: "Node"
 
 
-Node: TypeAlias = Goal | Consume | Split | Iterate | LoopBack | Assert
+Node: TypeAlias = Goal | ConsumeCharacter | Split | LoopEntry | LoopBack | Assert
 
 
 class Nfa:
@@ -83,8 +83,8 @@ class Nfa:
         self._size = 0
         self._loops: list[Split] = []
         # By the identity of a tree: to hash a large one again for each repetition would take long.
-        self._bits: dict[int, int] = {}
-        self._lookbehind_parts: dict[int, tuple[Node, Goal]] = {}
+        self._charset_bit_by_tree: dict[int, int] = {}
+        self._lookbehind_by_tree: dict[int, tuple[Node, Goal]] = {}
         self.goal = Goal()
         anywhere = syntax_tree.Repeat(syntax_tree.Character(ANY), 0, None)
         self.start = run(self._build(syntax_tree.Concatenation((anywhere, tree)), self.goal, self.goal))
@@ -100,9 +100,11 @@ class Nfa:
             raise PatternError("its repetitions are too long")
         match tree:
             case syntax_tree.Character(charset):
-                if id(tree) not in self._bits:
-                    self._bits[id(tree)] = self.charsets.setdefault(charset, 1 << len(self.charsets))
-                return Consume(self._bits[id(tree)], following)
+                if id(tree) not in self._charset_bit_by_tree:
+                    self._charset_bit_by_tree[id(tree)] = self.charsets.setdefault(
+                        charset, 1 << len(self.charsets)
+                    )
+                return ConsumeCharacter(self._charset_bit_by_tree[id(tree)], following)
             case syntax_tree.Concatenation(items):
                 for item in reversed(items):
                     following = yield self._build(item, following, goal)
@@ -113,27 +115,27 @@ class Nfa:
                     branches.append((yield self._build(option, following, goal)))  # noqa: PERF401 - no yield in a comprehension
                 return Split(branches, goal)
             case syntax_tree.Repeat():
-                return (yield from self._repeat(tree, following, goal))
+                return (yield from self._build_repeat(tree, following, goal))
             case syntax_tree.Atomic(body):
                 end = Goal(following)
                 start: Node = yield self._build(body, end, end)
                 return start
             case syntax_tree.Lookaround():
-                start, end = yield self._lookaround(tree)
+                start, end = yield self._build_lookaround(tree)
                 return Assert(start, end, tree.is_negated, following)
 
-    def _lookaround(self, tree: syntax_tree.Lookaround) -> Call[tuple[Node, Goal]]:
-        if id(tree) in self._lookbehind_parts:
-            return self._lookbehind_parts[id(tree)]
+    def _build_lookaround(self, tree: syntax_tree.Lookaround) -> Call[tuple[Node, Goal]]:
+        if id(tree) in self._lookbehind_by_tree:
+            return self._lookbehind_by_tree[id(tree)]
         goal = Goal(is_behind=tree.is_behind)
         built = (yield self._build(tree.body, goal, goal)), goal
         if tree.is_behind:
-            built = self._lookbehind_parts[id(tree)] = self.lookbehinds.setdefault(
-                syntax_tree.flatten(tree.body), built
+            built = self._lookbehind_by_tree[id(tree)] = self.lookbehinds.setdefault(
+                syntax_tree.hashable_key(tree.body), built
             )
         return built
 
-    def _repeat(self, tree: syntax_tree.Repeat, following: Node, goal: Goal) -> Call[Node]:
+    def _build_repeat(self, tree: syntax_tree.Repeat, following: Node, goal: Goal) -> Call[Node]:
         def ordered(more: Node) -> list[Node]:
             return [following, more] if tree.is_lazy else [more, following]
 
@@ -142,7 +144,7 @@ class Nfa:
             start = loop = Split([], goal)
             self._loops.append(loop)
             loop.branches = ordered(
-                Iterate(loop, (yield self._build(tree.body, LoopBack(loop, following), goal)))
+                LoopEntry(loop, (yield self._build(tree.body, LoopBack(loop, following), goal)))
             )
         else:
             for _ in range(tree.max_count - tree.min_count):

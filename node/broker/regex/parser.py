@@ -23,7 +23,7 @@ from node.broker.regex.trampoline import Call, run
 NESTING_MAX: Final = 100
 """Groups inside each other."""
 
-_CONTROLS: Final = {"a": 7, "b": 8, "t": 9, "n": 10, "f": 12, "r": 13, "e": 27}
+_CONTROL_ESCAPES: Final = {"a": 7, "b": 8, "t": 9, "n": 10, "f": 12, "r": 13, "e": 27}
 _ESCAPE_TREES: Final[dict[str, Tree]] = {
     "A": syntax_tree.START,
     "G": syntax_tree.START,
@@ -81,7 +81,7 @@ class _Parser:
             self._position = match.end()
         return match
 
-    def _skip_quotes(self) -> None:
+    def _skip_quote_markers(self) -> None:
         while True:
             if self._pattern.startswith(r"\E", self._position):
                 self._position += 2
@@ -92,9 +92,9 @@ class _Parser:
                 return
 
     def _skip_ignored(self) -> None:
-        self._skip_quotes()
+        self._skip_quote_markers()
         while self._take(r"\(\?#[^)]*\)") or ("x" in self._flags and self._take(r"[\t-\r ]+|#[^\n]*")):
-            self._skip_quotes()
+            self._skip_quote_markers()
 
     def _alternation(self) -> Call[Tree]:
         options = [(yield self._concatenation())]
@@ -109,14 +109,14 @@ class _Parser:
             if flags := self._take(r"\(\?([imsxJUX]*)(?:-([imsxJUX]*))?\)"):
                 self._set_flags(flags)
             else:
-                items.append(self._quantified((yield self._item())))
+                items.append(self._apply_quantifiers((yield self._item())))
             self._skip_ignored()
         return items[0] if len(items) == 1 else Concatenation(tuple(items))
 
     def _set_flags(self, flags: re.Match[str]) -> None:
         self._flags = self._flags.union(flags[1]).difference(flags[2] or "")
 
-    def _quantified(self, item: Tree) -> Tree:
+    def _apply_quantifiers(self, item: Tree) -> Tree:
         self._skip_ignored()
         while bounds := self._quantifier():
             if self._take(r"\+"):
@@ -149,12 +149,12 @@ class _Parser:
         if self._take(r"\("):
             return (yield from self._group())
         if special := self._take(r"[.^$]|\[\[:[<>]:\]\]|\\[" + "".join(_ESCAPE_TREES) + "]"):
-            return self._special(special[0])
+            return self._metacharacter_tree(special[0])
         if self._take(r"\["):
-            return Character(self._class())
+            return Character(self._character_class())
         return Character(self._named_set() or self._apply_case_flag(charsets.single(self._literal())))
 
-    def _special(self, token: str) -> Tree:
+    def _metacharacter_tree(self, token: str) -> Tree:
         is_multiline = "m" in self._flags
         meanings: dict[str, Tree] = {
             ".": Character(charsets.ANY) if "s" in self._flags else _ESCAPE_TREES["N"],
@@ -187,9 +187,9 @@ class _Parser:
             return Lookaround(body, is_behind=sign[0] == "<", is_negated=sign[-1] == "!")
         return Atomic(body) if sign == ">" else body
 
-    def _class(self) -> Charset:
+    def _character_class(self) -> Charset:
         is_negated = self._take(r"\^")
-        self._skip_quotes()
+        self._skip_quote_markers()
         ranges = list(self._class_member())  # the first one may be ]
         while not self._take(r"\]"):
             ranges += self._class_member()
@@ -203,14 +203,14 @@ class _Parser:
         charset = self._posix_set() or self._named_set()
         if charset is None:
             first = last = self._literal()
-            self._skip_quotes()
+            self._skip_quote_markers()
             if self._take(r"-(?!\]|\Z|\[:\^?[a-z]+:\]|\\[pP" + "".join(charsets.ESCAPE_CLASSES) + "])"):
-                self._skip_quotes()
+                self._skip_quote_markers()
                 last = self._literal()
             if last < first:
                 raise PatternError("invalid range in []")
             charset = self._apply_case_flag(((first, last),))
-        self._skip_quotes()
+        self._skip_quote_markers()
         return charset
 
     def _posix_set(self) -> Charset | None:
@@ -219,9 +219,9 @@ class _Parser:
         named = self._take(r"\[:(\^?)([a-zA-Z]+):\]")
         if not named:
             return None
-        if named[2] not in charsets.POSIX:
+        if named[2] not in charsets.POSIX_CLASSES:
             raise PatternError(f"unknown POSIX class {named[0]}")
-        charset = self._apply_case_flag(charsets.POSIX[named[2]])
+        charset = self._apply_case_flag(charsets.POSIX_CLASSES[named[2]])
         return charsets.complement(charset) if named[1] else charset
 
     def _named_set(self) -> Charset | None:
@@ -244,9 +244,9 @@ class _Parser:
         if control := self._take(r"\\c([ -~])"):
             return ord(control[1].upper()) ^ 0x40
         if escaped := self._take(r"\\([0-9A-Za-z])"):
-            if escaped[1] not in _CONTROLS:
+            if escaped[1] not in _CONTROL_ESCAPES:
                 raise PatternError(f"{escaped[0]} is not supported")
-            return _CONTROLS[escaped[1]]
+            return _CONTROL_ESCAPES[escaped[1]]
         self._take(r"\\")
         if self._position == len(self._pattern):
             raise PatternError("a character is missing at the end")

@@ -5,7 +5,9 @@ from typing import Final, TypeAlias
 
 from node.broker.regex.charsets import ANY, ESCAPE_CLASSES, NEWLINE, Charset, complement, single
 
-TOO_COMPLEX: Final = "it is too complex: use fewer alternatives and counted repetitions, or anchor it with ^"
+TOO_COMPLEX_MESSAGE: Final = (
+    "it is too complex: use fewer alternatives and counted repetitions, or anchor it with ^"
+)
 
 
 class PatternError(Exception):
@@ -58,7 +60,7 @@ class Lookaround:
 Tree: TypeAlias = Character | Concatenation | Alternation | Repeat | Atomic | Lookaround
 
 
-def flatten(tree: Tree) -> tuple[object, ...]:
+def hashable_key(tree: Tree) -> tuple[object, ...]:
     """A key that is equal for equal trees. Unlike a deep tree, it hashes and compares without recursion."""
     key: list[object] = []
     work: list[object] = [tree]

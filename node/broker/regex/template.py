@@ -22,7 +22,7 @@ from node.broker.regex.syntax_tree import (
     Tree,
 )
 
-VARIABLES: Final = ("\U0010fffb", "\U0010fffc", "\U0010fffd")
+VARIABLE_PLACEHOLDERS: Final = ("\U0010fffb", "\U0010fffc", "\U0010fffd")
 """The characters that stand for the variables in a pattern. They are for private use."""
 DEPTH_MAX: Final = 50
 STEPS_MAX: Final = 10_000
@@ -42,7 +42,7 @@ class _Search:
         self.steps_left = STEPS_MAX
 
     @property
-    def everywhere(self) -> int:
+    def all_positions_mask(self) -> int:
         return (2 << len(self.name)) - 1
 
     def spend(self, steps: int = 1) -> None:
@@ -58,65 +58,73 @@ _Matcher = Callable[[_Search, int], int]
 class Template:
     """Raises PatternError for an invalid pattern, an atomic group, and a variable in a class or a comment."""
 
-    __slots__ = ("_step", "_variable_count")
+    __slots__ = ("_root_matcher", "_variable_count")
 
     def __init__(self, pattern: str) -> None:
         self._variable_count = 0
-        self._step = self._build(parse(pattern), 0)
-        if self._variable_count != sum(map(pattern.count, VARIABLES)):
+        self._root_matcher = self._build(parse(pattern), 0)
+        if self._variable_count != sum(map(pattern.count, VARIABLE_PLACEHOLDERS)):
             raise PatternError("a variable must stand for text")
 
     def matches(self, name: str, values: Sequence[str | None]) -> bool | None:
         """Whether the pattern occurs anywhere in the name; None if that takes too many steps.
 
-        `values` has one for each of `VARIABLES`. A variable whose value is None matches nothing.
+        `values` has one for each of `VARIABLE_PLACEHOLDERS`. A variable whose value is None matches nothing.
         """
         search = _Search(name, values)
         try:
-            return self._step(search, search.everywhere) != 0
+            return self._root_matcher(search, search.all_positions_mask) != 0
         except _OutOfSteps:
             return None
 
     def _build(self, tree: Tree, depth: int) -> _Matcher:
         if depth > DEPTH_MAX:
-            raise PatternError(syntax_tree.TOO_COMPLEX)
+            raise PatternError(syntax_tree.TOO_COMPLEX_MESSAGE)
         if tree is syntax_tree.START:
             return lambda _search, starts: starts & 1
         if tree is syntax_tree.LAST_LINE_END:
             return _last_line_end
         match tree:
             case Character(charset):
-                return self._text([tree]) if _is_text(tree) else _character(_Members(charset))
+                return (
+                    self._literal_matcher([tree])
+                    if _is_literal(tree)
+                    else _charset_matcher(_CharsetTable(charset))
+                )
             case Concatenation(items):
                 steps: list[_Matcher] = []
-                for is_text, group in groupby(items, _is_text):
+                for is_text, group in groupby(items, _is_literal):
                     run = list(group)
-                    steps += [self._text(run)] if is_text else [self._build(each, depth + 1) for each in run]
-                return _sequence(steps)
+                    steps += (
+                        [self._literal_matcher(run)]
+                        if is_text
+                        else [self._build(each, depth + 1) for each in run]
+                    )
+                return _sequence_matcher(steps)
             case Alternation(options):
-                return _choice([self._build(option, depth + 1) for option in options])
-            case Repeat(Character(charset) as body, 0 | 1, None) if not _is_text(body):
-                return _run(_Members(charset), may_be_empty=tree.min_count == 0)
+                return _choice_matcher([self._build(option, depth + 1) for option in options])
+            case Repeat(Character(charset) as body, 0 | 1, None) if not _is_literal(body):
+                return _run(_CharsetTable(charset), may_be_empty=tree.min_count == 0)
             case Repeat(body, min_count, max_count):
-                return _repeat(self._build(body, depth + 1), min_count, max_count)
+                return _repeat_matcher(self._build(body, depth + 1), min_count, max_count)
             case Lookaround(body, is_behind, is_negated):
-                look = _lookbehind if is_behind else _lookahead
+                look = _lookbehind_matcher if is_behind else _lookahead_matcher
                 step = look(self._build(body, depth + 1))
                 return (lambda search, starts: starts & ~step(search, starts)) if is_negated else step
         raise PatternError("atomic groups cannot be used with variables")
 
-    def _text(self, items: Iterable[Tree]) -> _Matcher:
+    def _literal_matcher(self, items: Iterable[Tree]) -> _Matcher:
         text = "".join([chr(item.charset[0][0]) for item in items if isinstance(item, Character)])
-        self._variable_count += sum(map(text.count, VARIABLES))
-        return _text(text)
+        self._variable_count += sum(map(text.count, VARIABLE_PLACEHOLDERS))
+        return _literal_matcher(text)
 
 
-def _is_text(tree: Tree) -> bool:
+def _is_literal(tree: Tree) -> bool:
     """Whether it is one certain character, or a variable."""
     return isinstance(tree, Character) and len(tree.charset) == 1 and tree.charset[0][0] == tree.charset[0][1]
 
 
-class _Members(dict[int, str]):
+class _CharsetTable(dict[int, str]):
     """A table for `str.translate` that gives "1" for the characters of a charset, and "0" for others."""
 
     def __init__(self, charset: Charset) -> None:
@@ -132,11 +140,11 @@ class _Members(dict[int, str]):
         return int(search.name.translate(self)[::-1] or "0", 2)
 
 
-def _text(text: str) -> _Matcher:
-    used = [index for index, variable in enumerate(VARIABLES) if variable in text]
+def _literal_matcher(text: str) -> _Matcher:
+    used = [index for index, variable in enumerate(VARIABLE_PLACEHOLDERS) if variable in text]
     layout = text.replace("{", "{{").replace("}", "}}")
     for index in used:
-        layout = layout.replace(VARIABLES[index], f"{{{index}}}")
+        layout = layout.replace(VARIABLE_PLACEHOLDERS[index], f"{{{index}}}")
 
     def step(search: _Search, starts: int) -> int:
         for index in used:
@@ -155,11 +163,11 @@ def _text(text: str) -> _Matcher:
     return step
 
 
-def _character(members: _Members) -> _Matcher:
+def _charset_matcher(members: _CharsetTable) -> _Matcher:
     return lambda search, starts: (starts & members.positions(search)) << 1
 
 
-def _run(members: _Members, *, may_be_empty: bool) -> _Matcher:
+def _run(members: _CharsetTable, *, may_be_empty: bool) -> _Matcher:
     def step(search: _Search, starts: int) -> int:
         inside = members.positions(search)
         if not may_be_empty:
@@ -175,7 +183,7 @@ def _last_line_end(search: _Search, starts: int) -> int:
     return starts & (end | end >> 1 if search.name.endswith("\n") else end)
 
 
-def _sequence(steps: Sequence[_Matcher]) -> _Matcher:
+def _sequence_matcher(steps: Sequence[_Matcher]) -> _Matcher:
     def step(search: _Search, positions: int) -> int:
         search.spend(len(steps))
         for each in steps:
@@ -187,7 +195,7 @@ def _sequence(steps: Sequence[_Matcher]) -> _Matcher:
     return step
 
 
-def _choice(options: Sequence[_Matcher]) -> _Matcher:
+def _choice_matcher(options: Sequence[_Matcher]) -> _Matcher:
     def step(search: _Search, starts: int) -> int:
         search.spend(len(options))
         ends = 0
@@ -198,7 +206,7 @@ def _choice(options: Sequence[_Matcher]) -> _Matcher:
     return step
 
 
-def _repeat(body: _Matcher, min_count: int, max_count: int | None) -> _Matcher:
+def _repeat_matcher(body: _Matcher, min_count: int, max_count: int | None) -> _Matcher:
     def step(search: _Search, fresh: int) -> int:
         ends, count = 0, 0
         while fresh:
@@ -213,11 +221,11 @@ def _repeat(body: _Matcher, min_count: int, max_count: int | None) -> _Matcher:
     return step
 
 
-def _lookbehind(body: _Matcher) -> _Matcher:
-    return lambda search, starts: starts & body(search, search.everywhere)
+def _lookbehind_matcher(body: _Matcher) -> _Matcher:
+    return lambda search, starts: starts & body(search, search.all_positions_mask)
 
 
-def _lookahead(body: _Matcher) -> _Matcher:
+def _lookahead_matcher(body: _Matcher) -> _Matcher:
     def step(search: _Search, starts: int) -> int:
         search.spend(starts.bit_count())
         passed = 0

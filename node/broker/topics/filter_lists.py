@@ -10,7 +10,7 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import quote, unquote
 
-from node.broker.regex.automaton import TABLES_KEPT_MAX
+from node.broker.regex.automaton import CACHED_PATTERNS_MAX
 from node.broker.topics.filter_trie import FilterTrie
 from node.broker.topics.names import has_wildcards, is_valid_filter, matches, topic_of
 from node.errors import PreconditionFailed
@@ -20,10 +20,10 @@ LIST_SIZE_MAX: Final = 65_536
 """Characters of a list."""
 
 _VARIABLE: Final = re.compile(r"\{(username|vhost|client_id)\}")
-_ESCAPED: Final = re.compile(r"[\s%{]|^!")
+_NEEDS_ESCAPING: Final = re.compile(r"[\s%{]|^!")
 
 
-class Entry(NamedTuple):
+class FilterEntry(NamedTuple):
     """A filter of a list. `parts` are its text and the names of its variables in turn, with text at both ends."""
 
     is_allowed: bool
@@ -31,14 +31,14 @@ class Entry(NamedTuple):
 
     def __str__(self) -> str:
         parts = [
-            f"{{{part}}}" if at % 2 else _ESCAPED.sub(lambda found: quote(found[0]), part)
+            f"{{{part}}}" if at % 2 else _NEEDS_ESCAPING.sub(lambda found: quote(found[0]), part)
             for at, part in enumerate(self.parts)
         ]
         return "!" * (not self.is_allowed) + "".join(parts)
 
 
 class _Parsed(NamedTuple):
-    entries: list[Entry]
+    entries: list[FilterEntry]
     fixed: FilterTrie[int, None]  # the positions of the entries without a variable
     variable: list[int]  # those of the others
 
@@ -47,7 +47,7 @@ def is_filter_list(pattern: str) -> bool:
     return pattern.startswith(LIST_PREFIX)
 
 
-def format_list(entries: Iterable[Entry]) -> str:
+def format_list(entries: Iterable[FilterEntry]) -> str:
     return " ".join([LIST_PREFIX, *map(str, entries)])
 
 
@@ -55,7 +55,7 @@ def check_list(pattern: str) -> None:
     """Raise 406 for a list that is too long, or has something else than filters."""
     if len(pattern) > LIST_SIZE_MAX:
         raise PreconditionFailed(f"list of topic filters longer than {LIST_SIZE_MAX} characters")
-    for entry in _entries(pattern):
+    for entry in _parse_entries(pattern):
         if not _is_valid(entry):
             raise PreconditionFailed(
                 f"{str(entry)[:100]!r} is no topic filter: + and # stand for whole levels, and # comes last"
@@ -69,12 +69,12 @@ class FilterListRule:
     a wildcard, the list ends at its first variable.
     """
 
-    __slots__ = ("_end", "_parsed", "_values")
+    __slots__ = ("_end", "_parsed", "_variable_values")
     allows_all = False  # `#` leaves out the topics that begin with `$`
 
     def __init__(self, pattern: str, user: str, vhost: str, client_id: str | None) -> None:
         self._parsed = parsed = _parse(pattern)
-        self._values = {"username": user, "vhost": vhost, "client_id": client_id}
+        self._variable_values = {"username": user, "vhost": vhost, "client_id": client_id}
         is_cut = parsed.variable and has_wildcards(f"{user}{client_id}")
         self._end = parsed.variable[0] if is_cut else len(parsed.entries)
 
@@ -104,11 +104,11 @@ class FilterListRule:
                     return True
         return False
 
-    def _substitute_variables(self, entry: Entry) -> str:
+    def _substitute_variables(self, entry: FilterEntry) -> str:
         """Empty if the entry matches nothing for this client."""
         parts = list(entry.parts)
         for at in range(1, len(parts), 2):
-            value = self._values[parts[at]]
+            value = self._variable_values[parts[at]]
             if not value or (entry.is_allowed and ("/" in value or has_wildcards(value))):
                 return ""
             parts[at] = value
@@ -116,10 +116,10 @@ class FilterListRule:
         return "" if entry.is_allowed and text.startswith("$") and not parts[0] else text
 
 
-@lru_cache(TABLES_KEPT_MAX)
+@lru_cache(CACHED_PATTERNS_MAX)
 def _parse(pattern: str) -> _Parsed:
     """An invalid list allows nothing."""
-    entries = list(_entries(pattern))
+    entries = list(_parse_entries(pattern))
     parsed = _Parsed(entries if all(map(_is_valid, entries)) else [], FilterTrie(), [])
     for at, entry in enumerate(parsed.entries):
         if len(entry.parts) > 1:
@@ -129,11 +129,11 @@ def _parse(pattern: str) -> _Parsed:
     return parsed
 
 
-def _entries(pattern: str) -> Iterator[Entry]:
+def _parse_entries(pattern: str) -> Iterator[FilterEntry]:
     for word in pattern.removeprefix(LIST_PREFIX).split():
         parts = _VARIABLE.split(word.removeprefix("!"))
-        yield Entry(not word.startswith("!"), tuple(map(unquote, parts)))
+        yield FilterEntry(not word.startswith("!"), tuple(map(unquote, parts)))
 
 
-def _is_valid(entry: Entry) -> bool:
+def _is_valid(entry: FilterEntry) -> bool:
     return is_valid_filter("".join(entry.parts))

@@ -12,7 +12,7 @@ PREFIX_LEVELS_MAX = 8
 """A topic is looked up once for each number of levels that a prefix filter has before its `#`."""
 
 
-class _Single(Mapping[K, V]):
+class _SingleItemMapping(Mapping[K, V]):
     """A mapping with one item, in a fifth of a dict's memory. Most filters have one subscriber."""
 
     __slots__ = ("_key", "_value")
@@ -49,40 +49,44 @@ class FilterTrie(Generic[K, V]):
     and time than the tree that holds the others.
     """
 
-    __slots__ = ("_by_text", "_prefix_levels", "_root")
+    __slots__ = ("_exact_and_prefix_filters", "_prefix_depth_bits", "_root")
 
     def __init__(self) -> None:
-        self._by_text: dict[str, Mapping[K, V]] = {}
-        self._prefix_levels = 0  # bit n - 1 is set if a prefix of n levels was added
+        self._exact_and_prefix_filters: dict[str, Mapping[K, V]] = {}
+        self._prefix_depth_bits = 0  # bit n - 1 is set if a prefix of n levels was added
         self._root: radix.Node[Mapping[K, V]] = radix.Node()
 
     def __len__(self) -> int:
-        return len(self._by_text) + self._root.count
+        return len(self._exact_and_prefix_filters) + self._root.count
 
     def filters(self) -> Iterator[str]:
         """In no particular order."""
-        yield from self._by_text
+        yield from self._exact_and_prefix_filters
         yield from radix.paths(self._root)
 
     def get(self, topic_filter: str) -> Mapping[K, V] | None:
         if needs_tree(topic_filter):
             return radix.get(self._root, topic_filter)
-        return self._by_text.get(topic_filter)
+        return self._exact_and_prefix_filters.get(topic_filter)
 
     def add(self, topic_filter: str, key: K, value: V) -> bool:
         """Set the key's value. Returns whether the filter is new."""
         is_in_tree = needs_tree(topic_filter)
-        old = radix.get(self._root, topic_filter) if is_in_tree else self._by_text.get(topic_filter)
+        old = (
+            radix.get(self._root, topic_filter)
+            if is_in_tree
+            else self._exact_and_prefix_filters.get(topic_filter)
+        )
         if isinstance(old, dict):
             old[key] = value
             return False
-        new = _Single(key, value) if old is None or key in old else {**old, key: value}
+        new = _SingleItemMapping(key, value) if old is None or key in old else {**old, key: value}
         if is_in_tree:
             radix.put(self._root, topic_filter, new)
         else:
-            self._by_text[topic_filter] = new
+            self._exact_and_prefix_filters[topic_filter] = new
             if "#" in topic_filter:
-                self._prefix_levels |= 1 << topic_filter.count("/") - 1
+                self._prefix_depth_bits |= 1 << topic_filter.count("/") - 1
         return old is None
 
     def remove(self, topic_filter: str, key: K) -> bool:
@@ -96,18 +100,21 @@ class FilterTrie(Generic[K, V]):
         if needs_tree(topic_filter):
             radix.pop(self._root, topic_filter)
         else:
-            del self._by_text[topic_filter]
+            del self._exact_and_prefix_filters[topic_filter]
         return True
 
     def matching(self, topic: str) -> list[Mapping[K, V]]:
         """The values of each filter that matches. They are valid until the trie changes."""
-        exact = self._by_text.get(topic)
+        exact = self._exact_and_prefix_filters.get(topic)
         found = [] if exact is None else [exact]
-        lengths, end = self._prefix_levels, -1
+        lengths, end = self._prefix_depth_bits, -1
         while lengths and end < len(topic):
             if (end := topic.find("/", end + 1)) < 0:
                 end = len(topic)
-            if lengths & 1 and (below := self._by_text.get(topic[:end] + "/#", exact)) is not exact:
+            if (
+                lengths & 1
+                and (below := self._exact_and_prefix_filters.get(topic[:end] + "/#", exact)) is not exact
+            ):
                 assert below is not None
                 found.append(below)
             lengths >>= 1

@@ -15,12 +15,12 @@ TEMPORARY_KEY_PREFIX: Final = "amq.dyn-topic."
 """Of the routing key of a temporary topic. It carries private replies, so in `amq.topic` no wildcard matches it."""
 TEMPORARY_TOPIC_PREFIX: Final = TEMPORARY_KEY_PREFIX.replace(".", "/")
 
-_BRIDGE_STATE: Final = f"{SYSTEM_LEVEL}/broker/connection/+/state"
+_BRIDGE_STATE_FILTER: Final = f"{SYSTEM_LEVEL}/broker/connection/+/state"
 """A bridge of Mosquitto publishes here, and has its will here, at the broker to which it connects."""
-_EMPTY_KEY: Final = "%"
+_EMPTY_KEY_TOPIC: Final = "%"
 # A client may treat control characters and non-characters as a malformed packet (MQTT 5,
 # 1.5.4). It would then be disconnected by the same message again and again.
-_NOT_IN_TOPICS: Final = re.compile(
+_FORBIDDEN_TOPIC_CHARS: Final = re.compile(
     "[+#\x00-\x1f\x7f-\x9f\ud800-\udfff\ufdd0-\ufdef"
     + "".join(chr(plane << 16 | last) for plane in range(17) for last in (0xFFFE, 0xFFFF))
     + "]"
@@ -52,7 +52,7 @@ def topic_of(routing_key: str | bytes) -> str:
     if isinstance(routing_key, bytes):
         routing_key = routing_key.decode("utf-8", "surrogateescape")
     topic = routing_key.replace("/", ".").replace(".", "/", MQTT_TOPIC_LEVELS_MAX)
-    return _NOT_IN_TOPICS.sub(_percent_encode, topic) or _EMPTY_KEY
+    return _FORBIDDEN_TOPIC_CHARS.sub(_percent_encode, topic) or _EMPTY_KEY_TOPIC
 
 
 def _percent_encode(found: re.Match[str]) -> str:
@@ -79,7 +79,7 @@ def is_valid_filter(topic_filter: str) -> bool:
 
 def is_reserved(topic: str) -> bool:
     """Whether subscribers take the topic for the broker's own word, so that no client may publish to it."""
-    return topic.partition("/")[0] == SYSTEM_LEVEL and not matches(_BRIDGE_STATE, topic)
+    return topic.partition("/")[0] == SYSTEM_LEVEL and not matches(_BRIDGE_STATE_FILTER, topic)
 
 
 def has_wildcards(topic_filter: str) -> bool:

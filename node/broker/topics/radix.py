@@ -76,13 +76,13 @@ def put(root: Node[V], path: str, value: V) -> None:
     while rest:
         level, slash, tail = rest[1:].partition("/")
         steps.append((node, level))
-        node, rest = _grow(node, level, slash + tail)
+        node, rest = _add_or_split_child(node, level, slash + tail)
     if node.value is None:
         _add_to_counts(steps, 1)
     node.value = value
 
 
-def _grow(parent: Node[V], level: str, tail: str) -> tuple[Node[V], str]:
+def _add_or_split_child(parent: Node[V], level: str, tail: str) -> tuple[Node[V], str]:
     """Add a child, or split one where it departs from `tail`. Returns it and the tail's rest."""
     old = parent.children.get(level)
     if old is None:

@@ -11,13 +11,13 @@ from node.limits import NAME_BYTES_MAX
 
 IDENTIFIER_MAX: Final = (1 << 28) - 1
 """The highest subscription identifier that a packet can hold."""
-SHARED_OPTIONS_MAX: Final = 256
+CACHED_OPTIONS_MAX: Final = 256
 """So many different options are in memory once, however many subscriptions have them."""
 
 SESSION_QUEUE_PREFIX: Final = "mqtt-subscription-"
 SHARE_QUEUE_PREFIX: Final = "mqtt-share-"
 QUEUE_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
-SUBSCRIBE_INSTEAD: Final = "with a topic permission, subscribe over MQTT"
+SUBSCRIBE_INSTEAD_HINT: Final = "with a topic permission, subscribe over MQTT"
 """The advice to a user who may use a name with such a prefix only as a subscriber."""
 
 _NEEDS_HASH: Final = re.compile(r"[\r\n]|~[0-9a-f]{64}\Z")
@@ -37,7 +37,7 @@ class Subscription(NamedTuple):
         return self.identifier << 4 | self.retain_as_published << 3 | self.no_local << 2 | self.qos
 
     @staticmethod
-    @lru_cache(SHARED_OPTIONS_MAX)
+    @lru_cache(CACHED_OPTIONS_MAX)
     def unpack(bits: int) -> "Subscription":
         return Subscription(bits & 3, bool(bits & 4), bool(bits & 8), bits >> 4)
 

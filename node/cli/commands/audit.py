@@ -3,13 +3,13 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_list, count
+from node.cli.arguments import Commands, add_list_command, count
 from node.cli.listing import show_fields
-from node.cli.output import Item, cell, print_note
+from node.cli.output import Item, format_cell, print_note
 from node.cli.times import TIME_HELP, format_local_time, parse_time_ms
 
-PAGE_MAX = 1000
-DISPLACED_MAX = 5
+PAGE_SIZE_MAX = 1000
+EVICTION_NOTES_MAX = 5
 _COLUMNS = {
     "TIME": "time",
     "USER": "actor",
@@ -21,7 +21,7 @@ _COLUMNS = {
 
 
 def add_audit(commands: Commands) -> None:
-    parser = add_list(
+    parser = add_list_command(
         commands, "audit", _list, "show who has changed or deleted what", "warren audit orders --since 2d"
     )
     parser.add_argument("name", nargs="?", help="only this queue, exchange, policy, user or other thing")
@@ -49,7 +49,9 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
     items: list[Item] = []
     cursor, is_complete = "", True
     while True:
-        page = api.get("audit", **query, count=str(min(options.count - len(items), PAGE_MAX)), cursor=cursor)
+        page = api.get(
+            "audit", **query, count=str(min(options.count - len(items), PAGE_SIZE_MAX)), cursor=cursor
+        )
         items += page["items"]
         cursor, is_complete = page["next"], is_complete and page["is_complete"]
         if not cursor or len(items) >= options.count:
@@ -67,13 +69,13 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         print_note("there may be older changes: raise --count, or use --until")
     if not is_complete:
         print_note("older changes are out of reach, because their shard does not answer: see `warren status`")
-    for each in page.get("displaced", ())[:DISPLACED_MAX]:
+    for each in page.get("displaced", ())[:EVICTION_NOTES_MAX]:
         whose, until = (
             repr(each["user"]) if each["user"] else "the broker",
             format_local_time(each["until_ms"]),
         )
         print_note(f"some records of {whose} up to {until} have made room for newer ones: search the log")
-    if (more := len(page.get("displaced", ())) - DISPLACED_MAX) > 0:
+    if (more := len(page.get("displaced", ())) - EVICTION_NOTES_MAX) > 0:
         print_note(f"so have some records of {more} more users: ask for one with --user")
     if not page["is_recording"]:
         print_note("changes are recorded once all nodes run the newest release: until then, search the log")
@@ -87,5 +89,5 @@ def _derived_columns(item: Item, name: str | None) -> Item:
         "actor": item["user"] or "(broker)",
         "text": item["text"] + (f", among them {name!r}" if name in item["names"] else ""),
         "origin": " ".join(filter(None, (item["address"], item["protocol"], connection))),
-        "was": cell(before),
+        "was": format_cell(before),
     }

@@ -18,7 +18,7 @@ def add_backup(commands: Commands) -> None:
         allow_abbrev=False,
     )
     group = parser.add_subparsers(title="commands", required=True, metavar="COMMAND")
-    parser.set_defaults(imply_command=lambda words: _imply_create(words, list(group.choices)))
+    parser.set_defaults(imply_command=lambda words: _default_to_create(words, list(group.choices)))
 
     text = "take a backup; after the first one in a target, copy only what is new"
     create = add_command(group, "create", lambda *_: None, text, "warren backup /var/backups/warren --keep 7")
@@ -28,13 +28,13 @@ def add_backup(commands: Commands) -> None:
     _add_recipients(create)
     create.set_defaults(run=_run, action="create")
 
-    add_json(_add_offline(group, "list", "list the backups in a target"))
-    verify = _add_offline(group, "verify", "prove that backups can be restored")
+    add_json(_add_offline_command(group, "list", "list the backups in a target"))
+    verify = _add_offline_command(group, "verify", "prove that backups can be restored")
     verify.add_argument(
         "--backup", metavar="ID", help="only this one (default: the newest, and the checksums of all others)"
     )
     _add_identity(verify, "; without a key, only checksums are compared")
-    delete = _add_offline(group, "delete", "delete a backup, and the files that no other one needs")
+    delete = _add_offline_command(group, "delete", "delete a backup, and the files that no other one needs")
     delete.add_argument("--backup", metavar="ID", required=True, help="which one")
 
 
@@ -70,7 +70,7 @@ def _add_identity(parser: argparse.ArgumentParser, remark: str = "") -> None:
     )  # fmt: skip
 
 
-def _add_offline(group: Commands, word: str, text: str) -> argparse.ArgumentParser:
+def _add_offline_command(group: Commands, word: str, text: str) -> argparse.ArgumentParser:
     description = f"{text.capitalize()}. It needs no node."
     parser = group.add_parser(word, help=text, description=description, allow_abbrev=False)
     parser.add_argument("target", help=TARGET_HELP)
@@ -78,7 +78,7 @@ def _add_offline(group: Commands, word: str, text: str) -> argparse.ArgumentPars
     return parser
 
 
-def add_backup_choice(parser: argparse.ArgumentParser) -> None:
+def add_restore_options(parser: argparse.ArgumentParser) -> None:
     """For the commands that restore."""
     parser.add_argument(
         "--backup", metavar="ID", help="the backup to restore (default: latest, unless that is in doubt)"
@@ -86,7 +86,7 @@ def add_backup_choice(parser: argparse.ArgumentParser) -> None:
     _add_identity(parser)
 
 
-def _imply_create(words: Sequence[str], subcommands: Sequence[str]) -> Sequence[str]:
+def _default_to_create(words: Sequence[str], subcommands: Sequence[str]) -> Sequence[str]:
     return words if words and words[0] in (*subcommands, "-h", "--help") else ["create", *words]
 
 

@@ -10,17 +10,17 @@ from urllib.parse import urlsplit
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json, count
 from node.cli.http_client import RequestError
-from node.cli.load_generator import SILENCE_S_MAX, STAMP_BYTES, LatencySamples, LoadTarget, Pair
+from node.cli.load_generator import SILENCE_S_MAX, TIMESTAMP_BYTES, ClientPair, LatencySamples, LoadTarget
 from node.cli.output import print_line, print_note, show_json, show_list
 
 SECONDS_MAX: Final = 300
 PAIRS_MAX: Final = 100
 SIZE_BYTES_MAX: Final = 100_000
 """The body of each message fits into one frame."""
-WINDOW: Final = 2000
+IN_FLIGHT_PER_PAIR: Final = 2000
 """So many messages of each pair are in flight under full load."""
 WINDOW_BYTES_MAX: Final = 4 << 20
-EXPIRES_MS: Final = 60_000
+QUEUE_EXPIRES_MS: Final = 60_000
 """A queue that the test cannot delete deletes itself after this time."""
 BUSY_CPU_SHARE: Final = 0.85
 """From this share of a processor on, the clients are what limits the figures."""
@@ -57,21 +57,21 @@ def add_bench(commands: Commands) -> None:
 def _bench(api: ApiClient, options: argparse.Namespace) -> None:
     for name, least, most in (
         ("seconds", 2, SECONDS_MAX),
-        ("size", STAMP_BYTES, SIZE_BYTES_MAX),
+        ("size", TIMESTAMP_BYTES, SIZE_BYTES_MAX),
         ("pairs", 1, PAIRS_MAX),
     ):
         if not least <= getattr(options, name) <= most:
             raise RequestError(f"--{name} must be {least} to {most}")
     vhost = options.vhost or "/"
-    targets = _targets(api, options.amqp, vhost)
+    targets = _amqp_targets(api, options.amqp, vhost)
     names = [f"warren-bench-{secrets.token_hex(4)}" for _ in range(options.pairs)]
     declared: list[str] = []
     try:
         for name in names:
-            arguments = {"x-expires": EXPIRES_MS}
+            arguments = {"x-expires": QUEUE_EXPIRES_MS}
             api.put("queues", vhost, name, body={"durable": True, "arguments": arguments})
             declared.append(name)
-        pairs = [Pair(name, options.size) for name in names]
+        pairs = [ClientPair(name, options.size) for name in names]
         results, is_busy = asyncio.run(_measure(pairs, targets, options))
     finally:
         for name in declared:
@@ -84,7 +84,7 @@ def _bench(api: ApiClient, options: argparse.Namespace) -> None:
         print_line("These clients were busy all the time. The cluster may be faster than they are.")
 
 
-def _targets(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
+def _amqp_targets(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
     target = api.target
     host = urlsplit(target.where).hostname or ""
     if amqp is None:
@@ -96,11 +96,11 @@ def _targets(api: ApiClient, amqp: str | None, vhost: str) -> list[LoadTarget]:
             )
         addresses = [(host, ports[0])]
     else:
-        addresses = [_address(text) for text in amqp.split(",")]
+        addresses = [_parse_address(text) for text in amqp.split(",")]
     return [LoadTarget(*address, target.user or "", target.password, vhost) for address in addresses]
 
 
-def _address(text: str) -> tuple[str, int]:
+def _parse_address(text: str) -> tuple[str, int]:
     try:
         parts = urlsplit(f"//{text}")
         if parts.hostname and parts.port:
@@ -111,14 +111,14 @@ def _address(text: str) -> tuple[str, int]:
 
 
 async def _measure(
-    pairs: list[Pair], targets: list[LoadTarget], options: argparse.Namespace
+    pairs: list[ClientPair], targets: list[LoadTarget], options: argparse.Namespace
 ) -> tuple[list[dict[str, Any]], bool]:
     """Measure single messages first, then full load. Returns both, and whether the clients were busy all the time."""
     try:
         for number, pair in enumerate(pairs):
             await pair.open(targets[number % len(targets)])
         alone_s = max(options.seconds // 4, 1)
-        window = max(min(WINDOW, WINDOW_BYTES_MAX // options.size), 2)
+        window = max(min(IN_FLIGHT_PER_PAIR, WINDOW_BYTES_MAX // options.size), 2)
         alone, _ = await run_load("one after the other", pairs[:1], 1, alone_s)
         full, busy = await run_load("as many as possible", pairs, window, options.seconds - alone_s)
     finally:
@@ -127,7 +127,9 @@ async def _measure(
     return [alone, full], busy >= BUSY_CPU_SHARE
 
 
-async def run_load(load: str, pairs: list[Pair], window: int, seconds: int) -> tuple[dict[str, Any], float]:
+async def run_load(
+    load: str, pairs: list[ClientPair], window: int, seconds: int
+) -> tuple[dict[str, Any], float]:
     """Keep `window` messages of each pair in flight for some time. Returns figures, and the share of a processor."""
     before = consumed = sum([pair.consumed for pair in pairs])
     begun_s, used_s = time.monotonic(), time.process_time()
@@ -136,7 +138,7 @@ async def run_load(load: str, pairs: list[Pair], window: int, seconds: int) -> t
         pair.begin(window, confirms, deliveries)
     for second in range(1, seconds + 1):
         await asyncio.sleep(max(begun_s + second - time.monotonic(), 0))
-        _check(pairs)
+        _raise_if_failed(pairs)
         now = sum([pair.consumed for pair in pairs])
         print_note(f"{load}: {second} s of {seconds}, {now - consumed} messages in the last one")
         consumed = now
@@ -156,13 +158,13 @@ def _percentiles(samples: LatencySamples) -> dict[str, float]:
     return {"p50": round(samples.quantile_ms(0.5), 1), "p99": round(samples.quantile_ms(0.99), 1)}
 
 
-async def _drain(pairs: list[Pair]) -> None:
+async def _drain(pairs: list[ClientPair]) -> None:
     """Send no more, and wait for the messages in flight."""
     for pair in pairs:
         pair.window = 0
     until_s = time.monotonic() + SILENCE_S_MAX
     while not all(pair.is_idle for pair in pairs):
-        _check(pairs)
+        _raise_if_failed(pairs)
         if time.monotonic() > until_s:
             raise RequestError(
                 f"the cluster has not confirmed and delivered everything after {SILENCE_S_MAX:.0f} s"
@@ -170,7 +172,7 @@ async def _drain(pairs: list[Pair]) -> None:
         await asyncio.sleep(POLL_S)
 
 
-def _check(pairs: list[Pair]) -> None:
+def _raise_if_failed(pairs: list[ClientPair]) -> None:
     for pair in pairs:
         if pair.failure:
             raise RequestError(pair.failure)

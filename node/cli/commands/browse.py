@@ -5,14 +5,14 @@ import time
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, complete, count, offset
+from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count, parse_offset
 from node.cli.listing import show
 from node.cli.output import Item, print_note
 from node.cli.times import TIME_HELP, format_span, parse_time_ms
 
 PREVIEW_BYTES = 60
 """So much of a message is in the table."""
-PAGE_MAX = 500
+PAGE_SIZE_MAX = 500
 """Messages that the API shows at once."""
 _COLUMNS = {
     "ID": "id",
@@ -34,7 +34,7 @@ def add_browse(commands: Commands) -> None:
     browse.add_argument(
         "--position", type=count, help="begin at this ready message; 1 is the next one that a consumer gets"
     )
-    browse.add_argument("--offset", type=offset, help="begin at this offset of a stream")
+    browse.add_argument("--offset", type=parse_offset, help="begin at this offset of a stream")
     browse.add_argument(
         "--since",
         type=parse_time_ms,
@@ -64,7 +64,7 @@ def add_filters(parser: argparse.ArgumentParser, *more_states: str) -> None:
     exchange = parser.add_argument(
         "--exchange", metavar="NAME", help="only messages that came by this exchange"
     )
-    complete(exchange, "exchanges")
+    add_name_completer(exchange, "exchanges")
     parser.add_argument(
         "--header", metavar="NAME[=VALUE]", help="only messages that have this header, or this value of it"
     )
@@ -102,18 +102,18 @@ def _browse(api: ApiClient, options: argparse.Namespace) -> None:
     cursor: str | None = ""
     unreadable = 0
     while cursor is not None and len(messages) < options.count:
-        query["count"] = str(min(options.count - len(messages), PAGE_MAX))
+        query["count"] = str(min(options.count - len(messages), PAGE_SIZE_MAX))
         page = api.get("queues", options.vhost or "/", options.queue, "messages", **query, **{"from": cursor})
         messages += page["messages"]
         cursor, unreadable = page["next"], unreadable + page["unreadable"]
-    show(options, messages, _COLUMNS, of="messages", derived=_summary)
+    show(options, messages, _COLUMNS, of="messages", derived=_derived_columns)
     if unreadable:
         print_note(f"{unreadable} messages cannot be read now")
     if cursor is not None:
         print_note("there are more: see --count")
 
 
-def _summary(message: Item) -> Item:
+def _derived_columns(message: Item) -> Item:
     return {
         "state": _state(message),
         "age": format_span(message["age_ms"] // 1000),

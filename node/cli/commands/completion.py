@@ -17,10 +17,10 @@ def add_completion(commands: Commands) -> None:
         allow_abbrev=False,
     )
     parser.add_argument("shell", choices=SHELLS)
-    parser.set_defaults(run=_print)
+    parser.set_defaults(run=_print_shell_code)
 
 
-def _print(options: argparse.Namespace) -> int:
+def _print_shell_code(options: argparse.Namespace) -> int:
     # Imported here: nothing else needs it, except completion itself.
     import argcomplete
 

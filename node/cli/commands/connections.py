@@ -4,13 +4,13 @@ import argparse
 import time
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_list, complete
+from node.cli.arguments import Commands, add_command, add_group, add_list_command, add_name_completer
 from node.cli.http_client import RequestError
 from node.cli.listing import chosen_columns, show
 from node.cli.output import Item, format_count, print_line, print_note
 from node.cli.times import format_span
 
-_CONNECTIONS = {
+_CONNECTION_COLUMNS = {
     "CONNECTION": "name",
     "USER": "user",
     "VHOST": "vhost",
@@ -21,7 +21,7 @@ _CONNECTIONS = {
     "STATE": "state",
     "PROTOCOL": "protocol",
 }
-_CHANNELS = {
+_CHANNEL_COLUMNS = {
     "CHANNEL": "name",
     "USER": "user",
     "VHOST": "vhost",
@@ -31,7 +31,7 @@ _CHANNELS = {
     "UNCONFIRMED": "messages_unconfirmed",
     "STATE": "state",
 }
-_CONSUMERS = {
+_CONSUMER_COLUMNS = {
     "CONSUMER": "consumer_tag",
     "QUEUE": "queue.name",
     "VHOST": "queue.vhost",
@@ -49,20 +49,20 @@ _CONSUMERS = {
     "WAIT P99": "shown.p99_ms",
 }
 _QUEUE_FIELDS = "vhost,name,state,messages_ready,head_message_timestamp,time_in_queue,held_by"
-_REASONS = {
+_STUCK_REASONS = {
     "no_acks": "has acknowledged nothing for {}",
     "requeues_all": "has requeued every message for {}",
     "not_reading": "does not read its socket, and has made no progress for {}",
     "blocked": "is blocked as a publisher, so no ack of it has been read for {}",
 }
-NOTES_MAX = 5
+STUCK_NOTES_MAX = 5
 
 
 def add_connections(commands: Commands) -> None:
     group = add_group(
         commands,
         "connections",
-        _CONNECTIONS,
+        _CONNECTION_COLUMNS,
         "list connections of clients, or close them",
         "warren connections",
     )
@@ -74,11 +74,15 @@ def add_connections(commands: Commands) -> None:
         "warren connections close --user anna --reason maintenance",
     )
     close.add_argument("connection", nargs="?", help="name of the connection, as in the list")
-    complete(close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users")
+    add_name_completer(
+        close.add_argument("--user", metavar="NAME", help="close all connections of this user"), "users"
+    )
     close.add_argument("--reason", metavar="TEXT", help="reason that the clients get")
-    add_list(commands, "channels", _CHANNELS, "list the channels of all connections", "warren channels")
+    add_list_command(
+        commands, "channels", _CHANNEL_COLUMNS, "list the channels of all connections", "warren channels"
+    )
     text = "list the consumers of all queues, the stuck ones first, and how long messages wait"
-    consumers = add_list(commands, "consumers", _list_consumers, text, "warren consumers")
+    consumers = add_list_command(commands, "consumers", _list_consumers, text, "warren consumers")
     consumers.add_argument(
         "--state", choices=("stuck", "slow", "healthy", "idle"), help="only those in this state"
     )
@@ -90,7 +94,7 @@ def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
         query["columns"] = ",".join(chosen_columns(options, {}).values())
     consumers = sorted(api.get("consumers", **query), key=lambda each: each.get("state") != "stuck")
     if options.json or options.columns or not consumers:
-        show(options, consumers, _CONSUMERS, of="consumers")
+        show(options, consumers, _CONSUMER_COLUMNS, of="consumers")
         return
     queues = {(each["vhost"], each["name"]): each for each in api.get("queues", columns=_QUEUE_FIELDS)}
 
@@ -100,14 +104,14 @@ def _list_consumers(api: ApiClient, options: argparse.Namespace) -> None:
     show(
         options,
         consumers,
-        _CONSUMERS,
+        _CONSUMER_COLUMNS,
         of="consumers",
         derived=lambda each: _derived_columns(each, queue_of(each)),
     )
     stuck = [each for each in consumers if each.get("state") == "stuck"]
-    for each in sorted(stuck, key=lambda each: -each["without_progress_ms"])[:NOTES_MAX]:
+    for each in sorted(stuck, key=lambda each: -each["without_progress_ms"])[:STUCK_NOTES_MAX]:
         print_note(_stuck_text(each, queue_of(each)))
-    if len(stuck) > NOTES_MAX:
+    if len(stuck) > STUCK_NOTES_MAX:
         print_note(f"{len(stuck):,} consumers are stuck in all")
 
 
@@ -119,8 +123,8 @@ def _derived_columns(consumer: Item, queue: Item) -> Item:
         state = "waiting"
     elif state == "idle" and queue.get("held_by", "").endswith(("-rate", "-max-unacked")):
         state = "limited"
-    shown = {name: _duration(wait.get(name)) for name in ("p50_ms", "p99_ms")}
-    shown["oldest"] = _duration(consumer.get("oldest_unacked_ms"))
+    shown = {name: _format_duration(wait.get(name)) for name in ("p50_ms", "p99_ms")}
+    shown["oldest"] = _format_duration(consumer.get("oldest_unacked_ms"))
     return {"shown": shown | {"state": "STUCK" if state == "stuck" else state}}
 
 
@@ -131,11 +135,11 @@ def _stuck_text(consumer: Item, queue: Item) -> str:
             f"stuck: {client} waits for offset {beyond['offset']} of stream {consumer['queue']['name']}, whose next "
             f"offset is {beyond['next_offset']}, and skips the messages between; restart it at a lower offset"
         )
-    reason = _REASONS.get(consumer["state_reason"], "has made no progress for {}")
+    reason = _STUCK_REASONS.get(consumer["state_reason"], "has made no progress for {}")
     text = (
         f"stuck: {client} holds "
         f"{format_count(consumer['messages_unacknowledged'], 'message')} of queue {consumer['queue']['name']}, and "
-        f"{reason.format(_duration(consumer['without_progress_ms']))}"
+        f"{reason.format(_format_duration(consumer['without_progress_ms']))}"
     )
     if oldest_s := queue.get("head_message_timestamp"):
         waited = format_span(max(int(time.time()) - oldest_s, 0))
@@ -145,7 +149,7 @@ def _stuck_text(consumer: Item, queue: Item) -> str:
     return text
 
 
-def _duration(ms: float | None) -> str | None:
+def _format_duration(ms: float | None) -> str | None:
     if ms is None:
         return None
     return f"{ms:.0f} ms" if ms < 2_000 else format_span(round(ms / 1000))

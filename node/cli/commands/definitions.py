@@ -11,8 +11,8 @@ from typing import Any
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_json
 from node.cli.http_client import RequestError
-from node.cli.output import cell, print_line, print_note, show_json, table
-from node.cli.split_definitions import ORDER, split_definitions
+from node.cli.output import format_cell, print_line, print_note, show_json, table
+from node.cli.split_definitions import SECTION_ORDER, split_definitions
 from node.config.textfile import TextError
 from node.management.definitions.files import parse_definitions
 from node.storage import fsync
@@ -20,8 +20,8 @@ from node.storage import fsync
 STDIO = Path("-")
 TIMEOUT_S = 3600.0
 """The time of an export or import grows with the definitions, and the node is silent until it is done."""
-REMARKS = {"left_out": "left out", "no_effect": "no effect", "warnings": "warning"}
-SECRETS = ("password_hash", "hashing_algorithm")
+REMARK_LABELS = {"left_out": "left out", "no_effect": "no effect", "warnings": "warning"}
+PASSWORD_FIELDS = ("password_hash", "hashing_algorithm")
 """Fields of a user of which only the first is named if they change."""
 
 
@@ -45,20 +45,20 @@ def add_definitions(commands: Commands) -> None:
             add_json(command)
 
 
-def _path(options: argparse.Namespace) -> tuple[str, ...]:
+def _api_path(options: argparse.Namespace) -> tuple[str, ...]:
     return ("definitions", options.vhost) if options.vhost else ("definitions",)
 
 
 def _export(api: ApiClient, options: argparse.Namespace) -> None:
     api.timeout_s = TIMEOUT_S
-    definitions = api.get(*_path(options))
+    definitions = api.get(*_api_path(options))
     for text in definitions.get("notes", ()):
         print_note(text)
     if options.file == STDIO:
         show_json(definitions)
         return
     fsync.overwrite(options.file, json.dumps(definitions, indent=2).encode() + b"\n")
-    print_note(f"written to {options.file}: {_count(definitions)}")
+    print_note(f"written to {options.file}: {_describe_counts(definitions)}")
 
 
 def _import(api: ApiClient, options: argparse.Namespace) -> None:
@@ -75,21 +75,21 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     for part in split_definitions(definitions):
         # Nodes up to 1.0 have all remarks only in a dry run. It goes first, because the import may change the password
         # of the caller.
-        plan = _plan(api, options, part) if needs_plan else None
-        remarks = api.post(*_path(options), body=part, **query) or plan or {}
+        plan = _dry_run_import(api, options, part) if needs_plan else None
+        remarks = api.post(*_api_path(options), body=part, **query) or plan or {}
         left_out += remarks.get("left_out", ())
         for text in describe_remarks(remarks):
             print_note(text)
-    print_line(f"imported: {_count(definitions, left_out)}")
+    print_line(f"imported: {_describe_counts(definitions, left_out)}")
 
 
 def describe_remarks(remarks: Mapping[str, Any]) -> Iterator[str]:
     """A line for each entity that an import has left out or that has no effect, and for each warning."""
-    for key, label in REMARKS.items():
+    for key, label in REMARK_LABELS.items():
         for each in remarks.get(key, ()):
             kind, vhost, name = _name(each)
             place = f" in the virtual host {vhost}" if "vhost" in each else ""
-            yield f"{label}: {kind} {name}{place}: {cell(each['reason'])}"
+            yield f"{label}: {kind} {name}{place}: {format_cell(each['reason'])}"
 
 
 def _read(file: Path) -> dict[str, Any]:
@@ -101,16 +101,18 @@ def _read(file: Path) -> dict[str, Any]:
         raise RequestError(str(error)) from None
 
 
-def _plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> dict[str, Any] | None:
+def _dry_run_import(
+    api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]
+) -> dict[str, Any] | None:
     """What an import would change. None: the node is RabbitMQ, which would ignore dry_run, and import."""
     if api.get("overview").get("product_name") != "Warren":
         return None
-    plan: dict[str, Any] = api.post(*_path(options), body=definitions, dry_run="true")
+    plan: dict[str, Any] = api.post(*_api_path(options), body=definitions, dry_run="true")
     return plan
 
 
 def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[str, Any]) -> None:
-    plan = _plan(api, options, definitions)
+    plan = _dry_run_import(api, options, definitions)
     if plan is None:
         raise RequestError("only Warren can say what an import would change, and this node is RabbitMQ")
     if options.json:
@@ -129,26 +131,30 @@ def _show_plan(api: ApiClient, options: argparse.Namespace, definitions: dict[st
 def _name(step: Mapping[str, Any]) -> tuple[str, str, str]:
     """Kind, vhost and name; a binding has several names."""
     others = {"action", "kind", "vhost", "before", "after", "reason", "effect", "destination_type"}
-    names = [cell(value) for key, value in step.items() if key not in others and value not in ("", {})]
-    return step["kind"], cell(step.get("vhost")), " ".join(names)
+    names = [format_cell(value) for key, value in step.items() if key not in others and value not in ("", {})]
+    return step["kind"], format_cell(step.get("vhost")), " ".join(names)
 
 
 def _difference(step: Mapping[str, Any]) -> str:
     """What would change in an existing entity."""
     before, after = step["before"] or {}, step["after"]
     changed = [key for key in after if key in before and before[key] != after[key]]
-    shown = [f"{key}: {cell(before[key])} -> {cell(after[key])}" for key in changed if key not in SECRETS]
-    return ", ".join([*(["password"] if SECRETS[0] in changed else []), *shown]) or "-"
+    shown = [
+        f"{key}: {format_cell(before[key])} -> {format_cell(after[key])}"
+        for key in changed
+        if key not in PASSWORD_FIELDS
+    ]
+    return ", ".join([*(["password"] if PASSWORD_FIELDS[0] in changed else []), *shown]) or "-"
 
 
-def _count(definitions: dict[str, object], left_out: Sequence[Mapping[str, Any]] = ()) -> str:
+def _describe_counts(definitions: dict[str, object], left_out: Sequence[Mapping[str, Any]] = ()) -> str:
     """The number of each kind, without those that were left out: 3 queues, 1 users."""
     missing = Counter(_section_of(each["kind"]) for each in left_out)
     unread = {each["name"] for each in left_out if each["kind"] == "section"}
     counts = {
         name.replace("_", " "): len(part) - missing[name]
         for name, part in definitions.items()
-        if isinstance(part, list) and name in ORDER and name not in unread
+        if isinstance(part, list) and name in SECTION_ORDER and name not in unread
     }
     return ", ".join(f"{count} {name}" for name, count in counts.items() if count > 0) or "nothing"
 

@@ -5,15 +5,15 @@ import time
 from itertools import chain
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, complete
+from node.cli.arguments import Commands, add_command, add_group, add_name_completer
 from node.cli.http_client import RequestError
 from node.cli.listing import show_fields
 from node.cli.moves import REPORT_S
 from node.cli.output import Item, print_line, print_note
 from node.cli.status import describe_scrub
 
-_SIZES = ("allocated", "used", "reclaimable")
-_COLUMNS = {field.upper(): field for field in ("name", *_SIZES, "shrink", "error")}
+_SIZE_FIELDS = ("allocated", "used", "reclaimable")
+_COLUMNS = {field.upper(): field for field in ("name", *_SIZE_FIELDS, "shrink", "error")}
 
 
 def add_disks(commands: Commands) -> None:
@@ -26,14 +26,14 @@ def add_disks(commands: Commands) -> None:
     scrub = add_command(group, "scrub", _scrub, "verify and repair all stored data", "warren disks scrub n1")
     for command in (shrink, scrub):
         names = command.add_argument("names", nargs="*", metavar="NAME", help="the nodes; by default all")
-        complete(names, "members")
+        add_name_completer(names, "members")
         command.add_argument("--no-wait", action="store_true", help="return once it has begun")
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
     rows = api.get("cluster", "disks")
     if not options.json:
-        rows = [row | {size: _in_mib(row[f"{size}_bytes"]) for size in _SIZES} for row in rows]
+        rows = [row | {size: _in_mib(row[f"{size}_bytes"]) for size in _SIZE_FIELDS} for row in rows]
     show_fields(options, rows, _COLUMNS, of="disks")
 
 
@@ -46,7 +46,7 @@ def _shrink(api: ApiClient, options: argparse.Namespace) -> None:
                 print_line(f"{row['name']} has begun: `warren disks` shows the progress")
     else:
         try:
-            rows = _wait(api, rows)
+            rows = _wait_for_shrinks(api, rows)
         except KeyboardInterrupt:
             print_note("the nodes go on: `warren disks` shows the progress")
             raise
@@ -59,7 +59,7 @@ def _shrink(api: ApiClient, options: argparse.Namespace) -> None:
         raise RequestError("; ".join(failures))
 
 
-def _wait(api: ApiClient, begun: list[Item]) -> list[Item]:
+def _wait_for_shrinks(api: ApiClient, begun: list[Item]) -> list[Item]:
     """Returns the last row of each node."""
     running, ended, due_s = {row["name"] for row in begun}, [], 0.0
     for rows in chain([begun], api.poll("cluster", "disks", report=print_note)):

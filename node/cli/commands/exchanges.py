@@ -3,11 +3,11 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_pairs, complete
+from node.cli.arguments import Commands, add_command, add_group, add_name_completer, add_name_value_pairs
 from node.cli.http_client import RequestError
 from node.cli.output import print_line
 
-_EXCHANGES = {
+_EXCHANGE_COLUMNS = {
     "EXCHANGE": "name",
     "VHOST": "vhost",
     "TYPE": "type",
@@ -16,7 +16,7 @@ _EXCHANGES = {
     "POLICY": "policy",
     "ARGUMENTS": "arguments",
 }
-_BINDINGS = {
+_BINDING_COLUMNS = {
     "SOURCE": "source",
     "DESTINATION": "destination",
     "KIND": "destination_type",
@@ -30,7 +30,7 @@ def add_exchanges(commands: Commands) -> None:
     group = add_group(
         commands,
         "exchanges",
-        _EXCHANGES,
+        _EXCHANGE_COLUMNS,
         "list exchanges, or change them",
         "warren exchanges",
         has_vhost=True,
@@ -50,7 +50,7 @@ def add_exchanges(commands: Commands) -> None:
     )
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last binding")
     declare.add_argument("--internal", action="store_true", help="only other exchanges may send to it")
-    add_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")
+    add_name_value_pairs(declare, "--argument", "argument of the exchange, such as alternate-exchange=lost")
     delete = add_command(
         group,
         "delete",
@@ -85,7 +85,7 @@ def add_bindings(commands: Commands) -> None:
     group = add_group(
         commands,
         "bindings",
-        _BINDINGS,
+        _BINDING_COLUMNS,
         "list bindings, or change them",
         "warren bindings",
         has_vhost=True,
@@ -97,28 +97,30 @@ def add_bindings(commands: Commands) -> None:
     for word, run, text in words:
         example = f'warren bindings {word} shop invoices --key "invoice.*"'
         parser = add_command(group, word, run, text, example, has_vhost=True)
-        complete(parser.add_argument("exchange", help="where the messages come from"), "exchanges")
-        complete(parser.add_argument("destination", help="the queue that gets them"), "queues")
+        add_name_completer(parser.add_argument("exchange", help="where the messages come from"), "exchanges")
+        add_name_completer(parser.add_argument("destination", help="the queue that gets them"), "queues")
         parser.add_argument("--to-exchange", action="store_true", help="the destination is an exchange")
         parser.add_argument("--key", default="", help="routing key or pattern (empty)")
-        add_pairs(parser, "--argument", "argument of the binding, such as x-match=any")
+        add_name_value_pairs(parser, "--argument", "argument of the binding, such as x-match=any")
 
 
-def _path(options: argparse.Namespace) -> tuple[str, ...]:
+def _binding_api_path(options: argparse.Namespace) -> tuple[str, ...]:
     kind = "e" if options.to_exchange else "q"
     return "bindings", options.vhost or "/", "e", options.exchange, kind, options.destination
 
 
 def _bind(api: ApiClient, options: argparse.Namespace) -> None:
-    api.post(*_path(options), body={"routing_key": options.key, "arguments": dict(options.argument)})
+    api.post(
+        *_binding_api_path(options), body={"routing_key": options.key, "arguments": dict(options.argument)}
+    )
     print_line(f"{options.destination} is bound to {options.exchange}")
 
 
 def _unbind(api: ApiClient, options: argparse.Namespace) -> None:
     expected = (options.key, dict(options.argument))
-    for binding in api.get(*_path(options)):
+    for binding in api.get(*_binding_api_path(options)):
         if (binding["routing_key"], binding["arguments"]) == expected:
-            api.delete(*_path(options), binding["properties_key"])
+            api.delete(*_binding_api_path(options), binding["properties_key"])
             print_line(f"{options.destination} is no longer bound to {options.exchange}")
             return
     raise RequestError(

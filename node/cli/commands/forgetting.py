@@ -4,7 +4,7 @@ import argparse
 from functools import partial
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, complete
+from node.cli.arguments import Commands, add_command, add_name_completer
 from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line
 from node.cli.times import TIME_HELP, parse_time_ms
@@ -35,7 +35,9 @@ def add_forget_names(streams: Commands) -> None:
 
 def _add_scope(parser: argparse.ArgumentParser, kind: str) -> None:
     scope = parser.add_mutually_exclusive_group(required=True)
-    complete(scope.add_argument("name", nargs="?", metavar=kind, help=f"name of the {kind}"), "queues")
+    add_name_completer(
+        scope.add_argument("name", nargs="?", metavar=kind, help=f"name of the {kind}"), "queues"
+    )
     scope.add_argument("--all", action="store_true", help=f"all {kind}s of the cluster, or of --vhost")
 
 

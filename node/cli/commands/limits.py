@@ -3,7 +3,7 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, complete, pair
+from node.cli.arguments import Commands, add_command, add_group, add_name_completer, parse_name_value
 from node.cli.http_client import RequestError
 from node.cli.listing import show_fields
 from node.cli.output import print_line
@@ -21,7 +21,7 @@ def add_limits(commands: Commands) -> None:
         "warren limits set max-connections=10 --user anna",
     )
     set_.add_argument(
-        "limit", type=pair, metavar="NAME=NUMBER",
+        "limit", type=parse_name_value, metavar="NAME=NUMBER",
         help="max-connections, max-channels or max-publish-rate of a user; "
         "max-connections, max-queues, max-publish-rate or max-stored-bytes of a virtual host",
     )  # fmt: skip
@@ -30,8 +30,8 @@ def add_limits(commands: Commands) -> None:
     )
     clear.add_argument("limit", metavar="NAME", help="such as max-connections")
     for parser in (set_, clear):
-        complete(parser.add_argument("--user", metavar="NAME", help="whose limit it is"), "users")
-        complete(parser.add_argument("--vhost", metavar="NAME", help="whose limit it is"), "vhosts")
+        add_name_completer(parser.add_argument("--user", metavar="NAME", help="whose limit it is"), "users")
+        add_name_completer(parser.add_argument("--vhost", metavar="NAME", help="whose limit it is"), "vhosts")
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
@@ -43,7 +43,7 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
     show_fields(options, limits, _COLUMNS, of="limits")
 
 
-def _owner(options: argparse.Namespace) -> tuple[str, str]:
+def _owner_api_path(options: argparse.Namespace) -> tuple[str, str]:
     if (options.user is None) == (options.vhost is None):
         raise RequestError("say whose limit it is, with --user or --vhost")
     return ("user-limits", options.user) if options.vhost is None else ("vhost-limits", options.vhost)
@@ -51,12 +51,12 @@ def _owner(options: argparse.Namespace) -> tuple[str, str]:
 
 def _set(api: ApiClient, options: argparse.Namespace) -> None:
     name, value = options.limit
-    path = _owner(options)
+    path = _owner_api_path(options)
     api.put(*path, name, body={"value": value})
     print_line(f"{name} of {path[1]} is {value}")
 
 
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:
-    path = _owner(options)
+    path = _owner_api_path(options)
     api.delete(*path, options.limit)
     print_line(f"{path[1]} has no {options.limit} any more")

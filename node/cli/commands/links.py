@@ -3,8 +3,8 @@
 import argparse
 
 from node.cli.api_client import ApiClient, fill_path
-from node.cli.arguments import Commands, Run, add_command, add_group, add_json, complete
-from node.cli.commands.new_links import COMPONENTS, add_create_commands, names_of
+from node.cli.arguments import CommandHandler, Commands, add_command, add_group, add_json, add_name_completer
+from node.cli.commands.new_links import COMPONENT_BY_KIND, add_create_commands, fetch_link_names
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
 from node.cli.output import Item, print_line, show_item, show_json, show_list
@@ -21,8 +21,8 @@ _COLUMNS = {
     "FORWARDED": "forwarded",
     "LAST ERROR": "error",
 }
-_LINK = "links/{vhost}/{component}/{name}"
-_PARAMETER = "parameters/{component}/{vhost}/{name}"
+_LINK_PATH = "links/{vhost}/{component}/{name}"
+_PARAMETER_PATH = "parameters/{component}/{vhost}/{name}"
 
 
 def add_links(commands: Commands) -> None:
@@ -33,26 +33,28 @@ def add_links(commands: Commands) -> None:
         ("show", _show, "show all fields of a link, or of each link of an upstream"),
         (
             "pause",
-            _control("PUT", f"{_LINK}/pause", "paused"),
+            _make_link_command("PUT", f"{_LINK_PATH}/pause", "paused"),
             "pause a link; its messages wait at the source",
         ),
-        ("resume", _control("DELETE", f"{_LINK}/pause", "resumed"), "resume a paused link"),
+        ("resume", _make_link_command("DELETE", f"{_LINK_PATH}/pause", "resumed"), "resume a paused link"),
         (
             "restart",
-            _control("POST", f"{_LINK}/restart", "restarted"),
+            _make_link_command("POST", f"{_LINK_PATH}/restart", "restarted"),
             "let a link connect again at both ends",
         ),
         (
             "delete",
-            _control("DELETE", _PARAMETER, "deleted"),
+            _make_link_command("DELETE", _PARAMETER_PATH, "deleted"),
             "delete a link; a source queue keeps its messages",
         ),
     ):
         parser = add_command(group, word, run, text, f"warren links {word} orders", has_vhost=True)
-        complete(
+        add_name_completer(
             parser.add_argument("name", help="name of the shovel, upstream or bridge"), "links", "parameter"
         )
-        parser.add_argument("--kind", choices=list(COMPONENTS), help="which one, if several have this name")
+        parser.add_argument(
+            "--kind", choices=list(COMPONENT_BY_KIND), help="which one, if several have this name"
+        )
     add_json(group.choices["show"])
 
 
@@ -61,11 +63,11 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
         list_entities(api, options, "links", _COLUMNS)
     else:
         links = api.get("links", options.vhost) if options.vhost else api.get("links")
-        show_list(list(map(_summary, links)), _COLUMNS, of="links")
+        show_list(list(map(_table_row, links)), _COLUMNS, of="links")
 
 
-def _summary(link: Item) -> Item:
-    is_federated = link["component"] == COMPONENTS["upstream"]
+def _table_row(link: Item) -> Item:
+    is_federated = link["component"] == COMPONENT_BY_KIND["upstream"]
     return {
         **link,
         "name": f"{link['name']} from {link['parameter']}" if is_federated else link["name"],
@@ -76,7 +78,7 @@ def _summary(link: Item) -> Item:
 
 
 def _show(api: ApiClient, options: argparse.Namespace) -> None:
-    vhost, component = options.vhost or "/", COMPONENTS.get(options.kind)
+    vhost, component = options.vhost or "/", COMPONENT_BY_KIND.get(options.kind)
     links = [
         link
         for link in api.get("links", vhost)
@@ -95,23 +97,26 @@ def _show(api: ApiClient, options: argparse.Namespace) -> None:
         show_item(link)
 
 
-def _control(method: str, path: str, done: str) -> Run:
+def _make_link_command(method: str, path: str, done: str) -> CommandHandler:
     def run(api: ApiClient, options: argparse.Namespace) -> None:
-        vhost, kind = _find(api, options)
+        vhost, kind = _find_vhost_and_kind(api, options)
         api.change(
-            method, *fill_path(path, {"vhost": vhost, "component": COMPONENTS[kind], "name": options.name})
+            method,
+            *fill_path(path, {"vhost": vhost, "component": COMPONENT_BY_KIND[kind], "name": options.name}),
         )
         print_line(f"{kind} {options.name} {done}")
 
     return run
 
 
-def _find(api: ApiClient, options: argparse.Namespace) -> tuple[str, str]:
+def _find_vhost_and_kind(api: ApiClient, options: argparse.Namespace) -> tuple[str, str]:
     """The vhost and the kind. It asks for parameters, because an upstream that no policy uses has no link."""
     vhost, name = options.vhost or "/", options.name
     links = api.get("links", vhost, columns="name,parameter")
     kinds = [
-        kind for kind in COMPONENTS if options.kind in (None, kind) and name in names_of(api, kind, vhost)
+        kind
+        for kind in COMPONENT_BY_KIND
+        if options.kind in (None, kind) and name in fetch_link_names(api, kind, vhost)
     ]
     if len(kinds) == 1:
         return vhost, kinds[0]

@@ -7,7 +7,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group
 from node.cli.listing import show_fields
 from node.cli.output import print_line
-from node.system.logs import AREAS, LEVELS, PARAMETER
+from node.system.logs import AREAS, LEVELS, LEVELS_PARAMETER
 
 _COLUMNS = {"AREA": "area", "LEVEL": "level", "DESCRIPTION": "description"}
 
@@ -29,7 +29,7 @@ def add_logs(commands: Commands) -> None:
 
 def _levels(api: ApiClient) -> dict[str, Any]:
     for parameter in api.get("global-parameters"):
-        if parameter["name"] == PARAMETER:
+        if parameter["name"] == LEVELS_PARAMETER:
             return dict(parameter["value"])
     return {}
 
@@ -44,12 +44,14 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
 
 
 def _set(api: ApiClient, options: argparse.Namespace) -> None:
-    api.put("global-parameters", PARAMETER, body={"value": {**_levels(api), options.area: options.level}})
+    api.put(
+        "global-parameters", LEVELS_PARAMETER, body={"value": {**_levels(api), options.area: options.level}}
+    )
     print_line(f"all nodes write {options.area} from level {options.level} on")
 
 
 def _clear(api: ApiClient, options: argparse.Namespace) -> None:
     levels = _levels(api)
     levels.pop(options.area, None)
-    api.put("global-parameters", PARAMETER, body={"value": levels})
+    api.put("global-parameters", LEVELS_PARAMETER, body={"value": levels})
     print_line(f"{options.area} has the level of the configuration again")

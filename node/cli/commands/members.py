@@ -4,10 +4,10 @@ import argparse
 from collections.abc import Mapping, Sequence
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, complete, count
+from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count
 from node.cli.http_client import RequestError
 from node.cli.moves import describe_move, moves_of, wait_for_moves
-from node.cli.output import Item, cell, print_line, print_note, show_json, table
+from node.cli.output import Item, format_cell, print_line, print_note, show_json, table
 from node.cli.times import format_span
 
 
@@ -18,7 +18,7 @@ def add_members(commands: Commands) -> None:
         "--wait", action="store_true", help="first wait until no replica moves; queues may still do so"
     )
     drain = add_command(commands, "drain", _drain, "take nodes out of the cluster", "warren drain n4 n5")
-    complete(drain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
+    add_name_completer(drain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
     drain.add_argument(
         "--all-but",
         action="store_true",
@@ -27,7 +27,7 @@ def add_members(commands: Commands) -> None:
     undrain = add_command(
         commands, "undrain", _undrain, "cancel a drain, or let a removed node join again", "warren undrain n4"
     )
-    complete(undrain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
+    add_name_completer(undrain.add_argument("names", nargs="+", metavar="NAME", help="the nodes"), "members")
     replicas = add_command(
         commands, "replicas", _replicas, "show or set how many nodes vote in each shard", "warren replicas 5"
     )
@@ -49,10 +49,12 @@ def _nodes(api: ApiClient, options: argparse.Namespace) -> None:
     rows = list(map(_row, cluster["members"]))
     if any(member.get("processes") for member in cluster["members"]):  # an older release does not report them
         header.append("PROCESSES")
-        rows = [[*row, _processes(member)] for row, member in zip(rows, cluster["members"], strict=True)]
+        rows = [
+            [*row, _describe_processes(member)] for row, member in zip(rows, cluster["members"], strict=True)
+        ]
     print(table(header, rows), end="\n\n")
-    print_line(_tolerance(cluster))
-    print_line(f"last backup: {_age(cluster['last_backup_age_s'])}")
+    print_line(_describe_fault_tolerance(cluster))
+    print_line(f"last backup: {_format_age(cluster['last_backup_age_s'])}")
     for member in cluster["members"]:
         if member["note"]:
             print_line(f"{member['name']} {member['note']}")
@@ -67,34 +69,34 @@ def _row(member: Item) -> list[str]:
         return f"{actual}" if actual == wanted else f"{actual} -> {wanted}"
 
     return [
-        *[cell(member[field]) for field in ("name", "id", "state")],
+        *[format_cell(member[field]) for field in ("name", "id", "state")],
         "up" if member["is_up"] else "DOWN",
-        *[cell(member[field]) for field in ("host", "zone", "address")],
+        *[format_cell(member[field]) for field in ("host", "zone", "address")],
         share("votes"),
         share("leads"),
     ]
 
 
-def _processes(member: Item) -> str:
+def _describe_processes(member: Item) -> str:
     processes = member["processes"] or [member]
     up = sum([each["is_up"] for each in processes])
     return f"{up}" if up == len(processes) else f"{up} of {len(processes)}"
 
 
-def _age(age_s: int | None) -> str:
+def _format_age(age_s: int | None) -> str:
     return "none" if age_s is None else f"{format_span(age_s, ('days', 'hours', 'minutes'))} ago"
 
 
-def _tolerance(cluster: Item) -> str:
+def _describe_fault_tolerance(cluster: Item) -> str:
     replicas, nodes = cluster["replicas"], sum([each["state"] == "active" for each in cluster["members"]])
     text = f"replicas: {replicas}" + (f" wanted, {nodes} until more nodes join" if nodes < replicas else "")
     return f"{text}; nodes that may still fail while all queues go on: {cluster['failures_tolerated']}"
 
 
 def _drain(api: ApiClient, options: argparse.Namespace) -> None:
-    names = _split(options.names)
+    names = _split_node_names(options.names)
     if options.all_but:
-        _check_staying(api.get("cluster"), names)
+        _check_kept_names(api.get("cluster"), names)
         draining = api.replace("cluster", "members", body={"names": names})["draining"]
         names = [member["name"] for member in draining]
     else:
@@ -108,7 +110,7 @@ def _drain(api: ApiClient, options: argparse.Namespace) -> None:
         print_line(line)
 
 
-def _split(words: Sequence[str]) -> list[str]:
+def _split_node_names(words: Sequence[str]) -> list[str]:
     """Commas separate names too, as in `warren recover --lost`."""
     names = [name for word in words for name in word.split(",") if name]
     if not names:
@@ -116,7 +118,7 @@ def _split(words: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _check_staying(cluster: Item, names: Sequence[str]) -> None:
+def _check_kept_names(cluster: Item, names: Sequence[str]) -> None:
     """An unknown name may be that of a node that has yet to join. But a typing error must not drain a running one."""
     known = {each["name"] for each in (*cluster["members"], *cluster["removed"])}
     unknown = [name for name in names if name not in known]
@@ -147,7 +149,7 @@ def _wait_for_drain(api: ApiClient, draining: Mapping[int, str]) -> None:
 
 
 def _undrain(api: ApiClient, options: argparse.Namespace) -> None:
-    for name in _split(options.names):
+    for name in _split_node_names(options.names):
         api.delete("cluster", "members", name, "drain")
         member = next((each for each in api.get("cluster", "members") if each["name"] == name), None)
         if member is None:
@@ -162,7 +164,7 @@ def _replicas(api: ApiClient, options: argparse.Namespace) -> None:
     cluster, wanted = api.get("cluster"), options.replicas
     if wanted is not None:
         api.put("cluster", "replicas", body={"replicas": wanted})
-        _note_cost(cluster["replicas"], wanted)
+        _warn_about_replica_count(cluster["replicas"], wanted)
         if options.no_wait:
             print_line(f"replicas: {wanted} wanted; `warren nodes` shows the progress")
             return
@@ -171,10 +173,10 @@ def _replicas(api: ApiClient, options: argparse.Namespace) -> None:
             lambda cluster: [move for move in cluster["moves"] if move["kind"] == "rebalance"],
             resume=f"the change goes on: `warren replicas {wanted}` waits for it again",
         )
-    print_line(_tolerance(cluster))
+    print_line(_describe_fault_tolerance(cluster))
 
 
-def _note_cost(before: int, replicas: int) -> None:
+def _warn_about_replica_count(before: int, replicas: int) -> None:
     survived = (replicas - 1) // 2
     if replicas < before:
         disks = "one disk" if replicas == 1 else f"{replicas // 2 + 1} disks"

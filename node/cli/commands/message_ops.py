@@ -5,26 +5,30 @@ import re
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, Run, add_command, complete, count
+from node.cli.arguments import CommandHandler, Commands, add_command, add_name_completer, count
 from node.cli.commands.browse import add_filters, filters_of
 from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line, print_note
 
-SECONDS = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
+SECONDS_PER_UNIT = {"s": 1, "min": 60, "h": 3600, "d": 86_400}
 _DURATION = re.compile("([0-9]{1,9})(s|min|h|d)")
 
 
 def add_message_ops(commands: Commands) -> None:
-    _add(commands, "remove", _remove, "remove messages from a queue", "warren remove orders --text test")
-    move = _add(
+    _add_message_command(
+        commands, "remove", _remove, "remove messages from a queue", "warren remove orders --text test"
+    )
+    move = _add_message_command(
         commands, "move", _move, "move messages to another queue", "warren move orders --to tests --text test"
     )
-    complete(move.add_argument("--to", required=True, metavar="QUEUE", help="where they go"), "queues")
-    _add(
+    add_name_completer(
+        move.add_argument("--to", required=True, metavar="QUEUE", help="where they go"), "queues"
+    )
+    _add_message_command(
         commands, "redrive", _redrive, "send dead letters back to the queues they came from",
         "warren redrive dead --all",
     )  # fmt: skip
-    reschedule = _add(
+    reschedule = _add_message_command(
         commands, "reschedule", _reschedule, "change when delayed messages are delivered",
         "warren reschedule orders --in 10min --header customer=anna",
     )  # fmt: skip
@@ -43,10 +47,12 @@ def duration_ms(text: str) -> int:
     match = _DURATION.fullmatch(text)
     if match is None:
         raise argparse.ArgumentTypeError(f"{text!r} is not a time such as 30s, 10min, 2h or 1d")
-    return 1000 * int(match[1]) * SECONDS[match[2]]
+    return 1000 * int(match[1]) * SECONDS_PER_UNIT[match[2]]
 
 
-def _add(commands: Commands, word: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
+def _add_message_command(
+    commands: Commands, word: str, run: CommandHandler, text: str, example: str
+) -> argparse.ArgumentParser:
     parser = add_command(commands, word, run, text, example, has_vhost=True, of="queue")
     parser.add_argument(
         "--all", action="store_true", help="all messages, or all that the other options leave"

@@ -12,7 +12,14 @@ from dataclasses import fields
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, add_pairs, complete, count
+from node.cli.arguments import (
+    Commands,
+    add_command,
+    add_json,
+    add_name_completer,
+    add_name_value_pairs,
+    count,
+)
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note, printable, show_json
 from node.message.properties import BasicProperties
@@ -20,7 +27,7 @@ from node.message.properties import BasicProperties
 DEFAULT_EXCHANGE = "amq.default"
 """How the API calls the exchange without a name."""
 PERSISTENT = 2
-WAIT_S = 0.5
+EMPTY_QUEUE_POLL_S = 0.5
 """The API cannot wait for a message."""
 
 
@@ -29,14 +36,16 @@ def add_messages(commands: Commands) -> None:
         commands, "publish", _publish, "send a message to a queue", 'warren publish orders "two cups"',
         has_vhost=True,
     )  # fmt: skip
-    complete(publish.add_argument("queue", help="the queue; with --exchange, the routing key"), "queues")
+    add_name_completer(
+        publish.add_argument("queue", help="the queue; with --exchange, the routing key"), "queues"
+    )
     publish.add_argument("text", nargs="?", help="the message (default: all of standard input)")
     exchange = publish.add_argument(
         "--exchange", default=DEFAULT_EXCHANGE, metavar="NAME", help="send to this exchange instead"
     )
-    complete(exchange, "exchanges")
-    add_pairs(publish, "--header", "header of the message")
-    add_pairs(publish, "--property", "property, such as priority=5 or content_type=text/plain")
+    add_name_completer(exchange, "exchanges")
+    add_name_value_pairs(publish, "--header", "header of the message")
+    add_name_value_pairs(publish, "--property", "property, such as priority=5 or content_type=text/plain")
     get = add_command(
         commands,
         "get",
@@ -92,7 +101,7 @@ def _get(api: ApiClient, options: argparse.Namespace) -> None:
         show_json(messages)
         return
     for message in messages:
-        _print(message)
+        _print_body(message)
     if not messages:
         print_note(f"no message is ready in {options.queue}")
 
@@ -103,10 +112,10 @@ def _consume(api: ApiClient, options: argparse.Namespace) -> None:
         # One at a time: whoever ends the command in between loses no more than this one.
         messages = _fetch(api, options, 1, ack=True)
         for message in messages:
-            _print(message)
+            _print_body(message)
         consumed += len(messages)
         if not messages:
-            time.sleep(WAIT_S)
+            time.sleep(EMPTY_QUEUE_POLL_S)
 
 
 def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, ack: bool) -> list[dict[str, Any]]:
@@ -118,7 +127,7 @@ def _fetch(api: ApiClient, options: argparse.Namespace, number: int, *, ack: boo
     return messages
 
 
-def _print(message: dict[str, Any]) -> None:
+def _print_body(message: dict[str, Any]) -> None:
     """Print the body of a message, one a line; a terminal gets no control characters."""
     payload = message["payload"]
     body = b64decode(payload) if message["payload_encoding"] == "base64" else payload.encode()

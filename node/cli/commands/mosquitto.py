@@ -16,9 +16,13 @@ from node.cli.output import print_line, print_note, table
 from node.config.textfile import TextError, read_text
 from node.limits import NAME_BYTES_MAX
 
-_QUEUES: Final = "^mqtt-(subscription|share)-"
-_WITH_EXCHANGE: Final = f"^amq[.]topic$|{_QUEUES}"
-PERMISSION: Final = {"configure": _QUEUES, "write": _WITH_EXCHANGE, "read": _WITH_EXCHANGE}
+_MQTT_QUEUE_PATTERN: Final = "^mqtt-(subscription|share)-"
+_QUEUE_OR_EXCHANGE_PATTERN: Final = f"^amq[.]topic$|{_MQTT_QUEUE_PATTERN}"
+MQTT_USER_PERMISSION: Final = {
+    "configure": _MQTT_QUEUE_PATTERN,
+    "write": _QUEUE_OR_EXCHANGE_PATTERN,
+    "read": _QUEUE_OR_EXCHANGE_PATTERN,
+}
 """All that MQTT needs. By it, a later import knows the users of an earlier one."""
 USERS_PER_REQUEST: Final = 5_000
 
@@ -55,17 +59,21 @@ def _import(api: ApiClient, options: argparse.Namespace) -> None:
     earlier = _imported_earlier(api, vhost, existing)
     if acl:  # its patterns are for all users, and whom it does not name may do nothing else
         names |= earlier
-    refusals = {name: why for name in names if (why := _refusal(name, existing.get(name), earlier, hashes))}
+    refusals = {
+        name: why
+        for name in names
+        if (why := _reason_to_skip_user(name, existing.get(name), earlier, hashes))
+    }
     users = [name for name in names if name not in refusals]
     for text in (*left_out, *[f"user {name[:100]!r}: {why}" for name, why in refusals.items()]):
         print_note(f"left out: {text}")
     if not users:
         raise RequestError("there is no user to import")
     permissions = (
-        {name: _permissions(acl, None if name == anonymous else name) for name in users} if acl else {}
+        {name: _topic_permissions(acl, None if name == anonymous else name) for name in users} if acl else {}
     )
     if options.dry_run:
-        _show(users, hashes, permissions)
+        _show_dry_run(users, hashes, permissions)
     else:
         for at in range(0, len(users), USERS_PER_REQUEST):
             _apply(api, vhost, users[at : at + USERS_PER_REQUEST], hashes, permissions)
@@ -93,11 +101,13 @@ def _read(options: argparse.Namespace) -> tuple[Passwords, Acl | None]:
 
 def _imported_earlier(api: ApiClient, vhost: str, existing: Mapping[str, Entity]) -> dict[str, None]:
     rows = api.get("vhosts", vhost, "permissions")
-    names = [row["user"] for row in rows if row | PERMISSION == row and row["user"] in existing]
+    names = [row["user"] for row in rows if row | MQTT_USER_PERMISSION == row and row["user"] in existing]
     return dict.fromkeys([name for name in names if not existing[name]["tags"]])
 
 
-def _refusal(name: str, user: Entity | None, earlier: Mapping[str, None], hashes: Mapping[str, str]) -> str:
+def _reason_to_skip_user(
+    name: str, user: Entity | None, earlier: Mapping[str, None], hashes: Mapping[str, str]
+) -> str:
     """A password of Mosquitto must not open an account with other permissions, nor may the import take these away."""
     if len(name.encode()) > NAME_BYTES_MAX:
         return f"a name may have {NAME_BYTES_MAX} bytes"
@@ -111,11 +121,13 @@ def _refusal(name: str, user: Entity | None, earlier: Mapping[str, None], hashes
     return "Warren has a user of this name with other rights: delete that one, or rename this one"
 
 
-def _permissions(acl: Acl, user: str | None) -> dict[str, str]:
+def _topic_permissions(acl: Acl, user: str | None) -> dict[str, str]:
     return {action: acl.filter_list(user, action) for action in ("write", "read")}
 
 
-def _show(users: list[str], hashes: Mapping[str, str], permissions: Mapping[str, Mapping[str, str]]) -> None:
+def _show_dry_run(
+    users: list[str], hashes: Mapping[str, str], permissions: Mapping[str, Mapping[str, str]]
+) -> None:
     rows = [
         (
             name,
@@ -148,7 +160,7 @@ def _apply(
             if permissions
         ],
     }
-    admitted = {"permissions": [{"user": name, "vhost": vhost, **PERMISSION} for name in users]}
+    admitted = {"permissions": [{"user": name, "vhost": vhost, **MQTT_USER_PERMISSION} for name in users]}
     for part in (confined, admitted):
         answer = api.post("definitions", body=part) or {}
         for each in (*answer.get("left_out", ()), *answer.get("no_effect", ())):

@@ -7,7 +7,7 @@ from base64 import b64encode
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_list, count
+from node.cli.arguments import Commands, add_command, add_list_command, count
 from node.cli.commands.mosquitto import add_import
 from node.cli.listing import show_fields
 from node.cli.output import print_line, print_note, show_item, show_json, show_list
@@ -15,10 +15,10 @@ from node.cli.output import print_line, print_note, show_item, show_json, show_l
 PAGE_SIZE = 500
 PREVIEW_BYTES = 60
 """Of a payload in a table."""
-WHOLE_BYTES = 1 << 28
+FULL_PAYLOAD_BYTES = 1 << 28
 """No packet is larger."""
 
-_SESSIONS = {
+_SESSION_COLUMNS = {
     "CLIENT ID": "client_id",
     "USER": "user",
     "NODE": "node",
@@ -27,7 +27,7 @@ _SESSIONS = {
     "SUBSCRIPTIONS": "subscription_count",
     "WILL": "has_will",
 }
-_OPTIONS = {
+_SUBSCRIPTION_COLUMNS = {
     "FILTER": "filter",
     "QOS": "qos",
     "NO LOCAL": "no_local",
@@ -46,7 +46,7 @@ _RETAINED_COLUMNS = {
 def add_mqtt(commands: Commands) -> None:
     parser = commands.add_parser("mqtt", help="sessions and retained messages of MQTT", allow_abbrev=False)
     group = parser.add_subparsers(title="commands", metavar="COMMAND", required=True)
-    _add_lists(group)
+    _add_list_commands(group)
     publish = add_command(
         group, "publish", _publish, "send a message to a topic", "warren mqtt publish home/hall/lamp on --retain",
         has_vhost=True,
@@ -65,8 +65,8 @@ def add_mqtt(commands: Commands) -> None:
     add_import(group)
 
 
-def _add_lists(group: Commands) -> None:
-    sessions = add_list(
+def _add_list_commands(group: Commands) -> None:
+    sessions = add_list_command(
         group,
         "sessions",
         _sessions,
@@ -75,11 +75,11 @@ def _add_lists(group: Commands) -> None:
         has_vhost=True,
     )
     sessions.add_argument("client_id", nargs="?", help="show this one, with its subscriptions")
-    subscriptions = add_list(
+    subscriptions = add_list_command(
         group, "subscriptions", _subscriptions, "list the filters of all sessions", "warren mqtt subscriptions",
         has_vhost=True,
     )  # fmt: skip
-    retained = add_list(
+    retained = add_list_command(
         group,
         "retained",
         _list_retained,
@@ -96,7 +96,7 @@ def _add_lists(group: Commands) -> None:
 
 def _sessions(api: ApiClient, options: argparse.Namespace) -> None:
     if options.client_id is None:
-        show_fields(options, _items(api, options, "sessions"), _SESSIONS, of="sessions")
+        show_fields(options, _fetch_all_pages(api, options, "sessions"), _SESSION_COLUMNS, of="sessions")
         return
     session = api.get("mqtt", "sessions", options.vhost or "/", options.client_id)
     if options.json:
@@ -108,21 +108,21 @@ def _sessions(api: ApiClient, options: argparse.Namespace) -> None:
     if subscriptions is None:
         print_note(f"only node {session['node']} knows its subscriptions, and it does not respond")
     else:
-        show_list(subscriptions, _OPTIONS, of="subscriptions")
+        show_list(subscriptions, _SUBSCRIPTION_COLUMNS, of="subscriptions")
 
 
 def _subscriptions(api: ApiClient, options: argparse.Namespace) -> None:
-    columns = {"CLIENT ID": "client_id", **_OPTIONS}
-    show_fields(options, _items(api, options, "subscriptions"), columns, of="subscriptions")
+    columns = {"CLIENT ID": "client_id", **_SUBSCRIPTION_COLUMNS}
+    show_fields(options, _fetch_all_pages(api, options, "subscriptions"), columns, of="subscriptions")
 
 
 def _list_retained(api: ApiClient, options: argparse.Namespace) -> None:
-    truncate = str(WHOLE_BYTES if options.json else PREVIEW_BYTES)
-    items = _items(api, options, "retained", filter=options.filter, truncate=truncate)
+    truncate = str(FULL_PAYLOAD_BYTES if options.json else PREVIEW_BYTES)
+    items = _fetch_all_pages(api, options, "retained", filter=options.filter, truncate=truncate)
     show_fields(options, items, _RETAINED_COLUMNS, of="retained messages")
 
 
-def _items(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> list[Any]:
+def _fetch_all_pages(api: ApiClient, options: argparse.Namespace, collection: str, **query: str) -> list[Any]:
     cursor: str | None = ""
     items, size = list[Any](), str(min(options.count or PAGE_SIZE, PAGE_SIZE))
     while cursor is not None and (options.count is None or len(items) < options.count):

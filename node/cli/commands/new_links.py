@@ -7,18 +7,18 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from node.cli.api_client import ApiClient, without_unset
-from node.cli.arguments import Commands, Run, add_command, add_pairs
+from node.cli.arguments import CommandHandler, Commands, add_command, add_name_value_pairs
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note
 from node.config.textfile import TextError, read_secret_file
 
-COMPONENTS: Final = {"shovel": "shovel", "upstream": "federation-upstream", "bridge": "mqtt-bridge"}
-_DIRECTIONS: Final = {"out": "sent there", "in": "fetched from there", "both": "carried both ways"}
-_ENDS: Final = {"from": "src", "to": "dest"}
+COMPONENT_BY_KIND: Final = {"shovel": "shovel", "upstream": "federation-upstream", "bridge": "mqtt-bridge"}
+_DIRECTION_HELP: Final = {"out": "sent there", "in": "fetched from there", "both": "carried both ways"}
+_SHOVEL_KEY_PREFIXES: Final = {"from": "src", "to": "dest"}
 
 
 def add_create_commands(group: Commands) -> None:
-    shovel = _add_kind(
+    shovel = _add_create_command(
         group, "shovel", _add_shovel, "add a shovel, which moves messages to a queue or an exchange",
         "orders --from-queue orders --to amqps://user:password@mq.example.com --to-queue orders",
     )  # fmt: skip
@@ -30,17 +30,17 @@ def add_create_commands(group: Commands) -> None:
         one_of.add_argument(f"--{end}-address", metavar="ADDRESS", help=f"the {noun}, over AMQP 1.0")
         shovel.add_argument(f"--{end}-key", metavar="KEY", help=f"{key} at that exchange")
     shovel.add_argument("--once", action="store_true", help="move what waits now, then delete the shovel")
-    upstream = _add_kind(
+    upstream = _add_create_command(
         group, "upstream", _add_upstream, "add an upstream, from which policies federate queues and exchanges",
         "paris --uri amqps://user:password@paris.example.com --set max-hops=2",
     )  # fmt: skip
-    bridge = _add_kind(
+    bridge = _add_create_command(
         group, "bridge", _add_bridge, "add a bridge to another MQTT broker",
         'cloud --uri mqtts://user:password@mqtt.example.com --out "sensors/#" --remote-prefix site1/',
     )  # fmt: skip
     for parser in (upstream, bridge):
         _add_uris(parser, "--uri", "the other broker", is_required=True)
-    for word, text in _DIRECTIONS.items():
+    for word, text in _DIRECTION_HELP.items():
         bridge.add_argument(
             f"--{word}", action="append", default=[], metavar="FILTER", help=f"topics that are {text}"
         )
@@ -50,15 +50,17 @@ def add_create_commands(group: Commands) -> None:
     bridge.add_argument("--local-prefix", metavar="PREFIX", help="what these topics begin with here")
     bridge.add_argument("--remote-prefix", metavar="PREFIX", help="what they begin with at the other broker")
     for parser in (shovel, upstream, bridge):
-        add_pairs(parser, "--set", "further key of its parameter, such as reconnect-delay=5")
+        add_name_value_pairs(parser, "--set", "further key of its parameter, such as reconnect-delay=5")
         parser.add_argument("--replace", action="store_true", help="if it exists, replace all its settings")
 
 
-def names_of(api: ApiClient, kind: str, vhost: str) -> list[str]:
-    return [each["name"] for each in api.get("parameters", COMPONENTS[kind], vhost, columns="name")]
+def fetch_link_names(api: ApiClient, kind: str, vhost: str) -> list[str]:
+    return [each["name"] for each in api.get("parameters", COMPONENT_BY_KIND[kind], vhost, columns="name")]
 
 
-def _add_kind(group: Commands, kind: str, run: Run, text: str, example: str) -> argparse.ArgumentParser:
+def _add_create_command(
+    group: Commands, kind: str, run: CommandHandler, text: str, example: str
+) -> argparse.ArgumentParser:
     parser = add_command(
         group, f"add-{kind}", run, text, f"warren links add-{kind} {example}", has_vhost=True
     )
@@ -87,8 +89,8 @@ def _read_uris(text: str) -> list[str]:
 def _add_shovel(api: ApiClient, options: argparse.Namespace) -> None:
     here = f"amqp:///{quote(options.vhost or '/', safe='', errors='surrogateescape')}"
     value: dict[str, Any] = {"src-delete-after": "queue-length" if options.once else None}
-    for end, prefix in _ENDS.items():
-        value[f"{prefix}-uri"] = _one_or_all(getattr(options, end) or [here])
+    for end, prefix in _SHOVEL_KEY_PREFIXES.items():
+        value[f"{prefix}-uri"] = _single_uri_or_list(getattr(options, end) or [here])
         for option, key in (("queue", "queue"), ("exchange", "exchange"), ("key", "exchange-key")):
             value[f"{prefix}-{key}"] = getattr(options, f"{end}_{option}")
         if (address := getattr(options, f"{end}_address")) is not None:
@@ -100,11 +102,11 @@ def _add_shovel(api: ApiClient, options: argparse.Namespace) -> None:
         each is None for each in (options.to_queue, options.to_exchange, options.to_address, options.to_key)
     ):
         raise RequestError("name a destination: --to, --to-queue, --to-exchange or --to-address")
-    _put(api, options, "shovel", value)
+    _put_link_parameter(api, options, "shovel", value)
 
 
 def _add_upstream(api: ApiClient, options: argparse.Namespace) -> None:
-    if _put(api, options, "upstream", {"uri": _one_or_all(options.uri)}):
+    if _put_link_parameter(api, options, "upstream", {"uri": _single_uri_or_list(options.uri)}):
         words = [
             f"federation-upstream={options.name}",
             *(["--vhost", options.vhost] if options.vhost else []),
@@ -122,25 +124,27 @@ def _add_bridge(api: ApiClient, options: argparse.Namespace) -> None:
     }
     topics = [
         {"filter": each, "direction": direction, **without_unset(shared)}
-        for direction in _DIRECTIONS
+        for direction in _DIRECTION_HELP
         for each in getattr(options, direction)
     ]
     if bool(topics) == ("topics" in dict(options.set)):
         raise RequestError("name the topics, either with --out, --in and --both, or with --set topics=JSON")
-    _put(api, options, "bridge", {"uri": _one_or_all(options.uri), "topics": topics})
+    _put_link_parameter(api, options, "bridge", {"uri": _single_uri_or_list(options.uri), "topics": topics})
 
 
-def _put(api: ApiClient, options: argparse.Namespace, kind: str, value: dict[str, Any]) -> bool:
+def _put_link_parameter(
+    api: ApiClient, options: argparse.Namespace, kind: str, value: dict[str, Any]
+) -> bool:
     """Returns whether it is new."""
     vhost = options.vhost or "/"
     api.get("links", vhost, columns="name")  # an earlier release would store the parameter, and run nothing
-    if not options.replace and options.name in names_of(api, kind, vhost):
+    if not options.replace and options.name in fetch_link_names(api, kind, vhost):
         raise RequestError(f"the {kind} {options.name!r} exists: choose another name, or add --replace")
     body = {"value": without_unset(value) | dict(options.set)}
-    is_new = api.put("parameters", COMPONENTS[kind], vhost, options.name, body=body)
+    is_new = api.put("parameters", COMPONENT_BY_KIND[kind], vhost, options.name, body=body)
     print_line(f"{kind} {options.name} {'added' if is_new else 'replaced'}")
     return is_new
 
 
-def _one_or_all(uris: list[str]) -> str | list[str]:
+def _single_uri_or_list(uris: list[str]) -> str | list[str]:
     return uris[0] if len(uris) == 1 else uris

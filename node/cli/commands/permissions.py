@@ -3,15 +3,17 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_name
-from node.cli.changes import plain_change
+from node.cli.arguments import Commands, add_command, add_group, add_name_argument
+from node.cli.changes import make_change_command
 from node.cli.http_client import RequestError
 from node.cli.output import print_line
 
 _COLUMNS = {"USER": "user", "VHOST": "vhost", "CONFIGURE": "configure", "WRITE": "write", "READ": "read"}
 _TOPIC_COLUMNS = {"USER": "user", "VHOST": "vhost", "EXCHANGE": "exchange", "WRITE": "write", "READ": "read"}
-_CLEAR = plain_change("DELETE", "permissions/{scope}/{user}", "{user} may no longer use {scope}")
-_CLEAR_TOPICS = plain_change(
+_CLEAR_COMMAND = make_change_command(
+    "DELETE", "permissions/{scope}/{user}", "{user} may no longer use {scope}"
+)
+_CLEAR_TOPICS_COMMAND = make_change_command(
     "DELETE", "topic-permissions/{scope}/{user}", "topic permissions of {user} cleared in {scope}"
 )
 
@@ -35,13 +37,13 @@ def add_permissions(commands: Commands) -> None:
         "--read", metavar="PATTERN", help="may consume and purge these, and bind to them (none)"
     )
     add_command(
-        group, "clear", _CLEAR, "revoke a user's access to a virtual host", "warren permissions clear anna",
+        group, "clear", _CLEAR_COMMAND, "revoke a user's access to a virtual host", "warren permissions clear anna",
         has_vhost=True, of="user",
     )  # fmt: skip
-    _add_topics(commands)
+    _add_topic_commands(commands)
 
 
-def _add_topics(commands: Commands) -> None:
+def _add_topic_commands(commands: Commands) -> None:
     group = add_group(
         commands, "topic-permissions", _TOPIC_COLUMNS, "list permissions for routing keys, or change them",
         "warren topic-permissions", has_vhost=True,
@@ -51,10 +53,10 @@ def _add_topics(commands: Commands) -> None:
         'warren topic-permissions set anna amq.topic --write "^{username}[.]" --read ".*"', has_vhost=True, of="user",
     )  # fmt: skip
     add_command(
-        group, "clear", _CLEAR_TOPICS, "let a user use all routing keys again",
+        group, "clear", _CLEAR_TOPICS_COMMAND, "let a user use all routing keys again",
         "warren topic-permissions clear anna", has_vhost=True, of="user",
     )  # fmt: skip
-    add_name(set_, "exchange")
+    add_name_argument(set_, "exchange")
     set_.add_argument("--write", metavar="PATTERN", help="may publish with these keys (none)")
     set_.add_argument("--read", metavar="PATTERN", help="may bind with these keys (none)")
 

@@ -3,8 +3,8 @@
 import argparse
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_group, add_pairs
-from node.cli.changes import add_dry_run, change
+from node.cli.arguments import Commands, add_command, add_group, add_name_value_pairs
+from node.cli.changes import add_dry_run, apply_or_preview
 from node.cli.listing import list_entities
 
 _COLUMNS = {
@@ -28,7 +28,7 @@ def add_policies(commands: Commands) -> None:
     )  # fmt: skip
     set_.add_argument("policy", help="name of the policy")
     set_.add_argument("pattern", help="regular expression for the names of queues or exchanges")
-    add_pairs(set_, "definition", "what the policy sets, such as max-length=1000")
+    add_name_value_pairs(set_, "definition", "what the policy sets, such as max-length=1000")
     set_.add_argument("--apply-to", choices=APPLY_TO, default="all", help="what it is for (all)")
     set_.add_argument(
         "--priority", type=int, default=0, help="of several that match, the highest applies (0)"
@@ -45,16 +45,16 @@ def add_policies(commands: Commands) -> None:
         )
 
 
-def _kind(options: argparse.Namespace) -> str:
+def _api_collection(options: argparse.Namespace) -> str:
     return "operator-policies" if getattr(options, "operator", False) else "policies"
 
 
-def _path(options: argparse.Namespace) -> tuple[str, ...]:
-    return _kind(options), options.vhost or "/", options.policy
+def _api_path(options: argparse.Namespace) -> tuple[str, ...]:
+    return _api_collection(options), options.vhost or "/", options.policy
 
 
 def _list(api: ApiClient, options: argparse.Namespace) -> None:
-    list_entities(api, options, _kind(options), _COLUMNS)
+    list_entities(api, options, _api_collection(options), _COLUMNS)
 
 
 def _set(api: ApiClient, options: argparse.Namespace) -> None:
@@ -64,8 +64,8 @@ def _set(api: ApiClient, options: argparse.Namespace) -> None:
         "apply-to": options.apply_to,
         "priority": options.priority,
     }
-    change(api, options, "PUT", *_path(options), body=body, done=f"policy {options.policy} set")
+    apply_or_preview(api, options, "PUT", *_api_path(options), body=body, done=f"policy {options.policy} set")
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    change(api, options, "DELETE", *_path(options), done=f"policy {options.policy} deleted")
+    apply_or_preview(api, options, "DELETE", *_api_path(options), done=f"policy {options.policy} deleted")

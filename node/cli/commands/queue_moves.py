@@ -4,13 +4,13 @@ import argparse
 from itertools import chain
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, complete, count
+from node.cli.arguments import Commands, add_command, add_name_completer, count
 from node.cli.http_client import RequestError, Unavailable
 from node.cli.moves import describe_progress
 from node.cli.output import Item, print_line, print_note
 from node.cli.progress_line import ProgressLine
 
-GOES_ON = "the move goes on: `warren nodes` shows it, and --cancel ends it"
+MOVE_CONTINUES_NOTE = "the move goes on: `warren nodes` shows it, and --cancel ends it"
 
 
 def add_move(queues: Commands) -> None:
@@ -20,7 +20,7 @@ def add_move(queues: Commands) -> None:
     )  # fmt: skip
     where = parser.add_mutually_exclusive_group()
     where.add_argument("--to-shard", type=count, metavar="N", help="to this shard (default: one with room)")
-    complete(
+    add_name_completer(
         where.add_argument("--with", dest="beside", metavar="QUEUE", help="to the shard of this queue"),
         "queues",
     )
@@ -41,7 +41,7 @@ def _move(api: ApiClient, options: argparse.Namespace) -> None:
             return
         state = _wait(api, path, state)
         if state["shard"] != move["to_shard"]:
-            raise RequestError(f"{name} is in shard {state['shard']}: {_why_not(move, state)}")
+            raise RequestError(f"{name} is in shard {state['shard']}: {_why_move_ended(move, state)}")
     print_line(f"{name} is in shard {state['shard']}")
 
 
@@ -54,14 +54,14 @@ def _wait(api: ApiClient, path: tuple[str, ...], begun: Item) -> Item:
                     break
                 line.update(describe_progress(state["move"]))
     except KeyboardInterrupt:
-        print_note(GOES_ON)
+        print_note(MOVE_CONTINUES_NOTE)
         raise
     except Unavailable as error:
-        raise RequestError(f"{error}; {GOES_ON}") from None
+        raise RequestError(f"{error}; {MOVE_CONTINUES_NOTE}") from None
     return dict(state)
 
 
-def _why_not(move: Item, state: Item) -> str:
+def _why_move_ended(move: Item, state: Item) -> str:
     if state["given_up"] and state["given_up"]["since_ms"] == move["since_ms"]:
         return f"its move was given up, because {state['given_up']['cause']}"
     if state["move"] or state["shard"] != move["from_shard"]:

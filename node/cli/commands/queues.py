@@ -3,8 +3,8 @@
 import argparse
 
 from node.cli.api_client import ApiClient, without_unset
-from node.cli.arguments import Commands, add_command, add_group, add_json, add_pairs, count
-from node.cli.changes import add_dry_run, change, plain_change
+from node.cli.arguments import Commands, add_command, add_group, add_json, add_name_value_pairs, count
+from node.cli.changes import add_dry_run, apply_or_preview, make_change_command
 from node.cli.commands.forgetting import add_forget_ids
 from node.cli.commands.queue_moves import add_move
 from node.cli.listing import show
@@ -43,9 +43,9 @@ _BACKLOG_COLUMNS = {
     "OLDEST": "oldest",
     "HELD BY": "held_by",
 }
-_PAUSE = plain_change("PUT", "queues/{scope}/{queue}/pause", "queue {queue} paused")
-_RESUME = plain_change("DELETE", "queues/{scope}/{queue}/pause", "queue {queue} resumed")
-_PURGE = plain_change("DELETE", "queues/{scope}/{queue}/contents", "queue {queue} purged")
+_PAUSE_COMMAND = make_change_command("PUT", "queues/{scope}/{queue}/pause", "queue {queue} paused")
+_RESUME_COMMAND = make_change_command("DELETE", "queues/{scope}/{queue}/pause", "queue {queue} resumed")
+_PURGE_COMMAND = make_change_command("DELETE", "queues/{scope}/{queue}/contents", "queue {queue} purged")
 
 
 def add_queues(commands: Commands) -> None:
@@ -63,12 +63,12 @@ def add_queues(commands: Commands) -> None:
         help="declare it as not durable; it survives a restart all the same",
     )
     declare.add_argument("--auto-delete", action="store_true", help="delete it after its last consumer")
-    add_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
+    add_name_value_pairs(declare, "--argument", "argument of the queue, such as x-message-ttl=60000")
     change_ = add_command(
         group, "change", _change, "change arguments of a running queue",
         "warren queues change orders x-max-length=1000 --dry-run", has_vhost=True, of="queue",
     )  # fmt: skip
-    add_pairs(change_, "arguments", "such as x-max-length=1000; null restores the declared value")
+    add_name_value_pairs(change_, "arguments", "such as x-max-length=1000; null restores the declared value")
     add_dry_run(change_)
     show_ = add_command(
         group,
@@ -80,7 +80,7 @@ def add_queues(commands: Commands) -> None:
         of="queue",
     )
     add_json(show_)
-    _add_keys(group)
+    _add_keys_command(group)
     delete = add_command(
         group, "delete", _delete, "delete a queue with its messages", "warren queues delete orders --if-empty",
         has_vhost=True, of="queue",
@@ -88,19 +88,25 @@ def add_queues(commands: Commands) -> None:
     delete.add_argument("--if-empty", action="store_true", help="only if no message is in it")
     delete.add_argument("--if-unused", action="store_true", help="only if it has no consumer")
     pause = "pause delivery from a queue; its consumers stay connected"
-    add_command(group, "pause", _PAUSE, pause, "warren queues pause orders", has_vhost=True, of="queue")
+    add_command(
+        group, "pause", _PAUSE_COMMAND, pause, "warren queues pause orders", has_vhost=True, of="queue"
+    )
     for word, text in (("resume", "resume delivery from a paused queue"), ("continue", "old name of resume")):
-        add_command(group, word, _RESUME, text, f"warren queues {word} orders", has_vhost=True, of="queue")
+        add_command(
+            group, word, _RESUME_COMMAND, text, f"warren queues {word} orders", has_vhost=True, of="queue"
+        )
     add_move(group)
     add_forget_ids(group)
     for parent, example in ((group, "warren queues purge orders"), (commands, "warren purge orders")):
         text = "remove all ready messages of a queue"
-        add_command(parent, "purge", _PURGE, text, example, has_vhost=True, of="queue")
+        add_command(parent, "purge", _PURGE_COMMAND, text, example, has_vhost=True, of="queue")
 
 
-def _add_keys(group: Commands) -> None:
+def _add_keys_command(group: Commands) -> None:
     text = "list the largest keys of a fair queue, or the longest busy ones of an ordered queue"
-    keys = add_command(group, "keys", _keys, text, "warren queues keys orders", has_vhost=True, of="queue")
+    keys = add_command(
+        group, "keys", _list_ordering_keys, text, "warren queues keys orders", has_vhost=True, of="queue"
+    )
     keys.add_argument("--count", type=count, default=50, help="how many, up to 500 (default: 50)")
     keys.add_argument("--key", help="only this key")
     keys.add_argument(
@@ -121,18 +127,18 @@ def _declare(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _change(api: ApiClient, options: argparse.Namespace) -> None:
     path, body = ("queues", options.vhost or "/", options.queue), {"arguments": dict(options.arguments)}
-    change(api, options, "PATCH", *path, body=body, done=f"queue {options.queue} changed")
+    apply_or_preview(api, options, "PATCH", *path, body=body, done=f"queue {options.queue} changed")
 
 
-def _keys(api: ApiClient, options: argparse.Namespace) -> None:
+def _list_ordering_keys(api: ApiClient, options: argparse.Namespace) -> None:
     path = ("queues", options.vhost or "/", options.queue)
     query = without_unset({"key": options.key, "view": "backlog" if options.backlog else None})
     keys = api.get(*path, "keys", count=str(options.count), **query)
     queue = {} if options.json or (keys and "since_ms" in keys[0]) else api.get(*path)
     if "fairness" not in queue or ("order" in queue and not options.backlog):
-        show(options, keys, _KEY_COLUMNS, of="busy keys", derived=_since_of)
+        show(options, keys, _KEY_COLUMNS, of="busy keys", derived=_busy_since_column)
         return
-    show(options, keys, _BACKLOG_COLUMNS, of="keys with messages", derived=_oldest_of)
+    show(options, keys, _BACKLOG_COLUMNS, of="keys with messages", derived=_oldest_age_column)
     if left := queue["fairness"]["messages_unindexed"]:
         why = (
             "their keys are being read"
@@ -142,11 +148,11 @@ def _keys(api: ApiClient, options: argparse.Namespace) -> None:
         print_note(f"{left:,} of {queue['messages_ready']:,} ready messages are not listed: {why}")
 
 
-def _since_of(key: Item) -> Item:
+def _busy_since_column(key: Item) -> Item:
     return {"since": format_local_time(key["since_ms"])}
 
 
-def _oldest_of(key: Item) -> Item:
+def _oldest_age_column(key: Item) -> Item:
     return {} if key["oldest_age_ms"] is None else {"oldest": format_span(key["oldest_age_ms"] // 1000)}
 
 

@@ -6,14 +6,14 @@ from typing import Any
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
-from node.cli.changes import is_confirmed
+from node.cli.changes import ask_confirmation
 from node.cli.http_client import RequestError
 from node.cli.output import print_line, print_note, show_list
 
-REMINDER_S = 10.0
+PROGRESS_INTERVAL_S = 10.0
 """Progress is printed when it changes, and at least so often."""
 
-_LOSSES = {
+_LOSS_DESCRIPTIONS = {
     "none": "nothing",
     "newest": "what only the lost nodes had stored",
     "unknown": "any amount: the copy is incomplete",
@@ -48,7 +48,7 @@ def _recover(api: ApiClient, options: argparse.Namespace) -> None:
     plan = api.post("cluster", "recovery", "plan", body={"lost": lost})
     if plan["groups"]:
         _show_plan(plan)
-        if not options.yes and not is_confirmed("This cannot be undone. Go on?"):
+        if not options.yes and not ask_confirmation("This cannot be undone. Go on?"):
             raise RequestError("nothing was changed: answer yes, or use --yes")
     else:
         print_line(f"the cluster has gone on without {', '.join(plan['lost'])} already")
@@ -77,7 +77,7 @@ def _show_plan(plan: dict[str, Any]) -> None:
         rows.setdefault((source, each["loss"]), []).append(each["group"])
     show_list(
         [
-            {"groups": _groups(ids), "source": source, "loss": _LOSSES[loss]}
+            {"groups": _format_group_ids(ids), "source": source, "loss": _LOSS_DESCRIPTIONS[loss]}
             for (source, loss), ids in rows.items()
         ],
         {"GROUPS": "groups", "GO ON FROM": "source", "MAY LOSE": "loss"},
@@ -103,7 +103,7 @@ def _show_risks(queues: list[dict[str, Any]], of_emptied: str, of_others: str) -
             show_list(listed, _QUEUE_COLUMNS, of="queues")
 
 
-def _groups(ids: list[int]) -> str:
+def _format_group_ids(ids: list[int]) -> str:
     """Such as "definitions, shards 1-4, 7"."""
     spans: list[list[int]] = []
     for shard in filter(None, ids):
@@ -127,7 +127,7 @@ def _await_service(api: ApiClient) -> dict[str, Any]:
             f"{name} serves {count - len(groups)} of {count} groups"
             for name, groups in progress["waiting"].items()
         )
-        if line != shown or time.monotonic() - shown_s >= REMINDER_S:
+        if line != shown or time.monotonic() - shown_s >= PROGRESS_INTERVAL_S:
             print_line(line if line != shown else f"{line}; if this stays so, interrupt and run it again")
             shown, shown_s = line, time.monotonic()
 

@@ -4,7 +4,7 @@ import argparse
 from typing import Any
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, complete
+from node.cli.arguments import Commands, add_command, add_json, add_name_completer
 from node.cli.http_client import RequestError
 from node.cli.output import format_count, print_line, print_note, show_json
 from node.cli.progress_line import ProgressLine
@@ -16,7 +16,7 @@ def add_replay(commands: Commands) -> None:
         commands, "replay", _run, "deliver acknowledged messages again, or show or drop what a queue has retained",
         "warren replay orders --since 2h --dry-run", has_vhost=True,
     )  # fmt: skip
-    complete(parser.add_argument("queue", help="name of a queue with x-retain-acked"), "queues")
+    add_name_completer(parser.add_argument("queue", help="name of a queue with x-retain-acked"), "queues")
     action = parser.add_mutually_exclusive_group()
     action.add_argument(
         "--since", type=parse_time_ms, metavar="TIME", help=f"acknowledged since then: {TIME_HELP}"
@@ -41,7 +41,7 @@ def _run(api: ApiClient, options: argparse.Namespace) -> None:
         _start(api, path, options)
         return
     if options.drop:
-        _drop(api, path[:-1], options)
+        _drop_history(api, path[:-1], options)
         return
     if options.until is not None or options.dry_run or options.id:
         raise RequestError("--until, --dry-run and --id need --since")
@@ -78,7 +78,7 @@ def _start(api: ApiClient, path: tuple[str, ...], options: argparse.Namespace) -
         _wait(api, path)
 
 
-def _drop(api: ApiClient, queue: tuple[str, ...], options: argparse.Namespace) -> None:
+def _drop_history(api: ApiClient, queue: tuple[str, ...], options: argparse.Namespace) -> None:
     if options.id or options.wait:
         raise RequestError("--id and --wait do not go with --drop")
     if options.dry_run:

@@ -7,32 +7,35 @@ import time
 from collections.abc import Iterator
 
 from node.cli.api_client import ApiClient
-from node.cli.arguments import Commands, add_command, add_json, complete
-from node.cli.changes import is_confirmed, plain_change
+from node.cli.arguments import Commands, add_command, add_json, add_name_completer
+from node.cli.changes import ask_confirmation, make_change_command
 from node.cli.http_client import Conflict, RequestError, Unavailable
 from node.cli.output import Item, print_line, print_note, show_json, show_list
-from node.cli.standby_report import format_age, format_instant, format_size, problems, role_line
+from node.cli.standby_report import format_age, format_copy_time, format_size, problems, role_line
 from node.cli.times import format_local_time
 
-NEEDS_ATTENTION = 3
+EXIT_NEEDS_ATTENTION = 3
 """An exit code. 1 means that the node could not be asked."""
 PROGRESS_S = 2.0
 PROMOTION_S_MAX = 86_400.0
 """The last round of a planned switch may be a whole copy."""
 
-_HELPED_BY_FORCE = ("primary_unreachable", "not_followed", "retired_not_promoted")
+_FORCEABLE_ERRORS = ("primary_unreachable", "not_followed", "retired_not_promoted")
 _STREAM_COLUMNS = {"VHOST": "vhost", "STREAM": "name", "NEXT_OFFSET": "next_offset"}
 
 
 def add_standby(commands: Commands) -> None:
     text = "show how closely a standby follows, and switch to it"
     parser = add_command(commands, "standby", lambda *_: None, text, "warren standby status")
-    _make_status(parser)
+    _set_up_status_parser(parser)
     group = parser.add_subparsers(title="commands", metavar="COMMAND")
 
-    text = f"show the role of a cluster and the age of the copy; exit with {NEEDS_ATTENTION} unless a standby is close"
+    text = (
+        "show the role of a cluster and the age of the copy; exit with "
+        f"{EXIT_NEEDS_ATTENTION} unless a standby is close"
+    )
     status = add_command(group, "status", lambda *_: None, text, "warren standby status --json")
-    _make_status(status)
+    _set_up_status_parser(status)
     status.add_argument("--wait", action="store_true", help="wait until a standby has a copy that is young")
 
     add_command(group, "role", _print_role, "print primary, standby or retired", "warren standby role")
@@ -53,13 +56,13 @@ def add_standby(commands: Commands) -> None:
     unretire = add_command(group, "unretire", _unretire, text, "warren standby unretire")
     unretire.add_argument("--yes", "-y", action="store_true", help="do not ask")
 
-    run = plain_change("DELETE", "standby/standbys/{name}", "forgot the standby {name}")
+    run = make_change_command("DELETE", "standby/standbys/{name}", "forgot the standby {name}")
     text = "make a primary forget a standby that is gone, which ends its alarm"
     forget = add_command(group, "forget", run, text, "warren standby forget west")
-    complete(forget.add_argument("name", help="as `warren standby status` shows it"), "standbys")
+    add_name_completer(forget.add_argument("name", help="as `warren standby status` shows it"), "standbys")
 
 
-def _make_status(parser: argparse.ArgumentParser) -> None:
+def _set_up_status_parser(parser: argparse.ArgumentParser) -> None:
     add_json(parser)
     parser.set_defaults(run=_status, wait=False)
 
@@ -72,7 +75,7 @@ def _status(options: argparse.Namespace) -> int:
     else:
         for label, text in _status_rows(site):
             print_line(f"{label:<10}{text}")
-    return NEEDS_ATTENTION if problems(site) else 0
+    return EXIT_NEEDS_ATTENTION if problems(site) else 0
 
 
 def _await_copy(api: ApiClient) -> Item:
@@ -144,9 +147,9 @@ def _request_promotion(api: ApiClient, options: argparse.Namespace) -> Item:
             promotion: Item = patient.post("standby", "promotion", body={"force": options.force})
     except Conflict as refusal:
         answer = refusal.answer
-        if answer.get("error") in _HELPED_BY_FORCE and answer.get("instant_ms") is not None:
+        if answer.get("error") in _FORCEABLE_ERRORS and answer.get("instant_ms") is not None:
             print_note(
-                f"the copy is of {format_instant(answer)}: "
+                f"the copy is of {format_copy_time(answer)}: "
                 "--force promotes it, without what the primary has confirmed since"
             )
         raise
@@ -237,7 +240,7 @@ def _unretire(api: ApiClient, options: argparse.Namespace) -> None:
     successor = retirement["successor"]
     known = f"{successor} has been promoted. If it still" if retirement["is_forced"] else f"If {successor}"
     print_line(f"{known} serves, there will be two primaries, and their messages cannot be merged.")
-    if not options.yes and not is_confirmed("Let this cluster serve again?"):
+    if not options.yes and not ask_confirmation("Let this cluster serve again?"):
         raise RequestError("nothing was changed: answer yes, or use --yes")
     api.delete("standby", "retirement")
     print_line("this cluster serves again")

@@ -8,13 +8,13 @@ from collections.abc import Sequence
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command
 from node.cli.http_client import RequestError
-from node.cli.output import Item, cell, find, printable, table
+from node.cli.output import Item, format_cell, get_dotted_field, printable, table
 
 REFRESH_MS = 2000
 HEAD_LINES = 5
 QUEUES_MAX = 500
 """The API gives no longer page."""
-SORTS = {
+SORT_BY_HOTKEY = {
     "r": ("rate", "message_stats.publish_details.rate"),
     "m": ("messages", "messages"),
     "u": ("unacked", "messages_unacknowledged"),
@@ -63,7 +63,7 @@ def _watch(screen: curses.window, api: ApiClient) -> None:
         pressed = screen.getch()
         if pressed == ord("q"):
             return
-        if 0 < pressed < 128 and chr(pressed) in SORTS:
+        if 0 < pressed < 128 and chr(pressed) in SORT_BY_HOTKEY:
             key = chr(pressed)
 
 
@@ -74,7 +74,7 @@ def _fetch(api: ApiClient, key: str, lines: int) -> tuple[Item, Sequence[Item]]:
         "queues",
         page="1",
         page_size=str(size),
-        sort=SORTS[key][1],
+        sort=SORT_BY_HOTKEY[key][1],
         sort_reverse="false" if key == "n" else "true",
         columns=",".join(_COLUMNS.values()),
     )
@@ -84,21 +84,23 @@ def _fetch(api: ApiClient, key: str, lines: int) -> tuple[Item, Sequence[Item]]:
 def render(overview: Item, queues: Sequence[Item], key: str) -> list[str]:
     """Write the lines of the screen; the header of the table is the last of the first `HEAD_LINES`."""
     totals = {
-        name: cell(find(overview, f"object_totals.{name}")) for name in ("connections", "queues", "consumers")
+        name: format_cell(get_dotted_field(overview, f"object_totals.{name}"))
+        for name in ("connections", "queues", "consumers")
     }
     rates = {
-        name: cell(find(overview, f"message_stats.{field}_details.rate"))
+        name: format_cell(get_dotted_field(overview, f"message_stats.{field}_details.rate"))
         for name, field in (("in", "publish"), ("out", "deliver_get"), ("acked", "ack"))
     }
     ready, unacked = (
-        cell(find(overview, f"queue_totals.messages_{name}")) for name in ("ready", "unacknowledged")
+        format_cell(get_dotted_field(overview, f"queue_totals.messages_{name}"))
+        for name in ("ready", "unacknowledged")
     )
     if shards := overview.get("unreachable_shards"):
-        unacked += f" unacked, without the unreachable shards {cell(shards)}"
+        unacked += f" unacked, without the unreachable shards {format_cell(shards)}"
     else:
         unacked += " unacked"
     order = ", ".join(
-        f"[{each}] {name}" if each == key else f"{each} {name}" for each, (name, _) in SORTS.items()
+        f"[{each}] {name}" if each == key else f"{each} {name}" for each, (name, _) in SORT_BY_HOTKEY.items()
     )
     return [
         printable(
@@ -110,6 +112,10 @@ def render(overview: Item, queues: Sequence[Item], key: str) -> list[str]:
         f"sorted by {order}; q ends",
         "",
         *table(
-            list(_COLUMNS), [[cell(find(queue, field)) for field in _COLUMNS.values()] for queue in queues]
+            list(_COLUMNS),
+            [
+                [format_cell(get_dotted_field(queue, field)) for field in _COLUMNS.values()]
+                for queue in queues
+            ],
         ).split("\n"),
     ]

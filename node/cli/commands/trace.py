@@ -4,8 +4,8 @@ import argparse
 import datetime as dt
 
 from node.cli.api_client import ApiClient, without_unset
-from node.cli.arguments import Commands, add_command, add_json, complete, count
-from node.cli.changes import change
+from node.cli.arguments import Commands, add_command, add_json, add_name_completer, count
+from node.cli.changes import apply_or_preview
 from node.cli.http_client import RequestError
 from node.cli.listing import show
 from node.cli.output import Item, print_line, print_note, show_json, show_list
@@ -18,9 +18,9 @@ _LOCATION_COLUMNS = {
     "KEY": "routing_key",
     "ID": "id",
 }
-_EVENTS = {"TIME": "time", **_LOCATION_COLUMNS, "WHAT HAPPENED": "text"}
+_EVENT_COLUMNS = {"TIME": "time", **_LOCATION_COLUMNS, "WHAT HAPPENED": "text"}
 _WAITING_COLUMNS = {"SINCE": "time", **_LOCATION_COLUMNS, "NOW": "text"}
-_RULES = {
+_RULE_COLUMNS = {
     "RULE": "name",
     "VHOST": "vhost",
     "EXCHANGE": "shown",
@@ -51,10 +51,10 @@ def add_trace(commands: Commands) -> None:
         metavar="NAME",
         help="only this virtual host; for a rule the default is /",
     )
-    complete(vhost, "vhosts")
-    complete(trace.add_argument("--queue", metavar="NAME", help="only this queue"), "queues")
+    add_name_completer(vhost, "vhosts")
+    add_name_completer(trace.add_argument("--queue", metavar="NAME", help="only this queue"), "queues")
     exchange = trace.add_argument("--exchange", metavar="NAME", help="with --follow: only this exchange")
-    complete(exchange, "exchanges")
+    add_name_completer(exchange, "exchanges")
     trace.add_argument("--key", metavar="PATTERN", help="with --follow: only these keys, such as 'orders.#'")
     trace.add_argument("--seconds", type=count, help="with --follow: when the rule ends (600)")
     add_json(trace)
@@ -76,15 +76,15 @@ def _trace(api: ApiClient, options: argparse.Namespace) -> None:
                 "a rule chooses messages before they are routed: use --exchange and --key, not --queue"
             )
         done = f"rule {options.follow} follows messages for {format_span(options.seconds or 600)}"
-        change(api, options, "PUT", *path, options.follow, body=rule, done=done)
+        apply_or_preview(api, options, "PUT", *path, options.follow, body=rule, done=done)
     elif options.end is not None:
-        change(api, options, "DELETE", *path, options.end, done=f"rule {options.end} ended")
+        apply_or_preview(api, options, "DELETE", *path, options.end, done=f"rule {options.end} ended")
     elif options.rules:
         rules = [each for each in api.get("trace", "rules") if options.vhost in (None, each["vhost"])]
-        show(options, rules, _RULES, of="rules", derived=_of_rule)
+        show(options, rules, _RULE_COLUMNS, of="rules", derived=_rule_cells)
     elif options.id is None:
         losses = api.get("trace", "losses", **scope)
-        show(options, losses["events"][::-1], _EVENTS, of="recent losses", derived=_of_message)
+        show(options, losses["events"][::-1], _EVENT_COLUMNS, of="recent losses", derived=_message_cells)
         if losses["silent_nodes"]:
             print_note(f"no answer came from {', '.join(losses['silent_nodes'])}")
     elif options.json:
@@ -95,10 +95,10 @@ def _trace(api: ApiClient, options: argparse.Namespace) -> None:
 
 def _print_trace(trace: Item) -> None:
     print_line(trace["summary"])
-    for items, columns in ((trace["events"], _EVENTS), (trace["waiting"], _WAITING_COLUMNS)):
+    for items, columns in ((trace["events"], _EVENT_COLUMNS), (trace["waiting"], _WAITING_COLUMNS)):
         if items:
             print_line("")
-            show_list([{**item, **_of_message(item)} for item in items], columns, of="")
+            show_list([{**item, **_message_cells(item)} for item in items], columns, of="")
     print_line("")
     print_line(
         f"All nodes that answered have records since {format_local_time(trace['coverage']['since_ms'])}."
@@ -107,7 +107,7 @@ def _print_trace(trace: Item) -> None:
         print_line(caveat)
 
 
-def _of_message(item: Item) -> Item:
+def _message_cells(item: Item) -> Item:
     at_ms = item.get("at_ms") or item.get("since_ms")
     moment = at_ms and dt.datetime.fromtimestamp(at_ms / 1000, dt.UTC).astimezone()
     return {
@@ -116,7 +116,7 @@ def _of_message(item: Item) -> Item:
     }
 
 
-def _of_rule(rule: Item) -> Item:
+def _rule_cells(rule: Item) -> Item:
     return {
         "time": format_local_time(rule["until_ms"]),
         "shown": "(all)" if rule["exchange"] is None else rule["exchange"],

@@ -58,7 +58,7 @@ def _change(api: ApiClient, options: argparse.Namespace) -> None:
     user = api.get("users", options.user)  # a typo must not create a user
     tags = user["tags"] if options.tag is None else [tag for tag in options.tag if tag]
     if "administrator" not in tags:
-        _keep_an_administrator(api, options.user)
+        _refuse_own_user(api, options.user)
     if options.tag is None or options.password:
         password = {"password": options.password or _read_password(options.user)}
     else:
@@ -71,7 +71,7 @@ def _force_query(options: argparse.Namespace) -> dict[str, str]:
     return {"force": "true"} if options.force else {}
 
 
-def _keep_an_administrator(api: ApiClient, user: str) -> None:
+def _refuse_own_user(api: ApiClient, user: str) -> None:
     """The caller stays an administrator, so there is always one who can put things right."""
     if user == api.target.user:
         raise RequestError(f"you are logged in as {user!r}: let another administrator do this")
@@ -102,6 +102,6 @@ def _read_piped_password() -> str:
 
 
 def _delete(api: ApiClient, options: argparse.Namespace) -> None:
-    _keep_an_administrator(api, options.user)
+    _refuse_own_user(api, options.user)
     api.delete("users", options.user, **_force_query(options))
     print_line(f"user {options.user} deleted")

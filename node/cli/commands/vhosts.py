@@ -4,7 +4,7 @@ import argparse
 
 from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, add_group
-from node.cli.changes import plain_change
+from node.cli.changes import make_change_command
 from node.cli.output import print_line
 
 _COLUMNS = {
@@ -15,10 +15,14 @@ _COLUMNS = {
     "TAGS": "tags",
 }
 
-_PROTECTION = "vhosts/{vhost}/deletion/protection"
-_DELETE = plain_change("DELETE", "vhosts/{vhost}", "virtual host {vhost} deleted")
-_PROTECT = plain_change("POST", _PROTECTION, "virtual host {vhost} cannot be deleted now", body={})
-_UNPROTECT = plain_change("DELETE", _PROTECTION, "virtual host {vhost} can be deleted now")
+_PROTECTION_PATH = "vhosts/{vhost}/deletion/protection"
+_DELETE_COMMAND = make_change_command("DELETE", "vhosts/{vhost}", "virtual host {vhost} deleted")
+_PROTECT_COMMAND = make_change_command(
+    "POST", _PROTECTION_PATH, "virtual host {vhost} cannot be deleted now", body={}
+)
+_UNPROTECT_COMMAND = make_change_command(
+    "DELETE", _PROTECTION_PATH, "virtual host {vhost} can be deleted now"
+)
 
 
 def add_vhosts(commands: Commands) -> None:
@@ -27,9 +31,9 @@ def add_vhosts(commands: Commands) -> None:
     add.add_argument("vhost", help="name of the virtual host")
     add.add_argument("--description", default="", metavar="TEXT", help="what it is for")
     for word, run, text in (
-        ("delete", _DELETE, "delete a virtual host with all that is in it"),
-        ("protect", _PROTECT, "protect a virtual host from deletion"),
-        ("unprotect", _UNPROTECT, "let a virtual host be deleted again"),
+        ("delete", _DELETE_COMMAND, "delete a virtual host with all that is in it"),
+        ("protect", _PROTECT_COMMAND, "protect a virtual host from deletion"),
+        ("unprotect", _UNPROTECT_COMMAND, "let a virtual host be deleted again"),
     ):
         add_command(group, word, run, text, f"warren vhosts {word} shop", of="vhost")
 

@@ -19,10 +19,10 @@ from node.storage.data_directory import read_pid
 
 READY_S_MAX = 60.0
 POLL_S = 0.05
-START_FILE = "warren.restart"
+START_REQUEST_FILE = "warren.restart"
 """In the folder of a node, it asks the running `warren dev` to start that node."""
 # Settings of one node: a variable of the shell must not give all nodes the same name or port.
-OWN_SETTINGS = (
+PER_NODE_SETTINGS = (
     *("NAME", "FORMER_NAME", "CLUSTER_NAME", "DATA", "AMQP", "HTTP", "CLUSTER", "CONFIG"),
     *map(str.upper, OPTIONAL_SETTINGS),
     *("PEERS", "SEEDS", "ADVERTISE", "CLUSTER_SECRET", "CLUSTER_SECRET_FILE"),
@@ -53,12 +53,12 @@ class Child:
         return self.config.data / "warren.log"
 
     @property
-    def start_file(self) -> Path:
-        return self.config.data / START_FILE
+    def start_request_file(self) -> Path:
+        return self.config.data / START_REQUEST_FILE
 
     def start(self) -> None:
         fsync.make_directory(self.config.data)
-        hidden = {f"WARREN_{name}" for name in (*OWN_SETTINGS, "IN_IMAGE", "TRUST_LOOPBACK")}
+        hidden = {f"WARREN_{name}" for name in (*PER_NODE_SETTINGS, "IN_IMAGE", "TRUST_LOOPBACK")}
         # Variables that are meant for a RabbitMQ must not replace the login that `warren dev` prints.
         hidden |= {name for name in os.environ if name.startswith("RABBITMQ_")}
         parent = os.getpid()
@@ -123,14 +123,14 @@ def is_ready(status: dict[str, Any] | None) -> bool:
     return status is not None and status["is_ready"] and all(shard["leader"] for shard in status["shards"])
 
 
-def site_of(status: dict[str, Any] | None) -> dict[str, Any] | None:
+def standby_status_of(status: dict[str, Any] | None) -> dict[str, Any] | None:
     """What `GET /api/standby` would say. None while a node joins, and from an earlier release."""
     return None if status is None else status.get("standby")
 
 
-def is_on_hold(status: dict[str, Any] | None) -> bool:
+def is_standby_or_retired(status: dict[str, Any] | None) -> bool:
     """Whether a node has started, and by its role serves no client."""
-    site = site_of(status)
+    site = standby_status_of(status)
     return site is not None and site["role"] != "primary"
 
 

@@ -5,8 +5,8 @@ import socket
 import time
 from pathlib import Path
 
-from node.cli.dev.child import POLL_S, READY_S_MAX, Child, is_full_member, is_on_hold, is_ready
-from node.cli.dev.deadline import Deadline
+from node.cli.dev.child import POLL_S, READY_S_MAX, Child, is_full_member, is_ready, is_standby_or_retired
+from node.cli.dev.deadline import ProgressDeadline
 from node.cli.dev.directory import HOST, DevDirectory, Ports
 from node.cli.dev.supervisor import Supervisor
 from node.cli.dev.welcome import amqp_url
@@ -22,7 +22,7 @@ from node.storage.data_directory import (
 )
 
 NODES_DEFAULT = 3
-EARLIER_RELEASE = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
+EARLIER_RELEASE_ERROR = "--add: the cluster runs an earlier release: start `warren dev` again with this one"
 
 
 def run_dev(
@@ -109,12 +109,12 @@ def _find_ready_member(directory: DevDirectory) -> Child:
     while is_running(directory.path):
         for name in set(directory.members()).intersection(directory.names()):
             if not directory.secret_file.exists():  # 0.1.0 made none, and its files do not load without one
-                raise StartupError(EARLIER_RELEASE)
+                raise StartupError(EARLIER_RELEASE_ERROR)
             child = Child.load(directory.config_file(name))
             status = child.status()
             if status is not None and "moves" not in status:
-                raise StartupError(EARLIER_RELEASE)
-            if is_on_hold(status):
+                raise StartupError(EARLIER_RELEASE_ERROR)
+            if is_standby_or_retired(status):
                 raise StartupError("--add: a standby or a retired cluster takes no new member")
             if is_ready(status):
                 return child
@@ -141,9 +141,9 @@ def _check_port(name: str, setting: str, port: int) -> None:
 
 def _start_and_wait(directory: DevDirectory, child: Child) -> None:
     """Wait until the node serves and has its votes."""
-    write_file(child.start_file, "")
-    deadline, has_answered = Deadline(), False
-    while not (is_full_member(child.name, status := child.status()) or is_on_hold(status)):
+    write_file(child.start_request_file, "")
+    deadline, has_answered = ProgressDeadline(), False
+    while not (is_full_member(child.name, status := child.status()) or is_standby_or_retired(status)):
         has_answered = has_answered or status is not None
         if not is_running(directory.path):
             raise StartupError(f"`warren dev` has ended before node {child.name} was ready")

@@ -11,38 +11,39 @@ from node.storage.data_directory import StartupError
 REPORT_S = 3.0
 
 
-class Deadline:
+class ProgressDeadline:
     def __init__(self) -> None:
-        self._began_s = self._moved_s = time.monotonic()
-        self._samples: dict[str, tuple[float, int]] = {}  # by node: when it was asked, and what it had copied
-        self._shapes: set[tuple[object, ...]] = set()  # of the cluster, as seen so far
+        self._began_s = self._last_progress_s = time.monotonic()
+        # By node: when it was asked, and what it had copied.
+        self._copy_samples_by_node: dict[str, tuple[float, int]] = {}
+        self._seen_memberships: set[tuple[object, ...]] = set()  # of the cluster, as seen so far
 
     def check(self, child: Child, status: dict[str, Any] | None) -> None:
         """Take the status of a node that is not ready yet, and show its progress. Raises StartupError."""
         now_s = time.monotonic()
-        if status is not None and (shape := _shape(status)) not in self._shapes:
-            self._shapes.add(shape)
-            self._moved_s = now_s
-        sampled_s, before = self._samples.get(child.name, (self._began_s, 0))
+        if status is not None and (shape := _membership_summary(status)) not in self._seen_memberships:
+            self._seen_memberships.add(shape)
+            self._last_progress_s = now_s
+        sampled_s, before = self._copy_samples_by_node.get(child.name, (self._began_s, 0))
         if status is not None and now_s - sampled_s >= REPORT_S:
             copied = child.copied_bytes()
-            self._samples[child.name] = (now_s, max(before, copied))
+            self._copy_samples_by_node[child.name] = (now_s, max(before, copied))
             if copied > before:
-                self._moved_s = now_s
+                self._last_progress_s = now_s
                 print_note(f"{child.name} has copied {copied / (1 << 20):.1f} MiB")
-        if now_s - self._moved_s > READY_S_MAX:
+        if now_s - self._last_progress_s > READY_S_MAX:
             raise StartupError(
                 f"node {child.name} is not ready after {READY_S_MAX:.0f} s without progress: "
-                f"{_obstacle(status)}see {child.log}"
+                f"{_why_not_ready(status)}see {child.log}"
             )
 
 
-def _shape(status: dict[str, Any]) -> tuple[object, ...]:
+def _membership_summary(status: dict[str, Any]) -> tuple[object, ...]:
     """Changes while processes join and votes move. An older release reports neither."""
     return tuple([(len(each.get("processes", ())), each.get("votes")) for each in status["members"]])
 
 
-def _obstacle(status: dict[str, Any] | None) -> str:
+def _why_not_ready(status: dict[str, Any] | None) -> str:
     if status is None:
         return "it does not answer; "
     moves = [describe_move(move) for move in status.get("moves", ()) if move["waits_for"]]

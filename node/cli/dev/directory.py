@@ -23,11 +23,11 @@ from node.storage.roster_file import read_roster
 from node.system.memory import usable_bytes
 
 HOST = "127.0.0.1"
-METRICS_ABOVE = 20
+METRICS_PORT_OFFSET = 20
 """The port for metrics is so far above that for HTTP, as in RabbitMQ: 15692 and 15672."""
 SECRET_BYTES = 32
 CONFIG_FILE = "warren.toml"
-NAME = re.compile(r"n[1-9][0-9]*")
+NODE_NAME_PATTERN = re.compile(r"n[1-9][0-9]*")
 
 
 @dataclass(slots=True, frozen=True)
@@ -43,7 +43,7 @@ class Ports:
     @classmethod
     def of(cls, config: Config) -> Self:
         """Read them back from the settings of any node."""
-        offset = number_of(config.name) - 1
+        offset = node_number_of(config.name) - 1
         http = config.http.port - _http_offset(offset)
         optional = {
             each.setting: address.port - offset
@@ -55,11 +55,11 @@ class Ports:
 
     def listeners(self, name: str) -> dict[str, str]:
         """The ports with TLS go down from those without: 5671, 5670 ..., as 5672 is taken."""
-        offset = number_of(name) - 1
+        offset = node_number_of(name) - 1
         plain = {
             "amqp": f"localhost:{self.amqp + offset}",  # ::1 too: some clients try it first
             "http": f"{HOST}:{self.http + _http_offset(offset)}",
-            "metrics": f"{HOST}:{self.http + _http_offset(offset) + METRICS_ABOVE}",
+            "metrics": f"{HOST}:{self.http + _http_offset(offset) + METRICS_PORT_OFFSET}",
             "cluster": f"{HOST}:{self.cluster + offset}",
         }
         tls = {"amqps": f"localhost:{self.amqp - 1 - offset}", "https": f"localhost:{self.http - 1 - offset}"}
@@ -83,16 +83,16 @@ class Ports:
 
 def _http_offset(offset: int) -> int:
     """n21 skips the ports for metrics of n1 to n20."""
-    return offset + offset // METRICS_ABOVE * METRICS_ABOVE
+    return offset + offset // METRICS_PORT_OFFSET * METRICS_PORT_OFFSET
 
 
-def number_of(name: str) -> int:
+def node_number_of(name: str) -> int:
     return int(name[1:])
 
 
-def _in_order(names: Sequence[str]) -> list[str]:
+def _sorted_node_names(names: Sequence[str]) -> list[str]:
     """Those that `warren dev` can have given. A node that was started by hand may have any name."""
-    return sorted(filter(NAME.fullmatch, set(names)), key=number_of)
+    return sorted(filter(NODE_NAME_PATTERN.fullmatch, set(names)), key=node_number_of)
 
 
 class DevDirectory:
@@ -104,7 +104,7 @@ class DevDirectory:
 
     def names(self) -> list[str]:
         """The nodes that have a file, be they members or not."""
-        return _in_order([file.parent.name for file in self.path.glob(f"*/{CONFIG_FILE}")])
+        return _sorted_node_names([file.parent.name for file in self.path.glob(f"*/{CONFIG_FILE}")])
 
     def roster(self) -> Roster | None:
         """The newest one that a node has stored. None if the cluster is new, or has only run an earlier release."""
@@ -113,7 +113,7 @@ class DevDirectory:
 
     def members(self) -> list[str]:
         roster = self.roster()
-        return self.names() if roster is None else _in_order(roster.node_names)
+        return self.names() if roster is None else _sorted_node_names(roster.node_names)
 
     def founders(self) -> list[str]:
         roster = self.roster()
@@ -121,13 +121,13 @@ class DevDirectory:
 
     def processes(self) -> int:
         """Of each node, as its file was written last."""
-        return int(self._written().get("processes", 1))
+        return int(self._last_written_config().get("processes", 1))
 
     def standby_of(self) -> str:
         """As the files were written last; empty if they do not have it."""
-        return str(self._written().get("standby_of", ""))
+        return str(self._last_written_config().get("standby_of", ""))
 
-    def _written(self) -> dict[str, Any]:
+    def _last_written_config(self) -> dict[str, Any]:
         for name in self.names():
             with contextlib.suppress(OSError, ValueError):
                 return tomllib.loads(self.config_file(name).read_text())
@@ -144,7 +144,7 @@ class DevDirectory:
         """Make the folder of a node whose name the cluster has never had. Concurrent calls get different names."""
         roster = self.roster()
         removed = [] if roster is None else [tombstone.name for tombstone in roster.tombstones]
-        number = number_of(_in_order([*self.names(), *self.members(), *removed])[-1])
+        number = node_number_of(_sorted_node_names([*self.names(), *self.members(), *removed])[-1])
         while True:
             number += 1
             try:
@@ -192,12 +192,12 @@ class DevDirectory:
             values["standby_of"] = standby_of
             values["standby_name"] = f"dev-{ports.http}"
         if ports.has_tls:
-            values |= self._certificates(name)
-        lines = [f"{key} = {_toml(value)}\n" for key, value in values.items()]
+            values |= self._make_tls_settings(name)
+        lines = [f"{key} = {_toml_string(value)}\n" for key, value in values.items()]
         text = "".join(["# Written by `warren dev` at each start.\n", *lines])
         write_file(self.config_file(name), text, mode=0o600 if standby_of else 0o666)  # it has a password
 
-    def _certificates(self, name: str) -> dict[str, str]:
+    def _make_tls_settings(self, name: str) -> dict[str, str]:
         ca = CertificateAuthority(self.path / "certs")
         certificate, key = ca.make(name, ("localhost", HOST, "::1"))
         files = {
@@ -208,5 +208,5 @@ class DevDirectory:
         return {f"{use}_{key}": value for use in ("tls", "cluster") for key, value in files.items()}
 
 
-def _toml(value: str) -> str:
+def _toml_string(value: str) -> str:
     return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'

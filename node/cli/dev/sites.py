@@ -9,7 +9,7 @@ from node.config.settings import load
 NODES_MAX: Final = 9
 
 
-class Site(NamedTuple):
+class SiteDefaults(NamedTuple):
     """Each field is the default of the flag with its name."""
 
     data: Path
@@ -18,12 +18,12 @@ class Site(NamedTuple):
     cluster_port: int
 
 
-FIRST_SITE: Final = Site(Path("warren-data"), 5672, 15672, 7672)
+FIRST_SITE: Final = SiteDefaults(Path("warren-data"), 5672, 15672, 7672)
 # The further processes of the first site's nodes have cluster ports up to 9180.
-SECOND_SITE: Final = Site(Path("warren-standby"), 5772, 15772, 9672)
+SECOND_SITE: Final = SiteDefaults(Path("warren-standby"), 5772, 15772, 9672)
 
 
-def complete_urls(text: str) -> str:
+def normalize_primary_urls(text: str) -> str:
     """The setting for `--standby-of`, which may lack scheme and account as `--url` may. Raises ConfigError."""
     urls = [url if "://" in url else f"http://{url}" for each in text.split(",") if (url := each.strip())]
     if urls and "@" not in text:
@@ -31,7 +31,7 @@ def complete_urls(text: str) -> str:
     return ",".join(load(None, {"standby_of": ",".join(urls)}).standby_of)
 
 
-def default_site(standby_of: str | None) -> Site:
+def default_site(standby_of: str | None) -> SiteDefaults:
     """A standby is the second site, unless it follows that one: this is the way back."""
     if not standby_of:
         return FIRST_SITE

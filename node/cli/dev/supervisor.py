@@ -7,16 +7,24 @@ from dataclasses import dataclass
 from types import FrameType
 from typing import Any
 
-from cluster.roster import Departure, State
-from node.cli.dev.child import POLL_S, START_FILE, Child, is_full_member, is_on_hold, is_ready, site_of
-from node.cli.dev.deadline import Deadline
+from cluster.roster import LeaveReason, State
+from node.cli.dev.child import (
+    POLL_S,
+    START_REQUEST_FILE,
+    Child,
+    is_full_member,
+    is_ready,
+    is_standby_or_retired,
+    standby_status_of,
+)
+from node.cli.dev.deadline import ProgressDeadline
 from node.cli.dev.directory import DevDirectory
-from node.cli.dev.welcome import role_lines, serve_line, welcome, welcome_on_hold
+from node.cli.dev.welcome import role_lines, serve_line, welcome, welcome_without_service
 from node.config.settings import ConfigError
 from node.storage.data_directory import StartupError, is_running
 
 STOP_TIMEOUT_S = 15.0
-FIRST_ROUND_S_MAX = 5.0
+FIRST_COPY_WAIT_S = 5.0
 """So long the welcome of a standby waits for its first copy or error."""
 ROLE_POLL_S = 2.0
 
@@ -28,7 +36,7 @@ class Supervisor:
     directory: DevDirectory
     children: list[Child]
     _is_stopping: bool = False
-    _role: str = "primary"
+    _site_role: str = "primary"
     _role_asked_s: float = 0.0
 
     def run(self) -> int:
@@ -46,36 +54,43 @@ class Supervisor:
         started = time.monotonic()
         is_new = self.directory.roster() is None
         for child in self.children:
-            child.start_file.unlink(missing_ok=True)
+            child.start_request_file.unlink(missing_ok=True)
             child.start()
         if not self._wait_until_ready(is_new=is_new):
             return 0
         self._welcome(self._serving_children() or self.children, started)
         while not self._is_stopping:
             self._report_exits()
-            self._start_requested()
+            self._start_requested_nodes()
             self._report_role()
             time.sleep(POLL_S)
         return 0
 
     def _welcome(self, children: list[Child], started_s: float) -> None:
-        deadline_s = time.monotonic() + FIRST_ROUND_S_MAX
-        while _awaits_round(site := site_of(children[0].status())) and time.monotonic() < deadline_s:
+        deadline_s = time.monotonic() + FIRST_COPY_WAIT_S
+        while (
+            _awaits_first_copy(site := standby_status_of(children[0].status()))
+            and time.monotonic() < deadline_s
+        ):
             time.sleep(POLL_S)
         took_s = time.monotonic() - started_s
         if site is None or site["role"] == "primary":
             print(welcome(children, took_s), flush=True)
         else:
-            self._role = site["role"]
-            print(welcome_on_hold(children, site, took_s), flush=True)
+            self._site_role = site["role"]
+            print(welcome_without_service(children, site, took_s), flush=True)
 
     def _report_role(self) -> None:
         """Only a cluster that knows of another site is asked, so that any other may rest."""
         if not self.children or time.monotonic() < self._role_asked_s + ROLE_POLL_S:
             return
         self._role_asked_s, first = time.monotonic(), self.children[0]
-        if first.config.standby_of and (site := site_of(first.status())) and site["role"] != self._role:
-            self._role = site["role"]
+        if (
+            first.config.standby_of
+            and (site := standby_status_of(first.status()))
+            and site["role"] != self._site_role
+        ):
+            self._site_role = site["role"]
             print("\n".join(role_lines(site)), flush=True)
 
     def _serving_children(self) -> list[Child]:
@@ -89,7 +104,7 @@ class Supervisor:
     def _wait_until_ready(self, *, is_new: bool) -> bool:
         """False if a signal comes first. A new cluster needs all its nodes: after a restore, all but one join."""
         ready: set[str] = set()
-        deadline = Deadline()
+        deadline = ProgressDeadline()
         while not self._is_stopping:
             serving = self._serving_children()
             waiting = [child for child in (self.children if is_new else serving) if child.name not in ready]
@@ -100,7 +115,7 @@ class Supervisor:
                     _raise_exited(child, child.process.returncode)
                 status = child.status()
                 serves = is_full_member(child.name, status) if is_new else is_ready(status)
-                if is_on_hold(status) or (child in serving and serves):
+                if is_standby_or_retired(status) or (child in serving and serves):
                     ready.add(child.name)
                 else:
                     deadline.check(child, status)
@@ -115,13 +130,13 @@ class Supervisor:
 
     def _exit_line(self, child: Child, code: int) -> str:
         tombstone = self.directory.departure(child.name)
-        if code == 0 and tombstone is not None and tombstone.departure is Departure.DRAINED:
+        if code == 0 and tombstone is not None and tombstone.departure is LeaveReason.DRAINED:
             return f"node {child.name} was drained, and has ended"
         how = f"by signal {-code}" if code < 0 else f"with code {code}"
         return f"node {child.name} ended {how}; to start it again: {serve_line(child)}"
 
-    def _start_requested(self) -> None:
-        for request in sorted(self.directory.path.glob(f"*/{START_FILE}")):
+    def _start_requested_nodes(self) -> None:
+        for request in sorted(self.directory.path.glob(f"*/{START_REQUEST_FILE}")):
             name = request.parent.name
             # A child that has just died is reported in the next pass, and started then.
             if all(child.name != name for child in self.children):
@@ -140,7 +155,7 @@ class Supervisor:
         print(f"node {name} was started", flush=True)
 
 
-def _awaits_round(site: dict[str, Any] | None) -> bool:
+def _awaits_first_copy(site: dict[str, Any] | None) -> bool:
     following = site and site.get("following")
     return bool(following and following["instant_ms"] is None and not following["error"])
 

@@ -12,11 +12,11 @@ from node.cli.dev.optional_ports import OPTIONAL_PORTS
 from node.cli.http_client import Target, send_request
 from node.cli.output import Item, format_count, printable
 from node.cli.standby_report import advice_for_retired, role_line
-from node.config.primary_urls import without_account
+from node.config.primary_urls import without_credentials
 from node.config.settings import Config
 
 
-def command() -> str:
+def warren_invocation() -> str:
     """How the user calls the command `warren` from where they stand."""
     script = Path(sys.argv[0])
     if script.name == "warren":
@@ -26,18 +26,18 @@ def command() -> str:
 
 def serve_line(child: Child) -> str:
     """The line that starts a node by hand."""
-    return f"{command()} serve --config {shlex.quote(str(child.file))}"
+    return f"{warren_invocation()} serve --config {shlex.quote(str(child.file))}"
 
 
 def welcome(children: list[Child], took_s: float) -> str:
     first, last = children[0].config, children[-1].config
     lines = [
         _ready_line(children, took_s),
-        *_other_site(first),
+        *_other_site_lines(first),
         "",
         "connect  " + "\n         ".join(_amqp_lines(children)),
-        _page(first),
-        *_optional_lines(children),
+        _management_ui_line(first),
+        *_optional_port_lines(children),
         *_tls_lines(children),
         "",
         f"try      send through {first.name}, take it from {last.name}, look at the cluster:",
@@ -49,14 +49,14 @@ def welcome(children: list[Child], took_s: float) -> str:
         "restart  a node that died:",
         *[f"  {serve_line(child)}" for child in children],
         "",
-        f"grow     {command()} dev --add --data {shlex.quote(str(first.data.parent))}",
+        f"grow     {warren_invocation()} dev --add --data {shlex.quote(str(first.data.parent))}",
         "",
         "Ctrl-C ends the cluster; the data stays.",
     ]
     return "\n".join(lines)
 
 
-def welcome_on_hold(children: list[Child], site: Item, took_s: float) -> str:
+def welcome_without_service(children: list[Child], site: Item, took_s: float) -> str:
     """Of a standby, or of a retired cluster."""
     first = children[0].config
     lines = [_ready_line(children, took_s), *role_lines(site)]
@@ -66,12 +66,12 @@ def welcome_on_hold(children: list[Child], site: Item, took_s: float) -> str:
             "",
             "connect  " + "\n         ".join(["only after a promotion:", *_amqp_lines(children)]),
             f"page     http://{first.http}  with an administrator of the primary",
-            *_optional_lines(children),
+            *_optional_port_lines(children),
             *_tls_lines(children),
             "",
             "try      send to the primary, look at the copy, switch, take the message here:",
-            f"  {command()} queues declare hello --url {primary}",
-            f"  {command()} publish hello hi --url {primary}",
+            f"  {warren_invocation()} queues declare hello --url {primary}",
+            f"  {warren_invocation()} publish hello hi --url {primary}",
             _example_command(first, "standby status"),
             _example_command(first, "standby promote"),
             _example_command(first, "get hello --ack"),
@@ -95,10 +95,10 @@ def _ready_line(children: list[Child], took_s: float) -> str:
     return f"ready    {format_count(len(children), 'node')} after {took_s:.1f} s, data in {data}"
 
 
-def _other_site(config: Config) -> list[str]:
+def _other_site_lines(config: Config) -> list[str]:
     if not config.standby_of:
         return []
-    other = without_account(config.standby_of[0])
+    other = without_credentials(config.standby_of[0])
     return [f"role     primary, since it has data; it follows {other} after a planned switch to that"]
 
 
@@ -106,7 +106,7 @@ def _amqp_lines(children: list[Child]) -> list[str]:
     return [f"{amqp_url(child.config)}  {child.config.name}" for child in children]
 
 
-def _page(config: Config) -> str:
+def _management_ui_line(config: Config) -> str:
     """The address of the management page, or how to get the page if the node has none."""
     url = f"http://{config.http}"
     if (
@@ -117,7 +117,7 @@ def _page(config: Config) -> str:
     return f"page     {url}  user guest, password guest"
 
 
-def _optional_lines(children: list[Child]) -> Iterator[str]:
+def _optional_port_lines(children: list[Child]) -> Iterator[str]:
     for protocol, needs_login in {port.protocol: port.needs_login for port in OPTIONAL_PORTS}.items():
         rows = [
             "  ".join([*urls, child.name]) for child in children if (urls := _urls(protocol, child.config))
@@ -149,4 +149,4 @@ def amqp_url(config: Config) -> str:
 
 
 def _example_command(config: Config, arguments: str) -> str:
-    return f"  {command()} {arguments} --url http://{config.http}"
+    return f"  {warren_invocation()} {arguments} --url http://{config.http}"

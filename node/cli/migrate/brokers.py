@@ -6,26 +6,26 @@ from dataclasses import replace
 from functools import cache
 from typing import Any, Final
 
-from node.broker.exchanges.federation_upstream import PURPOSE
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.cli.api_client import ApiClient
 from node.cli.http_client import NotFound, RequestError
-from node.cli.migrate.decisions import Client, Name, Queue, obstacle_of
-from node.cli.migrate.definitions import Entity, Index, index_of
+from node.cli.migrate.decisions import Client, Queue, QueueName, why_unmovable
+from node.cli.migrate.definitions import EntitiesByKey, Entity, index_definitions
 from node.cli.migrate.policies import Policies
-from node.cli.migrate.probe import TITLE, Probe
-from node.cli.migrate.settings import by_rabbitmq, by_warren
-from node.cli.output import Item, find
+from node.cli.migrate.probe import CONNECTION_NAME_PREFIX, Probe
+from node.cli.migrate.settings import by_warren, effective_on_rabbitmq
+from node.cli.output import Item, get_dotted_field
 from node.links.rabbitmq.options import LOCK_PURPOSE
 from node.links.uri import Uri
-from node.management.definitions.files import ONLINE_ARGUMENTS
-from node.management.definitions.rabbitmq_policies import major_of, quorum_rules
+from node.management.definitions.files import ONLINE_ARGUMENTS_FIELD
+from node.management.definitions.rabbitmq_policies import major_of, quorum_compat_arguments
 
 SHOVEL_PREFIX: Final = "migrate:"
-_DOWN: Final = ("down", "crashed", "stopped", "minority")
-_CONNECTION_NAME: Final = "client_properties.connection_name"
-_DECLARED: Final = ("vhost", "name", "durable", "auto_delete", "arguments")
-_BINDING: Final = ("vhost", "source", "destination", "destination_type", "routing_key", "arguments")
-_POLICY: Final = ("pattern", "apply-to", "definition", "priority")
+_DOWN_STATES: Final = ("down", "crashed", "stopped", "minority")
+_CONNECTION_NAME_FIELD: Final = "client_properties.connection_name"
+_DECLARATION_FIELDS: Final = ("vhost", "name", "durable", "auto_delete", "arguments")
+_BINDING_FIELDS: Final = ("vhost", "source", "destination", "destination_type", "routing_key", "arguments")
+_POLICY_FIELDS: Final = ("pattern", "apply-to", "definition", "priority")
 
 
 class Broker:
@@ -43,19 +43,21 @@ class Broker:
             raise RequestError(f"{api.target.where} is not the HTTP API of RabbitMQ or Warren")
         self.is_warren = self.overview.get("product_name") == "Warren"
         self.major = None if self.is_warren else major_of(self.overview["rabbitmq_version"])
-        self._rules = {} if self.is_warren else quorum_rules(self.overview["rabbitmq_version"])
+        self._quorum_rules = (
+            {} if self.is_warren else quorum_compat_arguments(self.overview["rabbitmq_version"])
+        )
         caller = api.get("whoami")
         self.user: str = caller["name"]
-        self._tags = caller["tags"]
+        self._user_tags = caller["tags"]
 
     def has_tag(self, tag: str) -> bool:
-        return tag in self._tags or "administrator" in self._tags
+        return tag in self._user_tags or "administrator" in self._user_tags
 
     @property
-    def is_tenant(self) -> bool:
+    def is_non_admin(self) -> bool:
         return not self.has_tag("administrator")
 
-    def read_id(self) -> str:
+    def read_cluster_id(self) -> str:
         """The same on all its nodes, and under any address."""
         if self.has_tag("policymaker"):
             with suppress(NotFound):
@@ -73,10 +75,10 @@ class Broker:
     def nodes(self) -> list[Item]:
         return self.api.get("nodes") if self.has_tag("monitoring") else []
 
-    def definitions(self) -> Index:
+    def definitions(self) -> EntitiesByKey:
         """A tenant may not export them, and gets what the lists of its vhost show."""
-        if not self.is_tenant:
-            return index_of(self.api.get("definitions"))
+        if not self.is_non_admin:
+            return index_definitions(self.api.get("definitions"))
         queues = [row for row in self._queue_rows() if not row.get("exclusive")]
         exchanges = [row for row in self.rows("exchanges") if row["name"] and row["name"][:4] != "amq."]
         parameters = self.rows("parameters") if self.has_tag("policymaker") else []
@@ -86,13 +88,17 @@ class Broker:
             for row in self.rows("vhost-limits", vhost)
         ]
         policies = self._policies()
-        return index_of(
+        return index_definitions(
             {
                 "vhosts": [{"name": name} for name in self.vhosts()],
                 "policies": policies["policies"],
-                "exchanges": [_only(row, *_DECLARED, "type", "internal") for row in exchanges],
+                "exchanges": [
+                    _pick_fields(row, *_DECLARATION_FIELDS, "type", "internal") for row in exchanges
+                ],
                 "queues": [_declaration(row) for row in queues],
-                "bindings": [_only(row, *_BINDING) for row in self.rows("bindings") if row["source"]],
+                "bindings": [
+                    _pick_fields(row, *_BINDING_FIELDS) for row in self.rows("bindings") if row["source"]
+                ],
                 "parameters": [*parameters, *limits, *policies["parameters"]],
             }
         )
@@ -100,21 +106,31 @@ class Broker:
     def _policies(self) -> dict[str, list[Any]]:
         """As sections of the definitions."""
         operators = [
-            {**_only(row, "vhost", "name"), "component": "operator_policy", "value": _only(row, *_POLICY)}
+            {
+                **_pick_fields(row, "vhost", "name"),
+                "component": "operator_policy",
+                "value": _pick_fields(row, *_POLICY_FIELDS),
+            }
             for row in self.rows("operator-policies")
         ]
         return {"policies": self.rows("policies"), "parameters": operators}
 
-    def queues(self) -> dict[Name, Queue]:
-        policies = cache(lambda: Policies(index_of(self._policies()), self.major))
+    def queues(self) -> dict[QueueName, Queue]:
+        policies = cache(lambda: Policies(index_definitions(self._policies()), self.major))
         return {
-            Name(row["vhost"], row["name"]): read_queue(row, self.major, policies, rules=self._rules)
+            QueueName(row["vhost"], row["name"]): read_queue(
+                row, self.major, policies, rules=self._quorum_rules
+            )
             for row in self._queue_rows()
         }
 
     def _queue_rows(self) -> list[Item]:
         if not self.is_warren:
-            return [row for row in self.rows("queues") if find(row, f"arguments.{PURPOSE}") != LOCK_PURPOSE]
+            return [
+                row
+                for row in self.rows("queues")
+                if get_dotted_field(row, f"arguments.{PURPOSE_ARGUMENT}") != LOCK_PURPOSE
+            ]
         rows = []
         for row in self.rows("queues", settings="true"):
             with suppress(NotFound):  # an earlier release lists no settings
@@ -122,15 +138,20 @@ class Broker:
         return rows
 
     def connection_names(self) -> set[object]:
-        return {find(row, _CONNECTION_NAME) for row in self.rows("connections")}
+        return {get_dotted_field(row, _CONNECTION_NAME_FIELD) for row in self.rows("connections")}
 
     def clients(self) -> list[Client]:
         """All but the migration's own."""
-        fields = ("vhost", "user", "peer_host", "protocol", _CONNECTION_NAME)
+        fields = ("vhost", "user", "peer_host", "protocol", _CONNECTION_NAME_FIELD)
         clients = [
-            Client(*[str(find(row, each) or "") for each in fields]) for row in self.rows("connections")
+            Client(*[str(get_dotted_field(row, each) or "") for each in fields])
+            for row in self.rows("connections")
         ]
-        return [each for each in clients if not each.name.startswith((TITLE, f"Shovel {SHOVEL_PREFIX}"))]
+        return [
+            each
+            for each in clients
+            if not each.name.startswith((CONNECTION_NAME_PREFIX, f"Shovel {SHOVEL_PREFIX}"))
+        ]
 
     def delayed(self) -> int:
         """The messages inside RabbitMQ's delayed-message plugin."""
@@ -154,7 +175,7 @@ class Probes:
             vhost
             for vhost, probe in self._open.items()
             if not probe.is_closed
-            for _ in range(1 + probe.has_port)
+            for _ in range(1 + probe.has_stream_connection)
         ]
 
     def of(self, vhost: str) -> Probe:
@@ -162,7 +183,9 @@ class Probes:
             self._open[vhost] = Probe(replace(self.uri, vhost=vhost))
         return self._open[vhost]
 
-    def recount(self, queues: Mapping[Name, Queue], names: Iterable[Name]) -> dict[Name, Queue]:
+    def recount(
+        self, queues: Mapping[QueueName, Queue], names: Iterable[QueueName]
+    ) -> dict[QueueName, Queue]:
         """`queues`, in which those of `names` have their present counts."""
         result = dict(queues)
         by_vhost: dict[str, list[str]] = {}
@@ -170,7 +193,7 @@ class Probes:
             by_vhost.setdefault(name.vhost, []).append(name.queue)
         for vhost, asked in by_vhost.items():
             for queue, reply in zip(asked, self.of(vhost).count(asked), strict=True):
-                name = Name(vhost, queue)
+                name = QueueName(vhost, queue)
                 listed = queues[name]
                 if reply is None:
                     result[name] = replace(listed, is_down=True)
@@ -194,9 +217,10 @@ def read_queue(
 ) -> Queue:
     """From a row of the list of queues, or of the definitions. `major` is as in `Broker`.
 
-    RabbitMQ names a queue's policy only with its statistics. Until then, `policies` tell. `rules`: see `quorum_rules`.
+    RabbitMQ names a queue's policy only with its statistics. Until then, `policies` tell. `rules`: see
+    `quorum_compat_arguments`.
     """
-    arguments = {**(row.get("arguments") or {}), **row.get(ONLINE_ARGUMENTS, {})}
+    arguments = {**(row.get("arguments") or {}), **row.get(ONLINE_ARGUMENTS_FIELD, {})}
     kind = row.get("type") or arguments.get("x-queue-type")
     kind = kind if kind in ("quorum", "stream") else "classic"
     definition = row.get("effective_policy_definition")
@@ -206,22 +230,22 @@ def read_queue(
         definition = {key.removeprefix("x-"): value for key, value in definition.items()}
     settings = plain = by_warren(arguments, definition or {}, kind)
     if major is not None:
-        settings = by_rabbitmq(arguments, definition or {}, kind, major, rules)
+        settings = effective_on_rabbitmq(arguments, definition or {}, kind, major, rules)
     elif "settings" in row:
         settings = {key: each["value"] for key, each in row["settings"].items() if "no_effect" not in each}
     size_bytes = row.get("message_bytes")
     return Queue(
         settings,
-        obstacle_of(row),
+        why_unmovable(row),
         ready=_number(row, "messages_ready"),
         held=sum(_number(row, f"messages_{each}") for each in ("unacknowledged", "delayed", "dlx")),
         consumers=_number(row, "consumers"),
         size_bytes=size_bytes if isinstance(size_bytes, int) else None,
-        is_down=row.get("state") in _DOWN,
+        is_down=row.get("state") in _DOWN_STATES,
         is_stream=kind == "stream",
         by_warren=None if major is None else plain,
         live=frozenset(name.removeprefix("x-") for name in _live_arguments(row)),
-        is_unclear=definition is None,
+        is_policy_unknown=definition is None,
         has_own_priorities=kind == "quorum" and major is not None and major >= 4,
         uses_priorities=_number(row, "messages_ready_high") > 0
         or any(count for level, count in dict(row.get("messages_by_priority") or {}).items() if level != "4"),
@@ -230,18 +254,18 @@ def read_queue(
 
 def _live_arguments(row: Item) -> Mapping[str, Any]:
     changed = {key: each for key, each in row.get("settings", {}).items() if each["source"] == "change"}
-    return row.get(ONLINE_ARGUMENTS) or {f"x-{key}": each["value"] for key, each in changed.items()}
+    return row.get(ONLINE_ARGUMENTS_FIELD) or {f"x-{key}": each["value"] for key, each in changed.items()}
 
 
 def _declaration(row: Item) -> Entity:
     """Before RabbitMQ 3.13, the arguments lack a type that the vhost's default has given."""
-    entity, live = _only(row, *_DECLARED), _live_arguments(row)
+    entity, live = _pick_fields(row, *_DECLARATION_FIELDS), _live_arguments(row)
     if row.get("type") in ("quorum", "stream"):
         entity["arguments"] = {"x-queue-type": row["type"], **(row.get("arguments") or {})}
-    return entity | {ONLINE_ARGUMENTS: live} if live else entity
+    return entity | {ONLINE_ARGUMENTS_FIELD: live} if live else entity
 
 
-def _only(row: Item, *fields: str) -> Entity:
+def _pick_fields(row: Item, *fields: str) -> Entity:
     return {field: row[field] for field in fields if field in row}
 
 

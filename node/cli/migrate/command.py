@@ -12,7 +12,7 @@ from node.cli.api_client import ApiClient
 from node.cli.arguments import Commands, add_command, count
 from node.cli.http_client import RequestError, Target, Unavailable
 from node.cli.migrate.brokers import Broker, Probes
-from node.cli.migrate.decisions import Choices
+from node.cli.migrate.decisions import SkipForcePatterns
 from node.cli.migrate.migration import Migration, Options
 from node.cli.migrate.reading import listener_port
 from node.cli.output import print_note
@@ -20,7 +20,7 @@ from node.config.settings import ConfigError
 from node.links.uri import Uri, parse_uri
 
 PASSWORD_VARIABLE: Final = "WARREN_FROM_PASSWORD"  # noqa: S105  # its name
-SETTLE_S: Final = 30
+QUIET_PERIOD_S: Final = 30
 
 
 def add_migrate(commands: Commands) -> None:
@@ -56,9 +56,9 @@ def add_migrate(commands: Commands) -> None:
     add(
         "--settle",
         type=count,
-        default=SETTLE_S,
+        default=QUIET_PERIOD_S,
         metavar="SECONDS",
-        help=f"end when the old broker has had no client and no message for so long ({SETTLE_S})",
+        help=f"end when the old broker has had no client and no message for so long ({QUIET_PERIOD_S})",
     )
     add(
         "--fallback-url",
@@ -81,7 +81,7 @@ def _pattern(text: str) -> re.Pattern[str]:
 
 
 def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
-    remote_api, given_uri = _remote_api(options.remote), _given_uri(options.from_amqp)
+    remote_api, given_uri = _remote_api(options.remote), _parse_amqp_uri(options.from_amqp)
     fallbacks = [Target.parse(url, "--fallback-url") for url in options.fallback_url]
     nodes = [
         *[each if each.user else api.target._replace(where=each.where) for each in fallbacks],
@@ -92,24 +92,24 @@ def _migrate(api: ApiClient, options: argparse.Namespace) -> None:
         raise RequestError(
             f"{api.target.where} is RabbitMQ: --url names Warren and --from RabbitMQ, also with --back"
         )
-    if warren.is_tenant or (remote.is_tenant and not options.vhost):
+    if warren.is_non_admin or (remote.is_non_admin and not options.vhost):
         broker, other_way = (
-            (warren, "") if warren.is_tenant else (remote, ", or move one virtual host with --vhost")
+            (warren, "") if warren.is_non_admin else (remote, ", or move one virtual host with --vhost")
         )
         raise RequestError(
             f"at {broker.api.target.where}, the user {broker.user!r} needs the tag administrator{other_way}"
         )
-    uri = given_uri or _listener(remote)
+    uri = given_uri or _amqp_listener_uri(remote)
     if uri.password is None:
         uri = replace(uri, user=uri.user or remote_api.target.user, password=remote_api.target.password)
-    settings = Options(Choices(options.skip, options.force), options.back, options.settle, nodes)
+    settings = Options(SkipForcePatterns(options.skip, options.force), options.back, options.settle, nodes)
     with closing(Probes(uri)) as probes:
         migration = Migration(settings, probes, warren=warren, remote=remote)
         if options.stop:
             migration.stop()
             return
         _check_access(old=warren if options.back else remote, new=remote if options.back else warren)
-        _check_address(probes, warren=warren, remote=remote, is_guessed=given_uri is None)
+        _check_amqp_address(probes, warren=warren, remote=remote, is_guessed=given_uri is None)
         if options.dry_run:
             migration.rehearse()
             return
@@ -134,7 +134,7 @@ def _remote_api(url: str) -> ApiClient:
     return api
 
 
-def _given_uri(text: str | None) -> Uri | None:
+def _parse_amqp_uri(text: str | None) -> Uri | None:
     if text is None:
         return None
     try:
@@ -155,7 +155,7 @@ def _reach(api: ApiClient, fallbacks: list[Target], vhost: str | None) -> Broker
     return Broker(api, vhost)
 
 
-def _listener(remote: Broker) -> Uri:
+def _amqp_listener_uri(remote: Broker) -> Uri:
     """A password that was given for TLS is never sent without it."""
     url = urlsplit(remote.api.target.where)
     scheme, protocol = ("amqps", "amqp/ssl") if url.scheme == "https" else ("amqp", "amqp")
@@ -167,10 +167,10 @@ def _listener(remote: Broker) -> Uri:
 def _check_access(*, old: Broker, new: Broker) -> None:
     """A broker may hide the queues of a vhost in which the user has no permissions."""
     vhosts = old.vhosts()
-    if old.vhost and not vhosts and not old.is_tenant:
+    if old.vhost and not vhosts and not old.is_non_admin:
         raise RequestError(f"{old.api.target.where} has no virtual host {old.vhost!r}")
     for broker in (old, new):
-        if broker.is_tenant:
+        if broker.is_non_admin:
             if not broker.vhosts():
                 raise RequestError(
                     f"at {broker.api.target.where}, the user {broker.user!r} sees no virtual host {broker.vhost!r}"
@@ -186,7 +186,7 @@ def _check_access(*, old: Broker, new: Broker) -> None:
             )
 
 
-def _check_address(probes: Probes, *, warren: Broker, remote: Broker, is_guessed: bool) -> None:
+def _check_amqp_address(probes: Probes, *, warren: Broker, remote: Broker, is_guessed: bool) -> None:
     """Behind a port mapping, the port that RabbitMQ names may be that of another broker."""
     advice = "give RabbitMQ's address with --from-amqp"
     for vhost in remote.vhosts()[:1]:

@@ -12,7 +12,7 @@ from node.broker.metadata.policies.definition import RETRY_KEYS
 from node.cli.migrate.settings import (
     DEFAULTS,
     PRIORITIES_KEY,
-    WITHOUT_RULES,
+    QUORUM_RULE_DEFAULTS,
     Settings,
     differing_keys,
     show_value,
@@ -20,17 +20,17 @@ from node.cli.migrate.settings import (
 
 IDLE_SHOVELS_MAX: Final = 500
 """Each shovel is a connection to RabbitMQ. Beyond so many, a queue gets its shovel only with its first message."""
-BACKLOGS_MAX: Final = 8
-BACKLOG_MIN: Final = 1_000
+PARALLEL_BACKLOGS_MAX: Final = 8
+BACKLOG_MESSAGES_MIN: Final = 1_000
 """So many queues of at least so many messages move at once: hundreds would starve the clients of both brokers.
 A queue for which a consumer waits on the new broker starts all the same."""
 
 _CHANGEABLE_ARGUMENTS: Final = ("max-length", "max-length-bytes", "delivery-limit")
 """These may differ if the operator has changed them on the running queue: the move itself loses nothing by them."""
-_OF_MQTT: Final = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+", re.DOTALL)
+_MQTT_QUEUE_PATTERN: Final = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+", re.DOTALL)
 
 
-class Name(NamedTuple):
+class QueueName(NamedTuple):
     vhost: str
     queue: str
 
@@ -46,10 +46,10 @@ class Queue:
         settings: from its arguments and policies, and the defaults of its broker.
         by_warren: the settings that the same arguments and policies give on Warren. None: it is on Warren.
         live: the keys that were changed while it ran.
-        is_unclear: it is not known which policy it follows.
+        is_policy_unknown: it is not known which policy it follows.
         has_own_priorities: it is a quorum queue of RabbitMQ 4, whose priorities Warren gives only by an argument.
         uses_priorities: such a queue has messages with a priority that counts.
-        obstacle: see `obstacle_of`.
+        obstacle: see `why_unmovable`.
         held: messages that are unacknowledged, delayed, or on their way as dead letters.
         consumers: including the migration's shovel.
         size_bytes: None: its broker has not counted them.
@@ -69,7 +69,7 @@ class Queue:
     doubt: str = ""
     by_warren: Settings | None = None
     live: frozenset[str] = frozenset()
-    is_unclear: bool = False
+    is_policy_unknown: bool = False
     has_own_priorities: bool = False
     uses_priorities: bool = False
 
@@ -122,9 +122,9 @@ class Client(NamedTuple):
 class Survey:
     """`clients` are those of the old broker. `delayed`: the messages inside its delayed-message plugin."""
 
-    old: Mapping[Name, Queue]
-    new: Mapping[Name, Queue]
-    shovels: Mapping[Name, Shovel] = field(default_factory=dict)
+    old: Mapping[QueueName, Queue]
+    new: Mapping[QueueName, Queue]
+    shovels: Mapping[QueueName, Shovel] = field(default_factory=dict)
     clients: Sequence[Client] = ()
     delayed: int = 0
 
@@ -134,16 +134,16 @@ class Survey:
 
 
 @dataclass(slots=True, frozen=True)
-class Choices:
+class SkipForcePatterns:
     """The patterns of --skip and --force."""
 
     skip: Sequence[re.Pattern[str]] = ()
     force: Sequence[re.Pattern[str]] = ()
 
-    def skips(self, name: Name) -> bool:
+    def skips(self, name: QueueName) -> bool:
         return any(each.search(name.queue) for each in self.skip)
 
-    def forces(self, name: Name) -> bool:
+    def forces(self, name: QueueName) -> bool:
         return any(each.search(name.queue) for each in self.force)
 
 
@@ -159,12 +159,12 @@ class Decision(NamedTuple):
     reason: str = ""
 
 
-def obstacle_of(row: Mapping[str, Any]) -> str:
+def why_unmovable(row: Mapping[str, Any]) -> str:
     """Why neither a queue nor its messages can move, or "". `row` is from the list of queues, or the definitions."""
     arguments = row.get("arguments") or {}
     if row.get("exclusive"):
         return "exclusive: its client declares it again"
-    if _OF_MQTT.fullmatch(row["name"]) or "mqtt" in row.get("features", ()):
+    if _MQTT_QUEUE_PATTERN.fullmatch(row["name"]) or "mqtt" in row.get("features", ()):
         return "of an MQTT session: its client subscribes again"
     if arguments.get("x-internal-purpose") == "federation":
         return "of a federation link: let its downstream empty it"
@@ -173,11 +173,11 @@ def obstacle_of(row: Mapping[str, Any]) -> str:
     return ""
 
 
-def decide(survey: Survey, choices: Choices) -> dict[Name, Decision]:
+def decide(survey: Survey, choices: SkipForcePatterns) -> dict[QueueName, Decision]:
     """For each queue of the old broker."""
     decisions, shovels = {}, len(survey.shovels)
     backlogs = sum(
-        each.state in ("starting", "running") and survey.old.get(name, Queue()).ready >= BACKLOG_MIN
+        each.state in ("starting", "running") and survey.old.get(name, Queue()).ready >= BACKLOG_MESSAGES_MIN
         for name, each in survey.shovels.items()
     )
     for name, old in survey.old.items():
@@ -185,15 +185,15 @@ def decide(survey: Survey, choices: Choices) -> dict[Name, Decision]:
             decisions[name] = Decision(Verdict.STAYS, old.obstacle or "skipped")
             continue
         new, shovel, is_forced = survey.new.get(name), survey.shovels.get(name), choices.forces(name)
-        if new is not None and not is_forced and (difference := _difference(old, new)):
+        if new is not None and not is_forced and (difference := _settings_mismatch(old, new)):
             decisions[name] = Decision(Verdict.DIFFERS, difference)
             continue
         reason = _reason_to_wait(old, new, shovel, is_forced=is_forced)
         if not reason and shovel is None:
             if not (old.ready or old.length) and shovels >= IDLE_SHOVELS_MAX:
                 reason = "it is empty"
-            elif old.ready >= BACKLOG_MIN:
-                if backlogs >= BACKLOGS_MAX and not survey.new[name].consumers:
+            elif old.ready >= BACKLOG_MESSAGES_MIN:
+                if backlogs >= PARALLEL_BACKLOGS_MAX and not survey.new[name].consumers:
                     reason = "other backlogs go first"
                 backlogs += 1
             shovels += not reason
@@ -201,9 +201,9 @@ def decide(survey: Survey, choices: Choices) -> dict[Name, Decision]:
     return decisions
 
 
-def adjustments(old: Queue, new: Queue) -> dict[str, Any]:
+def compensating_arguments(old: Queue, new: Queue) -> dict[str, Any]:
     """The live arguments that make up for RabbitMQ's rules and defaults. They replace no choice of the operator."""
-    if old.by_warren is None or old.is_unclear or not _are_comparable(old, new):
+    if old.by_warren is None or old.is_policy_unknown or not _are_comparable(old, new):
         return {}
     return {
         key: old.settings.get(key, DEFAULTS[key])
@@ -217,7 +217,9 @@ def _differing_keys(old: Queue, new: Queue) -> list[str]:
     """The new broker may have rules of RabbitMQ 4.3 that the old one lacks: they drop no message."""
     keys = differing_keys(old.settings, new.settings, is_stream=old.is_stream)
     return [
-        key for key in keys if key not in WITHOUT_RULES or old.settings.get(key) not in (None, DEFAULTS[key])
+        key
+        for key in keys
+        if key not in QUORUM_RULE_DEFAULTS or old.settings.get(key) not in (None, DEFAULTS[key])
     ]
 
 
@@ -225,11 +227,11 @@ def _are_comparable(old: Queue, new: Queue) -> bool:
     return not (old.obstacle or new.obstacle or old.is_down) and old.is_stream <= new.is_stream
 
 
-def _difference(old: Queue, new: Queue) -> str:
+def _settings_mismatch(old: Queue, new: Queue) -> str:
     """Why the new queue would not treat the messages as the old one does, or ""."""
     if not _are_comparable(old, new):
         return ""
-    if old.is_unclear or new.is_unclear:
+    if old.is_policy_unknown or new.is_policy_unknown:
         return "RabbitMQ has not said which policy it follows"
     differences = [
         f"{key} is {show_value(old.settings, key)} on the old broker and {show_value(new.settings, key)} on the new"
@@ -270,10 +272,10 @@ def _reason_to_wait(old: Queue, new: Queue | None, shovel: Shovel | None, *, is_
             return "a delay queue: its messages move when they have expired"
         if "expires" in new.settings:
             return "it would expire: it needs a consumer on the new broker"
-    return _overflow(old, new)
+    return _overflow_risk(old, new)
 
 
-def _overflow(old: Queue, new: Queue) -> str:
+def _overflow_risk(old: Queue, new: Queue) -> str:
     """A queue that only refuses what does not fit is safe, and takes the rest as its consumers make room."""
     if not old.ready or (new.settings.get("overflow") == "reject-publish" and new.consumers):
         return ""
@@ -288,13 +290,15 @@ def _overflow(old: Queue, new: Queue) -> str:
     return ""
 
 
-def without_own(clients: Sequence[Client], user: str | None, vhosts: Sequence[str]) -> list[Client]:
+def without_own_connections(
+    clients: Sequence[Client], user: str | None, vhosts: Sequence[str]
+) -> list[Client]:
     """Without statistics RabbitMQ shows no names. So one connection of `user` for each of `vhosts` counts as ours."""
     own = Counter(Client(vhost, user or "", "", "", "") for vhost in vhosts)
     return list((Counter(clients) - own).elements())
 
 
-def is_drained(survey: Survey, decisions: Mapping[Name, Decision]) -> bool:
+def is_drained(survey: Survey, decisions: Mapping[QueueName, Decision]) -> bool:
     """Whether the old broker has no client, and nothing that is still to move."""
     if survey.clients or survey.delayed or any(each.pending for each in survey.shovels.values()):
         return False
@@ -313,7 +317,7 @@ class QuietPeriod:
         self._length_ms = length_ms
         self._quiet_since: tuple[int, int] | None = None  # the time, and the messages forwarded by then
 
-    def is_over(self, survey: Survey, decisions: Mapping[Name, Decision], now_ms: int) -> bool:
+    def is_over(self, survey: Survey, decisions: Mapping[QueueName, Decision], now_ms: int) -> bool:
         if not is_drained(survey, decisions):
             self.reset()
             return False

@@ -7,16 +7,16 @@ import json
 from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Final
 
-from node.cli.migrate.decisions import Name, obstacle_of
-from node.cli.split_definitions import ORDER
+from node.cli.migrate.decisions import QueueName, why_unmovable
+from node.cli.split_definitions import SECTION_ORDER
 
 Entity = dict[str, Any]
-Key = tuple[str, ...]
+EntityKey = tuple[str, ...]
 """The section of an entity, and the fields that identify it."""
-Index = dict[Key, Entity]
+EntitiesByKey = dict[EntityKey, Entity]
 
 LEDGER_PREFIX: Final = "warren_migration_"
-_IDENTITY: Final = {
+_IDENTITY_FIELDS: Final = {
     "vhosts": ("name",),
     "users": ("name",),
     "permissions": ("vhost", "user"),
@@ -25,7 +25,7 @@ _IDENTITY: Final = {
     "parameters": ("vhost", "component", "name"),
     "global_parameters": ("name",),
 }
-_OF_THE_CLUSTER: Final = (
+_CLUSTER_OWN_PARAMETERS: Final = (
     "cluster_name",
     "cluster_tags",
     "internal_cluster_id",
@@ -42,38 +42,40 @@ _COMPARED_FIELDS: Final = {
 }
 
 
-def index_of(definitions: Mapping[str, Any]) -> Index:
+def index_definitions(definitions: Mapping[str, Any]) -> EntitiesByKey:
     """Each entity comes after those that it needs."""
     index = {}
-    for section in ORDER:
+    for section in SECTION_ORDER:
         for entity in definitions.get(section) or ():
-            key = (section, *[entity[name] for name in _IDENTITY.get(section, ("vhost", "name"))])
+            key = (section, *[entity[name] for name in _IDENTITY_FIELDS.get(section, ("vhost", "name"))])
             if section == "bindings" and entity.get("arguments"):
                 key = (*key, json.dumps(entity["arguments"], sort_keys=True))
             index[key] = entity
     return index
 
 
-def definitions_of(index: Index) -> dict[str, list[Entity]]:
+def definitions_of(index: EntitiesByKey) -> dict[str, list[Entity]]:
     definitions: dict[str, list[Entity]] = {}
     for key, entity in index.items():
         definitions.setdefault(key[0], []).append(entity)
     return definitions
 
 
-def describe(key: Key) -> str:
+def describe(key: EntityKey) -> str:
     section, first, *others = key
     kind = "policy" if section == "policies" else section[:-1].replace("_", " ")
     return f"{kind} {' '.join(map(repr, others))} in {first!r}" if others else f"{kind} {first!r}"
 
 
-def portable(old: Index, vhost: str | None, *, is_back: bool) -> Index:
+def portable_entities(old: EntitiesByKey, vhost: str | None, *, is_back: bool) -> EntitiesByKey:
     """What may be copied. With `vhost`, only that one and its users. RabbitMQ gets no links: it cannot pause them."""
 
-    def is_portable(key: Key, entity: Entity) -> bool:
+    def is_portable(key: EntityKey, entity: Entity) -> bool:
         match key:
             case ("global_parameters", name):
-                return not (is_back or vhost or name in _OF_THE_CLUSTER or name.startswith(LEDGER_PREFIX))
+                return not (
+                    is_back or vhost or name in _CLUSTER_OWN_PARAMETERS or name.startswith(LEDGER_PREFIX)
+                )
             case ("users", name):
                 return not vhost or ("permissions", vhost, name) in old
             case (_, where, *_) if vhost and where != vhost:
@@ -81,20 +83,20 @@ def portable(old: Index, vhost: str | None, *, is_back: bool) -> Index:
             case ("parameters", _, component, _):
                 return not is_back or component in ("operator_policy", "vhost-limits")
             case ("queues", *_):
-                return not obstacle_of(entity)
+                return not why_unmovable(entity)
         return entity.get("type") != "x-federation-upstream"
 
     return {key: entity for key, entity in old.items() if is_portable(key, entity)}
 
 
-def missing(
-    old: Index,
-    new: Index,
-    was_there: Callable[[Key], bool],
+def entities_to_import(
+    old: EntitiesByKey,
+    new: EntitiesByKey,
+    was_there: Callable[[EntityKey], bool],
     *,
     operator: str,
-    expiring: Collection[Name] = (),
-) -> Index:
+    expiring: Collection[QueueName] = (),
+) -> EntitiesByKey:
     """What to import now.
 
     Args:
@@ -102,11 +104,11 @@ def missing(
         operator: the command's user there. A namesake's permissions would replace those that an import gives it.
         expiring: queues that delete themselves. They are imported again, with their bindings.
     """
-    found: Index = {}
+    found: EntitiesByKey = {}
     for key, entity in old.items():
         if key in new or (key[0].endswith("permissions") and key[2] == operator):
             continue
-        needs = list(_needs(key))
+        needs = list(_dependencies_of(key))
         if not all(each in new or each in found for each in needs):
             continue
         is_temporary = entity.get("auto_delete") or (key[0] == "queues" and key[1:] in expiring)
@@ -115,7 +117,7 @@ def missing(
     return found
 
 
-def _needs(key: Key) -> Iterator[Key]:
+def _dependencies_of(key: EntityKey) -> Iterator[EntityKey]:
     section, *names = key
     if len(names) > 1:
         yield "vhosts", names[0]
@@ -127,7 +129,7 @@ def _needs(key: Key) -> Iterator[Key]:
                 yield f"{kind}s", names[0], name
 
 
-def differences(old: Index, new: Index) -> Iterator[tuple[Key, list[str]]]:
+def differences(old: EntitiesByKey, new: EntitiesByKey) -> Iterator[tuple[EntityKey, list[str]]]:
     """The entities that both brokers have in different forms, each with the fields that differ."""
     for key, entity in old.items():
         names = _COMPARED_FIELDS.get(key[0], ()) if key in new else ()

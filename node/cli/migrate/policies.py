@@ -4,19 +4,19 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from node.broker.argument_tables import encode_table
-from node.broker.metadata.accounts.permissions import read_pattern
+from node.broker.metadata.accounts.permissions import automaton_of
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS, effective_definition
-from node.cli.migrate.definitions import Entity, Index, Key, describe
+from node.cli.migrate.definitions import EntitiesByKey, Entity, EntityKey, describe
 from node.errors import AmqpError
 from node.management.definitions.rabbitmq_policies import (
-    ONLY,
+    APPLY_TO_BY_KIND,
     kinds_on_rabbitmq,
     kinds_on_warren,
     skipped_kinds,
 )
 
 
-def narrow(index: Index, major: int) -> tuple[Index, list[str]]:
+def narrow_apply_to(index: EntitiesByKey, major: int) -> tuple[EntitiesByKey, list[str]]:
     """RabbitMQ's definitions for Warren, and a note for each change.
 
     A policy that RabbitMQ skips for a type of queue becomes one policy for each kind that follows it there. The first
@@ -35,7 +35,7 @@ def narrow(index: Index, major: int) -> tuple[Index, list[str]]:
             narrowed[key] = entity
             continue
         targets = [
-            ONLY[kind]
+            APPLY_TO_BY_KIND[kind]
             for kind in kinds_on_rabbitmq(_apply_to(policy), policy["definition"], major)
             if kind != "exchange" or (key[0] == "policies" and key[1] in for_exchanges)
         ]
@@ -44,7 +44,9 @@ def narrow(index: Index, major: int) -> tuple[Index, list[str]]:
             changed = policy | {"apply-to": target}
             whole = changed if key[0] == "policies" else entity | {"value": changed}
             narrowed[(*key[:-1], name)] = whole | {"name": name}
-        causes = " and ".join(f"{ONLY[kind]} ({', '.join(keys)})" for kind, keys in skipped.items())
+        causes = " and ".join(
+            f"{APPLY_TO_BY_KIND[kind]} ({', '.join(keys)})" for kind, keys in skipped.items()
+        )
         outcome = f"comes with apply-to {' and '.join(targets)}" if targets else "is left out"
         notes.append(f"{describe(key)}: RabbitMQ skips it for {causes}, so it {outcome}")
     return narrowed, notes
@@ -53,8 +55,8 @@ def narrow(index: Index, major: int) -> tuple[Index, list[str]]:
 class Policies:
     """Those of one broker. `major`: of RabbitMQ's version; None: it is Warren."""
 
-    def __init__(self, index: Index, major: int | None) -> None:
-        self._major = major
+    def __init__(self, index: EntitiesByKey, major: int | None) -> None:
+        self._rabbitmq_major = major
         self._ranked_policies: dict[tuple[str, str], list[Entity]] = {}  # by section and vhost
         for key, policy in sorted(_policies(index), key=lambda each: -each[1].get("priority", 0)):
             self._ranked_policies.setdefault((key[0], key[1]), []).append(policy)
@@ -67,10 +69,10 @@ class Policies:
                 matching = [
                     each
                     for each in self._ranked_policies.get((section, vhost), ())
-                    if kind in self._kinds(each) and read_pattern(each["pattern"]).matches(name)
+                    if kind in self._target_kinds(each) and automaton_of(each["pattern"]).matches(name)
                 ]
                 first, *others = matching or [{"definition": {}}]
-                if self._major and any(
+                if self._rabbitmq_major and any(
                     each.get("priority") == first.get("priority")
                     and each["definition"] != first["definition"]
                     for each in others
@@ -81,13 +83,13 @@ class Policies:
             return None
         return effective_definition(*tables)
 
-    def _kinds(self, policy: Entity) -> list[str]:
-        if self._major is None:
+    def _target_kinds(self, policy: Entity) -> list[str]:
+        if self._rabbitmq_major is None:
             return kinds_on_warren(_apply_to(policy), policy["definition"])
-        return kinds_on_rabbitmq(_apply_to(policy), policy["definition"], self._major)
+        return kinds_on_rabbitmq(_apply_to(policy), policy["definition"], self._rabbitmq_major)
 
 
-def _policies(index: Index) -> Iterator[tuple[Key, Entity]]:
+def _policies(index: EntitiesByKey) -> Iterator[tuple[EntityKey, Entity]]:
     """Policies and operator policies. The latter are the values of parameters."""
     for key, entity in index.items():
         if key[0] == "policies" or (key[0] == "parameters" and key[2] == "operator_policy"):

@@ -9,12 +9,12 @@ from dataclasses import replace
 from typing import Final
 
 from node.cli.http_client import Unavailable
-from node.links.amqp.client import DATA, AmqpClient, Script
+from node.links.amqp.client import DATA_CHANNEL, AmqpClient, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, declare_nothing
 from node.links.amqp.stream_tail import Tail, TailSearch
 from node.links.ends import Message
 from node.links.interfaces import LinkContext, Receiver
-from node.links.rabbitmq.stream_port import StreamPort
+from node.links.rabbitmq.stream_port import StreamPortClient
 from node.links.uri import Uri
 from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.tls_options import client_tls
@@ -26,10 +26,10 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 
-TITLE: Final = "warren migrate"
+CONNECTION_NAME_PREFIX: Final = "warren migrate"
 TIMEOUT_S: Final = 60
 TICK_S: Final = 0.1
-PORT_RETRY_S: Final = 60
+STREAM_PORT_RETRY_S: Final = 60
 PIPELINED_MAX: Final = 200
 """Their answers fit the buffers of the sockets, which nobody reads while the questions are written."""
 
@@ -38,14 +38,14 @@ class Probe(AmqpClient):
     """A blocking connection to one vhost, without heartbeats. Any failure raises Unavailable, and closes it."""
 
     def __init__(self, uri: Uri) -> None:
-        self.title = f"{TITLE} {os.urandom(4).hex()}"
+        self.title = f"{CONNECTION_NAME_PREFIX} {os.urandom(4).hex()}"
         self._wire = _BlockingSocket()
         self._failure = ""
-        self._search: TailSearch | None = None
+        self._tail_search: TailSearch | None = None
         self._counts: list[QueueDeclareOk | None] = []
         self._awaited = 0
-        self._port: tuple[StreamPort, _BlockingSocket] | None = None
-        self._port_due_s = 0.0
+        self._stream_connection: tuple[StreamPortClient, _BlockingSocket] | None = None
+        self._stream_retry_due_s = 0.0
         context = LinkContext(
             1, self.title, "", self._wire, lambda: int(time.time() * 1000), os.urandom, lambda: ("", "")
         )
@@ -57,7 +57,7 @@ class Probe(AmqpClient):
             ) from None
         except (DialError, UnicodeError) as error:
             raise Unavailable(f"{uri}: {error}") from None
-        self._complete(declare_nothing(self))
+        self._run_script_to_end(declare_nothing(self))
 
     def count(self, queues: Sequence[str]) -> list[QueueDeclareOk | None]:
         """For each queue its counts, or None if it is gone or down. The question counts as a use for x-expires.
@@ -70,7 +70,9 @@ class Probe(AmqpClient):
                 asked = queues[len(self._counts) : len(self._counts) + PIPELINED_MAX]
                 self._awaited = len(asked)
                 self.write(
-                    b"".join([method_frame(DATA, QueueDeclare(queue=each, passive=True)) for each in asked])
+                    b"".join(
+                        [method_frame(DATA_CHANNEL, QueueDeclare(queue=each, passive=True)) for each in asked]
+                    )
                 )
             self._wire.read()
         if self.is_closed:
@@ -92,53 +94,53 @@ class Probe(AmqpClient):
 
     def end_of(self, stream: str, count: int) -> int | None:
         """See `TailSearch`."""
-        search = self._search = TailSearch(self, stream, count)
-        self._complete(search.start())
+        search = self._tail_search = TailSearch(self, stream, count)
+        self._run_script_to_end(search.start())
         while not search.is_done:
             self._wire.read(may_idle=True)
             search.tick()
-            self._complete(declare_nothing(self))
+            self._run_script_to_end(declare_nothing(self))
         return search.end
 
     @property
-    def has_port(self) -> bool:
-        return self._port is not None and not self._port[0].is_closed
+    def has_stream_connection(self) -> bool:
+        return self._stream_connection is not None and not self._stream_connection[0].is_closed
 
-    def tail_at_port(self, number: int, stream: str, count: int) -> Tail | None:
+    def tail_via_stream_protocol(self, number: int, stream: str, count: int) -> Tail | None:
         """Over the stream protocol, which also sees compressed batches. None: that port cannot be had."""
-        if not (number and self.has_port):
-            if not number or time.monotonic() < self._port_due_s:
+        if not (number and self.has_stream_connection):
+            if not number or time.monotonic() < self._stream_retry_due_s:
                 return None
             wire = _BlockingSocket()
             context, uri = replace(self.context, dialer=wire), replace(self.uri, port=number)
             with suppress(OSError, DialError):
-                self._port = StreamPort(context, uri, self.server, lambda: None), wire
+                self._stream_connection = StreamPortClient(context, uri, self.server, lambda: None), wire
         tail = None
-        while self._port is not None and self.has_port:
-            port, wire = self._port
+        while self._stream_connection is not None and self.has_stream_connection:
+            port, wire = self._stream_connection
             if tail is None and port.is_open:
                 tail = port.search_tail(stream, count)
-            wire.read(may_idle=port.is_searching)
+            wire.read(may_idle=port.is_searching_tail)
             port.tick()
             if tail is not None and tail.is_done:
                 return tail
         if tail is None:
-            self._port_due_s = time.monotonic() + PORT_RETRY_S
+            self._stream_retry_due_s = time.monotonic() + STREAM_PORT_RETRY_S
         return None
 
     def close(self) -> None:
         super().close()
-        if self._port is not None:
-            self._port[0].close()
+        if self._stream_connection is not None:
+            self._stream_connection[0].close()
 
     def on_peeked(self, message: Message) -> None:
-        if self._search is not None:
-            self._search.peeked(message)
+        if self._tail_search is not None:
+            self._tail_search.peeked(message)
 
     def on_failure(self, reason: str) -> None:
         self._failure = reason
 
-    def _complete(self, script: Script) -> None:
+    def _run_script_to_end(self, script: Script) -> None:
         self.run(script)
         while self.is_busy and not self.is_closed:
             self._wire.read()

@@ -8,21 +8,23 @@ from node.cli.migrate.decisions import Queue, Survey
 from node.cli.migrate.settings import has_delivery_limit
 from node.cli.output import Item
 from node.links.rabbitmq.options import (
-    DELIVERY_LIMIT,
-    KEEP_AMQP10,
-    NEAR_LIMIT,
-    NO_PREVIEW,
-    OVERTAKEN,
-    SKIP_GAPS,
+    DELIVERY_LIMIT_OPTION,
+    KEEP_AMQP10_OPTION,
+    NEAR_LIMIT_WARNING,
+    NO_PREVIEW_WARNING,
+    REORDERED_WARNING,
+    SKIP_GAPS_OPTION,
 )
-from node.links.rabbitmq.stream_port import STREAM_PORT
+from node.links.rabbitmq.stream_port import STREAM_PORT_OPTION
 from node.links.uri import Uri
 
 NATIVE_AMQP10_MAJOR: Final = 4
 DELIVERY_LIMIT_MIN: Final = 10
 TTL_MS_MIN: Final = 10_000
 """Below these two, a queue could drop a message that is read twice."""
-_LOSS: Final = "so those of AMQP 1.0 clients lose fields such as subject: let their consumers take them first"
+_FIELD_LOSS_NOTE: Final = (
+    "so those of AMQP 1.0 clients lose fields such as subject: let their consumers take them first"
+)
 
 
 def source_uri(uri: Uri, queue: Queue, *, major: int | None, overview: Item, is_forced: bool) -> Uri:
@@ -31,13 +33,13 @@ def source_uri(uri: Uri, queue: Queue, *, major: int | None, overview: Item, is_
         return uri
     options = {}
     if major >= NATIVE_AMQP10_MAJOR and _tolerates_requeue(queue):
-        options[KEEP_AMQP10] = "true"
+        options[KEEP_AMQP10_OPTION] = "true"
     if has_delivery_limit(queue.settings):
-        options[DELIVERY_LIMIT] = str(min(queue.settings["delivery-limit"], 10**8))
+        options[DELIVERY_LIMIT_OPTION] = str(min(queue.settings["delivery-limit"], 10**8))
     if queue.is_stream and is_forced:
-        options[SKIP_GAPS] = "true"
+        options[SKIP_GAPS_OPTION] = "true"
     if queue.is_stream and overview.get("listeners"):  # a tenant sees none
-        options[STREAM_PORT] = str(listener_port(overview, "stream/ssl" if uri.has_tls else "stream"))
+        options[STREAM_PORT_OPTION] = str(listener_port(overview, "stream/ssl" if uri.has_tls else "stream"))
     return replace(uri, options={**options, **uri.options})
 
 
@@ -48,22 +50,24 @@ def listener_port(overview: Item, protocol: str) -> int:
     return listeners[0]["port"] if listeners else 0
 
 
-def losses(survey: Survey, major: int | None) -> Iterator[str]:
+def field_loss_notes(survey: Survey, major: int | None) -> Iterator[str]:
     """Which messages do not keep all their fields."""
     if major is None:
         return
     if major < NATIVE_AMQP10_MAJOR and any(each.protocol.startswith("AMQP 1") for each in survey.clients):
-        yield f"from RabbitMQ 3, the messages of queues move over AMQP 0-9-1, {_LOSS}"
+        yield f"from RabbitMQ 3, the messages of queues move over AMQP 0-9-1, {_FIELD_LOSS_NOTE}"
     if major >= NATIVE_AMQP10_MAJOR and not all(
         _tolerates_requeue(each) or each.obstacle for each in survey.old.values()
     ):
         yield (
             f"with delayed returns, a delivery limit below {DELIVERY_LIMIT_MIN} or a TTL below {TTL_MS_MIN // 1000} s, "
-            f"a queue's messages move over AMQP 0-9-1, {_LOSS}"
+            f"a queue's messages move over AMQP 0-9-1, {_FIELD_LOSS_NOTE}"
         )
     for name, shovel in survey.shovels.items():
         yield from (
-            f"{name}: {text}" for text in (NO_PREVIEW, NEAR_LIMIT, OVERTAKEN) if text in shovel.last_error
+            f"{name}: {text}"
+            for text in (NO_PREVIEW_WARNING, NEAR_LIMIT_WARNING, REORDERED_WARNING)
+            if text in shovel.last_error
         )
 
 

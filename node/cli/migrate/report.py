@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
-from node.cli.migrate.decisions import Decision, Name, Queue, Shovel, Survey, Verdict
+from node.cli.migrate.decisions import Decision, Queue, QueueName, Shovel, Survey, Verdict
 from node.cli.output import print_line, print_note, table
 
 ROWS_MAX: Final = 20
@@ -14,7 +14,7 @@ ROWS_MAX: Final = 20
 class Report:
     def __init__(self) -> None:
         self._printed_notes: set[str] = set()
-        self._progress = ""
+        self._last_progress_text = ""
 
     def line(self, text: str) -> None:
         print_line(text)
@@ -26,15 +26,15 @@ class Report:
                 self._printed_notes.add(text)
                 print_note(text)
 
-    def progress(self, survey: Survey, decisions: Mapping[Name, Decision]) -> None:
+    def progress(self, survey: Survey, decisions: Mapping[QueueName, Decision]) -> None:
         """The first time all queues; later, if anything has changed, those that hold up the end."""
         names, rows_max = sorted(survey.old), None
-        if self._progress:
+        if self._last_progress_text:
             rows_max = ROWS_MAX
-            names = [name for name in names if _is_open(survey, name, decisions[name])]
+            names = [name for name in names if _blocks_completion(survey, name, decisions[name])]
             names.sort(key=lambda name: (not _shovel_problem(survey, name), -survey.old[name].messages))
         queues = [
-            [*name, *_numbers(survey, name)[:2], _state(survey, name, decisions[name])] for name in names
+            [*name, *_count_cells(survey, name)[:2], _state(survey, name, decisions[name])] for name in names
         ]
         clients = [
             [*[each or "-" for each in client], str(count)]
@@ -49,16 +49,16 @@ class Report:
             + _table(("VHOST", "USER", "HOST", "PROTOCOL", "CLIENT", "CONNECTIONS"), clients, rows_max)
             + f"moved {survey.forwarded:,}, to move {left:,}{delayed}, old clients {len(survey.clients):,}"
         )
-        if text != self._progress:
-            self._progress = text
+        if text != self._last_progress_text:
+            self._last_progress_text = text
             print(f"\n{text}", flush=True)
 
-    def summary(self, survey: Survey, decisions: Mapping[Name, Decision]) -> None:
+    def summary(self, survey: Survey, decisions: Mapping[QueueName, Decision]) -> None:
         differing = {name for name, each in decisions.items() if each.verdict is Verdict.DIFFERS}
         rows = [
             [*name, *numbers, decisions[name].reason if numbers[0] != "0" or name in differing else ""]
             for name in sorted({*survey.old, *survey.shovels})
-            if set(numbers := _numbers(survey, name)) != {"0"} or name in differing
+            if set(numbers := _count_cells(survey, name)) != {"0"} or name in differing
         ]
         left = sum(queue.messages for queue in survey.old.values()) + survey.delayed
         if any(each.possible_duplicates for each in survey.shovels.values()):
@@ -67,15 +67,18 @@ class Report:
             )
         header = ("VHOST", "QUEUE", "LEFT", "MOVED", "DOUBTFUL", "WHY LEFT")
         end = "stopped" if differing else "done"
-        print(f"\n{_table(header, rows, None)}{end}: {totals(survey.shovels)}, left {left:,}", flush=True)
+        print(
+            f"\n{_table(header, rows, None)}{end}: {describe_totals(survey.shovels)}, left {left:,}",
+            flush=True,
+        )
 
 
-def totals(shovels: Mapping[Name, Shovel]) -> str:
+def describe_totals(shovels: Mapping[QueueName, Shovel]) -> str:
     forwarded = sum(each.forwarded for each in shovels.values())
     return f"moved {forwarded:,}, doubtful {sum(each.possible_duplicates for each in shovels.values()):,}"
 
 
-def _is_open(survey: Survey, name: Name, decision: Decision) -> bool:
+def _blocks_completion(survey: Survey, name: QueueName, decision: Decision) -> bool:
     old = survey.old[name]
     if decision.verdict is Verdict.MOVES:
         return bool(old.messages or old.doubt or _shovel_problem(survey, name))
@@ -84,16 +87,16 @@ def _is_open(survey: Survey, name: Name, decision: Decision) -> bool:
     return decision.verdict is Verdict.DIFFERS
 
 
-def _shovel_problem(survey: Survey, name: Name) -> str:
+def _shovel_problem(survey: Survey, name: QueueName) -> str:
     shovel = survey.shovels.get(name, Shovel())
     return f"{shovel.state}: {shovel.reason}" if shovel.state in ("blocked", "failed") else ""
 
 
-def _state(survey: Survey, name: Name, decision: Decision) -> str:
+def _state(survey: Survey, name: QueueName, decision: Decision) -> str:
     return ": ".join(decision) if decision.reason else _shovel_problem(survey, name) or decision.verdict
 
 
-def _numbers(survey: Survey, name: Name) -> list[str]:
+def _count_cells(survey: Survey, name: QueueName) -> list[str]:
     shovel = survey.shovels.get(name, Shovel())
     return [
         f"{each:,}"

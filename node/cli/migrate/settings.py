@@ -7,17 +7,17 @@ import json
 from collections.abc import Mapping
 from typing import Any, Final
 
-from node.broker.metadata.policies.definition import LIMITS, RETRY_KEYS
+from node.broker.metadata.policies.definition import LIMIT_SORT_KEYS, RETRY_KEYS
 from node.broker.queue_arguments import age_ms, parse_boolean
-from node.management.definitions.rabbitmq_policies import DELIVERY_LIMIT
+from node.management.definitions.rabbitmq_policies import DEFAULT_DELIVERY_LIMIT
 
 Settings = Mapping[str, Any]
 
-UNIQUE_KEY: Final = "message-deduplication"
-RETURNS_KEY: Final = "unlimited-returns"
+DEDUPLICATION_KEY: Final = "message-deduplication"
+UNLIMITED_RETURNS_KEY: Final = "unlimited-returns"
 PRIORITIES_KEY: Final = "quorum-priorities"
-WITHOUT_RULES: Final[Settings] = {
-    RETURNS_KEY: False,
+QUORUM_RULE_DEFAULTS: Final[Settings] = {
+    UNLIMITED_RETURNS_KEY: False,
     PRIORITIES_KEY: False,
     "consumer-timeout-action": "cancel",
 }
@@ -38,12 +38,12 @@ DEFAULTS: Final[Settings] = {
     "delayed-retry-type": "disabled",
     "delayed-retry-min": 0,
     "delayed-retry-max": 0,
-    **WITHOUT_RULES,
+    **QUORUM_RULE_DEFAULTS,
     "max-age": None,
-    UNIQUE_KEY: False,
+    DEDUPLICATION_KEY: False,
 }
 """What both brokers can set and must agree in, with Warren's defaults."""
-_OF_STREAMS: Final = ("max-age", "max-length-bytes")
+_STREAM_KEYS: Final = ("max-age", "max-length-bytes")
 
 
 def by_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str, Any]:
@@ -52,23 +52,23 @@ def by_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str,
     if kind == "stream":
         return {**own, **definition}
     settings = {**definition, **own}
-    for key in [name[2:] for name in LIMITS]:
+    for key in [name[2:] for name in LIMIT_SORT_KEYS]:
         if limits := [each[key] for each in (definition, own) if _is_limit(each.get(key))]:
             settings[key] = min(limits)
     return settings
 
 
-def by_rabbitmq(
+def effective_on_rabbitmq(
     arguments: Settings, definition: Settings, kind: str, major: int, rules: Settings | None = None
 ) -> dict[str, Any]:
     """As `by_warren`, but for the delivery limit, deduplication, and a quorum queue's `rules`, retries and overflow."""
     settings = by_warren(arguments, definition, kind)
-    for key in WITHOUT_RULES:
+    for key in QUORUM_RULE_DEFAULTS:
         settings.pop(key, None)
     if kind != "classic":
-        settings.pop(UNIQUE_KEY, None)
-    elif UNIQUE_KEY in definition:
-        settings[UNIQUE_KEY] = definition[UNIQUE_KEY]
+        settings.pop(DEDUPLICATION_KEY, None)
+    elif DEDUPLICATION_KEY in definition:
+        settings[DEDUPLICATION_KEY] = definition[DEDUPLICATION_KEY]
     if kind == "classic":
         settings.pop("delivery-limit", None)
     elif kind == "quorum":
@@ -80,7 +80,7 @@ def by_rabbitmq(
                 else definition[key]
             )
         if major >= 4:
-            settings.setdefault("delivery-limit", DELIVERY_LIMIT)
+            settings.setdefault("delivery-limit", DEFAULT_DELIVERY_LIMIT)
         if "overflow" in definition:
             settings["overflow"] = definition["overflow"]
         if settings.get("overflow") != "reject-publish":
@@ -91,7 +91,7 @@ def by_rabbitmq(
 
 def differing_keys(old: Settings, new: Settings, *, is_stream: bool) -> list[str]:
     meanings = _normalize(old), _normalize(new)
-    keys = _OF_STREAMS if is_stream else [key for key in DEFAULTS if key != "max-age"]
+    keys = _STREAM_KEYS if is_stream else [key for key in DEFAULTS if key != "max-age"]
     return [key for key in keys if meanings[0][key] != meanings[1][key]]
 
 
@@ -107,8 +107,8 @@ def show_value(settings: Settings, key: str) -> str:
 def _normalize(settings: Settings) -> dict[str, Any]:
     """Equal for settings that do the same."""
     meaning = {key: settings.get(key, default) for key, default in DEFAULTS.items()}
-    meaning |= {name[2:]: None for name in LIMITS if not _is_limit(meaning.get(name[2:]))}
-    meaning[UNIQUE_KEY] = bool(parse_boolean(meaning[UNIQUE_KEY]))
+    meaning |= {name[2:]: None for name in LIMIT_SORT_KEYS if not _is_limit(meaning.get(name[2:]))}
+    meaning[DEDUPLICATION_KEY] = bool(parse_boolean(meaning[DEDUPLICATION_KEY]))
     meaning["max-age"] = age_ms(str(meaning["max-age"] or ""))
     if meaning["max-length"] is None and meaning["max-length-bytes"] is None:
         meaning["overflow"] = DEFAULTS["overflow"]

@@ -9,25 +9,27 @@ from urllib.parse import quote, urlencode
 from node.cli.commands.definitions import describe_remarks
 from node.cli.http_client import NotFound, RequestError
 from node.cli.migrate.brokers import SHOVEL_PREFIX, Broker
-from node.cli.migrate.decisions import Name, Shovel
+from node.cli.migrate.decisions import QueueName, Shovel
 from node.cli.migrate.ledger import Ledger, digest
-from node.links.amqp.stream_tail import OFFSET
+from node.links.amqp.stream_tail import OFFSET_KEY
 from node.links.uri import Uri
 
 PREFETCH: Final = 250
 """So many messages of a queue may arrive twice after a failure."""
-_QUEUE_BYTES_MAX: Final = 200
+_QUEUE_NAME_BYTES_MAX: Final = 200
 """Of a queue's name, in that of its shovel."""
 
 
 def shovel_name(queue: str) -> str:
     encoded = queue.encode(errors="replace")
-    if len(encoded) > _QUEUE_BYTES_MAX:
-        queue = f"{encoded[:_QUEUE_BYTES_MAX].decode(errors='ignore')}-{digest(queue)}"
+    if len(encoded) > _QUEUE_NAME_BYTES_MAX:
+        queue = f"{encoded[:_QUEUE_NAME_BYTES_MAX].decode(errors='ignore')}-{digest(queue)}"
     return SHOVEL_PREFIX + queue
 
 
-def shovel_value(name: Name, remote: Uri, *, is_back: bool, offset: int | None = None) -> dict[str, Any]:
+def shovel_definition(
+    name: QueueName, remote: Uri, *, is_back: bool, offset: int | None = None
+) -> dict[str, Any]:
     """`offset`: where it begins in a stream. None: the queue is no stream."""
     login = ":".join(quote(each or "", safe="") for each in (remote.user, remote.password))
     query = f"?{urlencode(remote.options, quote_via=quote)}" if remote.options else ""
@@ -39,7 +41,7 @@ def shovel_value(name: Name, remote: Uri, *, is_back: bool, offset: int | None =
         "src-predeclared": True,
         "src-prefetch-count": PREFETCH,
         # In a queue, a consumer that comes back goes first.
-        "src-consumer-args": {"x-priority": -1} if offset is None else {OFFSET: offset},
+        "src-consumer-args": {"x-priority": -1} if offset is None else {OFFSET_KEY: offset},
         "dest-uri": there if is_back else here,
         "dest-queue": name.queue,
         "dest-predeclared": True,
@@ -51,29 +53,33 @@ class Shovels:
     """The ledger says which shovels are this migration's, and which of them it has paused itself.
 
     Attributes:
-        reaches_warren: the remote end of one is a Warren.
+        is_remote_warren: the remote end of one is a Warren.
     """
 
     def __init__(self, warren: Broker, ledger: Ledger) -> None:
         self._warren = warren
         self._ledger = ledger
-        self._values: dict[Name, dict[str, Any]] = {}
-        self._foreign: set[tuple[str, str]] = set()
-        self.reaches_warren = False
+        self._definition_by_queue: dict[QueueName, dict[str, Any]] = {}
+        self._foreign_shovels: set[tuple[str, str]] = set()
+        self.is_remote_warren = False
 
-    def read(self) -> dict[Name, Shovel]:
-        self._values, self._foreign = {}, set()
+    def read(self) -> dict[QueueName, Shovel]:
+        self._definition_by_queue, self._foreign_shovels = {}, set()
         for row in self._warren.rows("parameters", "shovel"):
-            name = Name(row["vhost"], str(isinstance(row["value"], dict) and row["value"].get("src-queue")))
+            name = QueueName(
+                row["vhost"], str(isinstance(row["value"], dict) and row["value"].get("src-queue"))
+            )
             if row["name"] == shovel_name(name.queue) and ("shovel", *name) in self._ledger:
-                self._values[name] = row["value"]
+                self._definition_by_queue[name] = row["value"]
             else:
-                self._foreign.add((row["vhost"], row["name"]))
+                self._foreign_shovels.add((row["vhost"], row["name"]))
         links = {
             (row["vhost"], row["name"]): row for row in self._warren.rows("links") if row["type"] == "shovel"
         }
-        rows = {name: links.get((name.vhost, shovel_name(name.queue)), {}) for name in self._values}
-        self.reaches_warren = any(row.get("exactly_once") for row in rows.values())
+        rows = {
+            name: links.get((name.vhost, shovel_name(name.queue)), {}) for name in self._definition_by_queue
+        }
+        self.is_remote_warren = any(row.get("exactly_once") for row in rows.values())
         return {
             name: Shovel(
                 row.get("state", "starting"),
@@ -90,15 +96,15 @@ class Shovels:
             for name, row in rows.items()
         }
 
-    def run(self, values: Mapping[Name, dict[str, Any]]) -> None:
+    def run(self, values: Mapping[QueueName, dict[str, Any]]) -> None:
         """Create or resume shovels. Of an existing one only the URIs are set, which may have a new password."""
         for name in values:
-            if (name.vhost, shovel_name(name.queue)) in self._foreign:
+            if (name.vhost, shovel_name(name.queue)) in self._foreign_shovels:
                 raise RequestError(f"{name} has the shovel of another migration: let that end, or --skip it")
         self._ledger.add(("shovel", *name) for name in values)
         changed = []
         for name, value in values.items():
-            before = self._values.get(name)
+            before = self._definition_by_queue.get(name)
             after = (before or value) | {key: value[key] for key in ("src-uri", "dest-uri")}
             if after != before:
                 changed.append(
@@ -115,26 +121,26 @@ class Shovels:
                 raise RequestError(refusal)
         for name in values:
             if ("paused", *name) in self._ledger:
-                self._warren.api.delete(*_pause(name))
+                self._warren.api.delete(*_pause_path(name))
         self._ledger.remove(("paused", *name) for name in values)
 
-    def pause(self, names: Collection[Name]) -> None:
+    def pause(self, names: Collection[QueueName]) -> None:
         self._ledger.add(("paused", *name) for name in names)
         for name in names:
             with suppress(NotFound):
-                self._warren.api.put(*_pause(name), body={})
+                self._warren.api.put(*_pause_path(name), body={})
 
-    def delete(self, shovels: Mapping[Name, Shovel]) -> None:
+    def delete(self, shovels: Mapping[QueueName, Shovel]) -> None:
         for name, shovel in shovels.items():
             self._ledger.advance(name, shovel.offset)
             with suppress(NotFound):
-                self._warren.api.delete(*_parameter(name))
+                self._warren.api.delete(*_parameter_path(name))
         self._ledger.remove((kind, *name) for name in shovels for kind in ("shovel", "paused"))
 
 
-def _parameter(name: Name) -> tuple[str, ...]:
+def _parameter_path(name: QueueName) -> tuple[str, ...]:
     return "parameters", "shovel", name.vhost, shovel_name(name.queue)
 
 
-def _pause(name: Name) -> tuple[str, ...]:
+def _pause_path(name: QueueName) -> tuple[str, ...]:
     return "links", name.vhost, "shovel", shovel_name(name.queue), "pause"

@@ -7,16 +7,19 @@ from collections.abc import Callable, Iterator
 from dataclasses import replace
 from typing import Final
 
-from node.cli.migrate.decisions import Name, Queue, Shovel, Survey
-from node.links.amqp.stream_tail import ORIGINAL_OFFSET
+from node.cli.migrate.decisions import Queue, QueueName, Shovel, Survey
+from node.links.amqp.stream_tail import ORIGINAL_OFFSET_HEADER
 
-NOT_BACK: Final = "a stream: it is not copied back, because RabbitMQ still has its first part"
-UNREADABLE: Final = (
+NOT_COPIED_BACK_REASON: Final = "a stream: it is not copied back, because RabbitMQ still has its first part"
+UNREADABLE_REASON: Final = (
     "RabbitMQ cannot give its messages to AMQP, as they are not in the format of AMQP 1.0: "
     "open its stream port, or --skip it"
 )
-CHANGES: Final = (
-    f"a stream's copy has new offsets, and the old ones in the header {ORIGINAL_OFFSET}; stored offsets do not move",
+STREAM_COPY_CAVEATS: Final = (
+    (
+        "a stream's copy has new offsets, and the old ones in the header "
+        f"{ORIGINAL_OFFSET_HEADER}; stored offsets do not move"
+    ),
     "a stream's messages count as stored when they are copied: that is their time for max-age and for readers",
 )
 
@@ -33,7 +36,7 @@ def with_progress(stream: Queue, *, end: int | None, offset: int, is_forced: boo
     return replace(stream, ready=left, held=0, consumers=0, length=count, doubt="" if is_excused else doubt)
 
 
-def shortfalls(survey: Survey, skips_gaps: Callable[[Name], bool]) -> Iterator[str]:
+def missing_message_notes(survey: Survey, skips_gaps: Callable[[QueueName], bool]) -> Iterator[str]:
     """At the end: what each copy may lack."""
     for name, old in sorted(survey.old.items()):
         shovel = survey.shovels.get(name, Shovel())

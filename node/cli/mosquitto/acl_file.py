@@ -8,7 +8,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
 
-from node.broker.topics.filter_lists import Entry, format_list
+from node.broker.topics.filter_lists import FilterEntry, format_list
 from node.broker.topics.names import is_valid_filter
 from node.cli.mosquitto.password_file import BLANKS
 from node.config.textfile import TextError
@@ -17,12 +17,12 @@ _ACCESS: Final = ("read", "write", "readwrite", "deny")
 _VARIABLES: Final = {"%u": "username", "%c": "client_id"}
 _NEVER_GRANTED: Final = re.compile(r"\$share|\$SYS[^/]")
 """Mosquitto lets nobody publish to such topics, whatever the file says."""
-_GUARD: Final = Entry(False, ("$none/", "client_id", ""))
+_WILDCARD_CLIENT_GUARD: Final = FilterEntry(False, ("$none/", "client_id", ""))
 """It matches nothing that is allowed, but ends the list for a client whose name or id has a wildcard."""
 
 
 class Rule(NamedTuple):
-    """`parts` are those of an `Entry`."""
+    """`parts` are those of an `FilterEntry`."""
 
     access: str
     parts: tuple[str, ...]
@@ -46,17 +46,17 @@ class Acl:
         common = _entries(patterns, action)
         first_allowed = next((at for at, entry in enumerate(common) if entry.is_allowed), None)
         if first_allowed is not None and all(len(entry.parts) == 1 for entry in common[: first_allowed + 1]):
-            common.insert(0, _GUARD)  # Mosquitto gives such a client no pattern at all
+            common.insert(0, _WILDCARD_CLIENT_GUARD)  # Mosquitto gives such a client no pattern at all
         entries = list(dict.fromkeys([*own, *common]))
         while entries and not entries[-1].is_allowed:
             entries.pop()
         return format_list(entries)
 
 
-def _entries(rules: list[Rule], action: str) -> list[Entry]:
+def _entries(rules: list[Rule], action: str) -> list[FilterEntry]:
     rules = [rule for rule in rules if not _NEVER_GRANTED.match(rule.parts[0])]
-    denied = [Entry(False, rule.parts) for rule in rules if rule.access == "deny"]
-    allowed = [Entry(True, rule.parts) for rule in rules if action in rule.access]
+    denied = [FilterEntry(False, rule.parts) for rule in rules if rule.access == "deny"]
+    allowed = [FilterEntry(True, rule.parts) for rule in rules if action in rule.access]
     return denied + sorted(allowed, key=lambda entry: len(entry.parts) == 1)
 
 
@@ -75,9 +75,9 @@ def parse_acl(text: str, name: str) -> Acl:
                 user = rest
                 acl.topics.setdefault(user, [])
             elif keyword == "topic" and rest:
-                acl.topics.setdefault(user, []).append(_rule(rest, is_pattern=False))
+                acl.topics.setdefault(user, []).append(_parse_rule(rest, is_pattern=False))
             elif keyword == "pattern" and rest:
-                acl.patterns.append(_rule(rest, is_pattern=True))
+                acl.patterns.append(_parse_rule(rest, is_pattern=True))
             else:
                 raise ValueError("write user, topic or pattern, then a space and its value")
         except ValueError as error:
@@ -86,7 +86,7 @@ def parse_acl(text: str, name: str) -> Acl:
     return acl
 
 
-def _rule(text: str, *, is_pattern: bool) -> Rule:
+def _parse_rule(text: str, *, is_pattern: bool) -> Rule:
     access, space, topic = text.partition(" ")
     access, topic = (access, topic.strip(BLANKS)) if space else ("readwrite", text)
     if "\t" in access + topic:

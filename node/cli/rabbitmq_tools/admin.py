@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from node.cli.api_client import fill_path
 from node.cli.http_client import Target
-from node.cli.output import find, printable
+from node.cli.output import get_dotted_field, printable
 from node.cli.rabbitmq_tools.api import Api, Failure, Refused, local_target, parse_json, split_options
 from node.system.local_secret import USER
 
@@ -20,10 +20,10 @@ SHORT_OPTIONS = {
 }  # fmt: skip
 SWITCHES = {"quiet", "sort_reverse", "ssl", "non_interactive"}
 JSON_FIELDS = ("arguments", "definition", "priority", "value", "properties")
-FIRST = ("vhost", "name", "type", "source", "destination", "destination_type", "routing_key")
+LEADING_COLUMNS = ("vhost", "name", "type", "source", "destination", "destination_type", "routing_key")
 
 
-class Kind(NamedTuple):
+class ResourceSpec(NamedTuple):
     """`needed` and `optional` are fields of a declaration, beside those of the path."""
 
     path: str
@@ -31,20 +31,24 @@ class Kind(NamedTuple):
     optional: str = ""
 
 
-KINDS = {
-    "exchange": Kind("exchanges/{vhost}/{name}", "", "type durable auto_delete internal arguments"),
-    "queue": Kind("queues/{vhost}/{name}", "", "durable auto_delete arguments node queue_type type"),
-    "binding": Kind("bindings/{vhost}/e/{source}/{destination_type[0]}/{destination}", "", "routing_key arguments"),
-    "vhost": Kind("vhosts/{name}", "", "tracing description default_queue_type"),
-    "user": Kind("users/{name}", "", "tags password password_hash hashing_algorithm"),
-    "permission": Kind("permissions/{vhost}/{user}", "configure write read"),
-    "parameter": Kind("parameters/{component}/{vhost}/{name}", "value"),
-    "policy": Kind("policies/{vhost}/{name}", "pattern definition", "priority apply_to"),
-    "operator_policy": Kind("operator-policies/{vhost}/{name}", "pattern definition", "priority apply_to"),
-    "vhost_limit": Kind("vhost-limits/{vhost}/{name}", "value"),
-    "connection": Kind("connections/{name}"),
-    "publish": Kind("exchanges/{vhost}/{exchange}/publish", "routing_key", "payload payload_encoding properties"),
-    "get": Kind("queues/{vhost}/{queue}/get", "", "count ackmode encoding"),
+RESOURCE_SPECS = {
+    "exchange": ResourceSpec("exchanges/{vhost}/{name}", "", "type durable auto_delete internal arguments"),
+    "queue": ResourceSpec("queues/{vhost}/{name}", "", "durable auto_delete arguments node queue_type type"),
+    "binding": ResourceSpec(
+        "bindings/{vhost}/e/{source}/{destination_type[0]}/{destination}", "", "routing_key arguments"
+    ),
+    "vhost": ResourceSpec("vhosts/{name}", "", "tracing description default_queue_type"),
+    "user": ResourceSpec("users/{name}", "", "tags password password_hash hashing_algorithm"),
+    "permission": ResourceSpec("permissions/{vhost}/{user}", "configure write read"),
+    "parameter": ResourceSpec("parameters/{component}/{vhost}/{name}", "value"),
+    "policy": ResourceSpec("policies/{vhost}/{name}", "pattern definition", "priority apply_to"),
+    "operator_policy": ResourceSpec("operator-policies/{vhost}/{name}", "pattern definition", "priority apply_to"),
+    "vhost_limit": ResourceSpec("vhost-limits/{vhost}/{name}", "value"),
+    "connection": ResourceSpec("connections/{name}"),
+    "publish": ResourceSpec(
+        "exchanges/{vhost}/{exchange}/publish", "routing_key", "payload payload_encoding properties"
+    ),
+    "get": ResourceSpec("queues/{vhost}/{queue}/get", "", "count ackmode encoding"),
 }  # fmt: skip
 DEFAULTS: dict[str, dict[str, Any]] = {
     "exchange": {"durable": True},
@@ -67,14 +71,14 @@ PAST_TENSES = {"declare": "declared", "delete": "deleted", "close": "closed", "p
 
 
 def run(arguments: list[str]) -> None:
-    words, options = split_options(_mark_fields(arguments), short=SHORT_OPTIONS, switches=SWITCHES)
+    words, options = split_options(_rename_user_options(arguments), short=SHORT_OPTIONS, switches=SWITCHES)
     if words[1:2] and words[1] in (*PAST_TENSES, "list"):  # queues declare
         words[:2] = words[1], words[0]
     fields = {
         key: options.pop(key) for key in list(options) if key not in {*SHORT_OPTIONS.values(), *SWITCHES}
     }
     fields = {key.removeprefix("field_"): value for key, value in fields.items()}
-    options = _from_file(options) | options
+    options = _config_file_options(options) | options
     try:
         outcome = _dispatch(Api(_target(options)), words, fields, options)
     except Refused as error:
@@ -84,7 +88,7 @@ def run(arguments: list[str]) -> None:
         print(outcome)
 
 
-def _mark_fields(arguments: list[str]) -> list[str]:
+def _rename_user_options(arguments: list[str]) -> list[str]:
     """In version 2, `--password` and `--username` behind `declare` are those of the user who is declared."""
     names = [argument.partition("=")[0] for argument in arguments]
     if "declare" not in names or not {"user", "users", "permissions"} & set(arguments):
@@ -98,7 +102,7 @@ def _mark_fields(arguments: list[str]) -> list[str]:
     ]
 
 
-def _from_file(options: dict[str, str]) -> dict[str, str]:
+def _config_file_options(options: dict[str, str]) -> dict[str, str]:
     parser, section = configparser.ConfigParser(interpolation=None), options.get("node", "default")
     file = Path(options.get("config") or Path.home() / ".rabbitmqadmin.conf")
     try:
@@ -141,7 +145,11 @@ def _dispatch(api: Api, words: list[str], fields: dict[str, str], options: dict[
         api.export_file(file := fields.get("file", "-" if verb == "definitions" else noun), *scope)
         return None if file == "-" else f'Exported definitions for {host} to "{file}"'
     noun = verb if verb in ("publish", "get") else noun.replace("policies", "policy").removesuffix("s")
-    if noun not in KINDS or verb not in (*PAST_TENSES, noun) or (verb == "purge" and noun != "queue"):
+    if (
+        noun not in RESOURCE_SPECS
+        or verb not in (*PAST_TENSES, noun)
+        or (verb == "purge" and noun != "queue")
+    ):
         raise Failure(f"this is Warren, and it has no command '{' '.join(words[:2])}'")
     for word in words[1 if verb == noun else 2 :]:
         key, has_value, value = word.partition("=")
@@ -152,7 +160,7 @@ def _dispatch(api: Api, words: list[str], fields: dict[str, str], options: dict[
 
 
 def _request(api: Api, verb: str, noun: str, fields: dict[str, str], options: dict[str, str]) -> str | None:
-    kind = KINDS[noun]
+    kind = RESOURCE_SPECS[noun]
     values = {"vhost": options.get("vhost", "/"), "destination_type": "queue", "exchange": "amq.default"}
     values |= {key: value for key, value in fields.items() if value}
     try:
@@ -206,8 +214,8 @@ def show(answer: Any, columns: list[str], options: Mapping[str, str]) -> str | N
             for key, value in item.items()
             if not isinstance(value, dict) or key in ("definition", "value")
         }
-        columns = [key for key in FIRST if key in plain] + sorted(plain.difference(FIRST))
-    rows = [[printable(_cell(find(item, column))) for column in columns] for item in items]
+        columns = [key for key in LEADING_COLUMNS if key in plain] + sorted(plain.difference(LEADING_COLUMNS))
+    rows = [[printable(_cell(get_dotted_field(item, column))) for column in columns] for item in items]
     if form == "table":
         _print_table(columns, rows)
     elif form == "tsv":

@@ -14,14 +14,14 @@ from node.management.definitions.files import parse_definitions
 from node.storage import fsync
 from node.system.local_secret import USER, addresses_file, read_secret
 
-USAGE, BAD_DATA, NO_USER, UNAVAILABLE, FAILED = 64, 65, 67, 69, 70
+EXIT_USAGE, EXIT_BAD_DATA, EXIT_NO_USER, EXIT_UNAVAILABLE, EXIT_FAILED = 64, 65, 67, 69, 70
 """The exit codes of rabbitmqctl."""
 TIMEOUT_S = 3600.0
 """A large import takes minutes. The node itself ends a request for which it finds no majority."""
 
 
 class Failure(Exception):
-    def __init__(self, text: str, code: int = FAILED) -> None:
+    def __init__(self, text: str, code: int = EXIT_FAILED) -> None:
         super().__init__(text)
         self.code = code
 
@@ -30,7 +30,7 @@ class Refused(Failure):
     """The API has answered with an error."""
 
     def __init__(self, status: int, reason: str, path: str) -> None:
-        super().__init__(reason, UNAVAILABLE if status >= 500 else FAILED)
+        super().__init__(reason, EXIT_UNAVAILABLE if status >= 500 else EXIT_FAILED)
         self.status, self.path = status, path
 
 
@@ -147,7 +147,7 @@ def split_options(
             name = name.replace("-", "_")
             given = value if has_value else "true" if name in switches else next(rest, None)
             if given is None:
-                raise Failure(f"{argument} needs a value", USAGE)
+                raise Failure(f"{argument} needs a value", EXIT_USAGE)
             options[name] = given
         else:
             words.append(argument)

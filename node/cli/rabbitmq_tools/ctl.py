@@ -13,9 +13,9 @@ from pathlib import Path
 from node.cli.http_client import Target, Unavailable, send_request
 from node.cli.output import print_line, without_passwords
 from node.cli.rabbitmq_tools.api import (
-    BAD_DATA,
-    UNAVAILABLE,
-    USAGE,
+    EXIT_BAD_DATA,
+    EXIT_UNAVAILABLE,
+    EXIT_USAGE,
     Api,
     Failure,
     Refused,
@@ -50,7 +50,7 @@ SWITCHES = {
 COMMON_OPTIONS = {*SHORT_OPTIONS.values(), "no_table_headers", "formatter", "erlang_cookie"}
 WAIT_S_MAX = 60
 POLL_S = 0.1
-HASHES = ("sha256", "sha512", "md5")
+HASH_ALGORITHMS = ("sha256", "sha512", "md5")
 
 
 def run(arguments: list[str]) -> None:
@@ -75,7 +75,7 @@ def run(arguments: list[str]) -> None:
         _hash_password(words, options)
         return
     if command is None and name not in (*LISTS, "stop", "shutdown"):
-        raise Failure(f"this is Warren, and it has no command '{name}': see rabbitmqctl help", USAGE)
+        raise Failure(f"this is Warren, and it has no command '{name}': see rabbitmqctl help", EXIT_USAGE)
     defaults = entry.options if (entry := command or LISTS.get(name)) else {}
     _check_options(options, defaults.keys())
     if name in ("stop", "shutdown"):
@@ -87,18 +87,18 @@ def run(arguments: list[str]) -> None:
         if command is None:
             show_list(api, LISTS[name], words, options)
         else:
-            _run_command(api, command, options | _name_words(command.usage, words))
+            _run_command(api, command, options | _bind_positionals(command.usage, words))
     except Refused as error:
         if error.status != 401:
             raise
         raise Failure(
-            f"{error}: run this as root or as the node's user, or set WARREN_URL", UNAVAILABLE
+            f"{error}: run this as root or as the node's user, or set WARREN_URL", EXIT_UNAVAILABLE
         ) from None
 
 
 def _check_options(options: dict[str, str], own: Set[str]) -> None:
     if unknown := options.keys() - COMMON_OPTIONS - own:
-        raise Failure(f"Invalid options for this command: --{min(unknown).replace('_', '-')}", USAGE)
+        raise Failure(f"Invalid options for this command: --{min(unknown).replace('_', '-')}", EXIT_USAGE)
 
 
 def _run_command(api: Api, command: Command, values: dict[str, str]) -> None:
@@ -112,18 +112,18 @@ def _run_command(api: Api, command: Command, values: dict[str, str]) -> None:
 def _hash_password(words: list[str], options: dict[str, str]) -> None:
     """For definitions, so it needs no node. Scripts take the second line, or the last."""
     _check_options(options, {"hashing_algorithm"})
-    algorithm = options.get("hashing_algorithm", HASHES[0]).lower().replace("sha-", "sha")
-    if algorithm not in HASHES:
-        raise Failure(f"--hashing-algorithm must be one of {', '.join(HASHES)}", BAD_DATA)
-    if not (password := os.fsencode(_name_words("password", words)["password"])):
-        raise Failure("the password is empty", BAD_DATA)
+    algorithm = options.get("hashing_algorithm", HASH_ALGORITHMS[0]).lower().replace("sha-", "sha")
+    if algorithm not in HASH_ALGORITHMS:
+        raise Failure(f"--hashing-algorithm must be one of {', '.join(HASH_ALGORITHMS)}", EXIT_BAD_DATA)
+    if not (password := os.fsencode(_bind_positionals("password", words)["password"])):
+        raise Failure("the password is empty", EXIT_BAD_DATA)
     if not options.keys() & {"quiet", "silent"}:
         print_line("Will hash provided password")
     salt = os.urandom(4)
     print_line(base64.b64encode(salt + hashlib.new(algorithm, salt + password).digest()).decode())
 
 
-def _name_words(usage: str, words: list[str]) -> dict[str, str]:
+def _bind_positionals(usage: str, words: list[str]) -> dict[str, str]:
     """`tags...` takes all further words, and `[word]` is optional. A missing password comes from standard input."""
     names = [name.strip("[]") for at, name in enumerate(usage.split()) if at < len(words) or name[0] != "["]
     if names[-1:] == ["tags..."] and words:
@@ -136,7 +136,7 @@ def _name_words(usage: str, words: list[str]) -> dict[str, str]:
         words = ["-"]
     if len(words) != len(names):
         amount = "too many" if len(words) > len(names) else "not enough"
-        raise Failure(f"Error (argument validation): {amount} arguments.\nExpected: {usage}", USAGE)
+        raise Failure(f"Error (argument validation): {amount} arguments.\nExpected: {usage}", EXIT_USAGE)
     return {name.rstrip("."): word for name, word in zip(names, words, strict=True)}
 
 
@@ -169,7 +169,7 @@ def _is_alive(pid: int) -> bool:
 def _stop() -> None:
     """Returns when the node has ended, so that a script can start it again."""
     if (pid := _running_pid()) is None:
-        raise Failure("no node runs in this container", UNAVAILABLE)
+        raise Failure("no node runs in this container", EXIT_UNAVAILABLE)
     print_line("Stopping and halting node ...")
     os.kill(pid, signal.SIGTERM)
     deadline_s = time.monotonic() + WAIT_S_MAX

@@ -6,10 +6,10 @@ from typing import Any, NamedTuple
 
 from node.cli.api_client import fill_path
 from node.cli.rabbitmq_tools.api import (
-    BAD_DATA,
-    NO_USER,
-    UNAVAILABLE,
-    USAGE,
+    EXIT_BAD_DATA,
+    EXIT_NO_USER,
+    EXIT_UNAVAILABLE,
+    EXIT_USAGE,
     Api,
     Failure,
     Refused,
@@ -34,13 +34,15 @@ def _request(method: str, path: str, *keys: str, absent: str = "") -> Action:
 
     def run(api: Api, values: Values) -> None:
         if "{user}" in path:
-            api.require("users", values["user"], absent=f"User {values['user']} does not exist", code=NO_USER)
+            api.require(
+                "users", values["user"], absent=f"User {values['user']} does not exist", code=EXIT_NO_USER
+            )
         if "{vhost}" in path:
             api.require(
                 "vhosts",
                 values["vhost"],
                 absent=f"Virtual host {values['vhost']} does not exist",
-                code=UNAVAILABLE,
+                code=EXIT_UNAVAILABLE,
             )
         body = {key.replace("_", "-"): _parse_value(key, values[key]) for key in keys}
         try:
@@ -49,7 +51,7 @@ def _request(method: str, path: str, *keys: str, absent: str = "") -> Action:
             if error.status != 404 or method != "DELETE":
                 raise
             if absent:
-                raise Failure(absent, UNAVAILABLE) from None
+                raise Failure(absent, EXIT_UNAVAILABLE) from None
 
     return run
 
@@ -58,9 +60,9 @@ def _parse_value(key: str, text: str) -> Any:
     return parse_json(text) if key in ("definition", "priority", "value") else text
 
 
-def _user(api: Api, values: Values) -> Any:
+def _require_user(api: Api, values: Values) -> Any:
     return api.require(
-        "users", values["user"], absent=f'User "{values["user"]}" does not exist', code=NO_USER
+        "users", values["user"], absent=f'User "{values["user"]}" does not exist', code=EXIT_NO_USER
     )
 
 
@@ -81,18 +83,18 @@ def _delete_user(api: Api, values: Values) -> None:
 
 
 def _change_password(api: Api, values: Values) -> None:
-    body = {"password": values.get("password", ""), "tags": _user(api, values)["tags"]}
+    body = {"password": values.get("password", ""), "tags": _require_user(api, values)["tags"]}
     api.call("PUT", "users", values["user"], body=body, force="true")
 
 
 def _set_tags(api: Api, values: Values) -> None:
     tags = values["tags"].replace(",", " ").split()
-    api.call("PUT", "users", values["user"], body=_user(api, values) | {"tags": tags}, force="true")
+    api.call("PUT", "users", values["user"], body=_require_user(api, values) | {"tags": tags}, force="true")
 
 
 def _authenticate(api: Api, values: Values) -> str:
     if not api.accepts(values["user"], values["password"]):
-        raise Failure(f'Error: failed to authenticate user "{values["user"]}"', BAD_DATA)
+        raise Failure(f'Error: failed to authenticate user "{values["user"]}"', EXIT_BAD_DATA)
     return "Success"
 
 
@@ -104,7 +106,7 @@ def _add_vhost(api: Api, values: Values) -> None:
 
 def _delete_vhost(api: Api, values: Values) -> None:
     api.require(
-        "vhosts", values["name"], absent=f"Virtual host '{values['name']}' does not exist", code=BAD_DATA
+        "vhosts", values["name"], absent=f"Virtual host '{values['name']}' does not exist", code=EXIT_BAD_DATA
     )
     api.call("DELETE", "vhosts", values["name"])
 
@@ -112,7 +114,7 @@ def _delete_vhost(api: Api, values: Values) -> None:
 def _trace(*, is_on: bool) -> Action:
     def run(api: Api, values: Values) -> str:
         vhost = values["vhost"]
-        api.require("vhosts", vhost, absent=f"Virtual host '{vhost}' does not exist", code=BAD_DATA)
+        api.require("vhosts", vhost, absent=f"Virtual host '{vhost}' does not exist", code=EXIT_BAD_DATA)
         api.call("PUT", "vhosts", vhost, body={"tracing": is_on})
         return f"Trace {'enabled' if is_on else 'disabled'} for vhost {vhost}"
 
@@ -148,13 +150,13 @@ def _set_limits(scope: str) -> Action:
 
 def _purge_queue(api: Api, values: Values) -> None:
     path = ("queues", values["vhost"], values["queue"])
-    api.require(*path, absent="Object (queue, stream, exchange, etc) was not found", code=BAD_DATA)
+    api.require(*path, absent="Object (queue, stream, exchange, etc) was not found", code=EXIT_BAD_DATA)
     api.call("DELETE", *path, "contents")
 
 
 def _delete_queue(api: Api, values: Values) -> str:
     path = ("queues", values["vhost"], values["queue"])
-    queue = api.require(*path, absent="No such queue was found", code=USAGE)
+    queue = api.require(*path, absent="No such queue was found", code=EXIT_USAGE)
     query = {key.replace("_", "-"): "true" for key in ("if_empty", "if_unused") if values[key]}
     api.call("DELETE", *path, **query)
     return f"Queue was successfully deleted with {queue.get('messages_ready', 0)} ready messages"
@@ -169,7 +171,7 @@ def _control_shovel(*action: str) -> Action:
             vhost,
             name,
             absent=f"Shovel '{name}' was not found in virtual host '{vhost}'",
-            code=UNAVAILABLE,
+            code=EXIT_UNAVAILABLE,
         )
         api.call("DELETE", "shovels", "vhost", vhost, name, *action)
 
@@ -181,7 +183,7 @@ def _restart_federation_link(api: Api, values: Values) -> None:
         if link["id"] == values["id"]:
             api.call("POST", "links", link["vhost"], "federation-upstream", link["upstream"], "restart")
             return
-    raise Failure("Link with the given ID was not found", UNAVAILABLE)
+    raise Failure("Link with the given ID was not found", EXIT_UNAVAILABLE)
 
 
 def _enable_feature_flag(api: Api, values: Values) -> None:
@@ -190,14 +192,14 @@ def _enable_feature_flag(api: Api, values: Values) -> None:
 
 
 _PERMISSIONS = ("configure", "write", "read")
-_FOR_USER = 'for user "{user}" in vhost "{vhost}" ...'
-_POLICY = (
+_USER_BANNER_TAIL = 'for user "{user}" in vhost "{vhost}" ...'
+_POLICY_BANNER_TAIL = (
     '"{name}" for pattern "{pattern}" to "{definition}" with priority "{priority}" for vhost "{vhost}" ...'
 )
 _POLICY_KEYS = ("pattern", "definition", "priority", "apply_to")
 _POLICY_OPTIONS = {"priority": "0", "apply_to": "all"}
-_PARAMETER = "parameters/{component}/{vhost}/{name}"
-_ABSENT = "Parameter does not exist"
+_PARAMETER_PATH = "parameters/{component}/{vhost}/{name}"
+_NO_PARAMETER_MESSAGE = "Parameter does not exist"
 
 COMMANDS: dict[str, Command] = {
     "add_user": Command("user password", 'Adding user "{user}" ...', _add_user, {"pre_hashed_password": ""}),
@@ -212,37 +214,37 @@ COMMANDS: dict[str, Command] = {
     "trace_on": Command("", 'Starting tracing for vhost "{vhost}" ...', _trace(is_on=True)),
     "trace_off": Command("", 'Stopping tracing for vhost "{vhost}" ...', _trace(is_on=False)),
     "set_permissions": Command(
-        "user configure write read", f"Setting permissions {_FOR_USER}",
+        "user configure write read", f"Setting permissions {_USER_BANNER_TAIL}",
         _request("PUT", "permissions/{vhost}/{user}", *_PERMISSIONS)),
     "set_permissions_globally": Command(
         "user configure write read", 'Setting permissions for user "{user}" in all virtual hosts ...',
         _set_permissions_globally),
     "clear_permissions": Command(
-        "user", f"Clearing permissions {_FOR_USER}", _request("DELETE", "permissions/{vhost}/{user}")),
+        "user", f"Clearing permissions {_USER_BANNER_TAIL}", _request("DELETE", "permissions/{vhost}/{user}")),
     "set_topic_permissions": Command(
-        "user exchange write read", f'Setting topic permissions on "{{exchange}}" {_FOR_USER}',
+        "user exchange write read", f'Setting topic permissions on "{{exchange}}" {_USER_BANNER_TAIL}',
         _request("PUT", "topic-permissions/{vhost}/{user}", "exchange", "write", "read")),
     "clear_topic_permissions": Command(
-        "user [exchange]", f"Clearing topic permissions {_FOR_USER}", _clear_topic_permissions),
+        "user [exchange]", f"Clearing topic permissions {_USER_BANNER_TAIL}", _clear_topic_permissions),
     "set_policy": Command(
-        "name pattern definition", f"Setting policy {_POLICY}",
+        "name pattern definition", f"Setting policy {_POLICY_BANNER_TAIL}",
         _request("PUT", "policies/{vhost}/{name}", *_POLICY_KEYS), _POLICY_OPTIONS),
     "clear_policy": Command(
         "name", 'Clearing policy "{name}" on vhost "{vhost}" ...',
-        _request("DELETE", "policies/{vhost}/{name}", absent=_ABSENT)),
+        _request("DELETE", "policies/{vhost}/{name}", absent=_NO_PARAMETER_MESSAGE)),
     "set_operator_policy": Command(
-        "name pattern definition", f"Setting operator policy override {_POLICY}",
+        "name pattern definition", f"Setting operator policy override {_POLICY_BANNER_TAIL}",
         _request("PUT", "operator-policies/{vhost}/{name}", *_POLICY_KEYS), _POLICY_OPTIONS),
     "clear_operator_policy": Command(
         "name", 'Clearing operator policy "{name}" on vhost "{vhost}" ...',
-        _request("DELETE", "operator-policies/{vhost}/{name}", absent=_ABSENT)),
+        _request("DELETE", "operator-policies/{vhost}/{name}", absent=_NO_PARAMETER_MESSAGE)),
     "set_parameter": Command(
         "component name value",
         'Setting runtime parameter "{name}" for component "{component}" to "{value}" in vhost "{vhost}" ...',
-        _request("PUT", _PARAMETER, "value")),
+        _request("PUT", _PARAMETER_PATH, "value")),
     "clear_parameter": Command(
         "component name", 'Clearing runtime parameter "{name}" for component "{component}" on vhost "{vhost}" ...',
-        _request("DELETE", _PARAMETER, absent=_ABSENT)),
+        _request("DELETE", _PARAMETER_PATH, absent=_NO_PARAMETER_MESSAGE)),
     "restart_shovel": Command(
         "name", "Restarting dynamic Shovel {name} in virtual host {vhost}", _control_shovel("restart")),
     "delete_shovel": Command("name", "Deleting shovel {name} in vhost {vhost}", _control_shovel(), {"force": ""}),
@@ -252,7 +254,7 @@ COMMANDS: dict[str, Command] = {
         _request("PUT", "global-parameters/{name}", "value")),
     "clear_global_parameter": Command(
         "name", 'Clearing global runtime parameter "{name}" ...',
-        _request("DELETE", "global-parameters/{name}", absent=_ABSENT)),
+        _request("DELETE", "global-parameters/{name}", absent=_NO_PARAMETER_MESSAGE)),
     "set_vhost_limits": Command(
         "definition", 'Setting vhost limits to "{definition}" for vhost "{vhost}" ...', _set_limits("vhost")),
     "clear_vhost_limits": Command("", 'Clearing vhost "{vhost}" limits ...', _set_limits("vhost")),

@@ -6,10 +6,10 @@ from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from node.cli.api_client import fill_path
-from node.cli.output import find, print_line, printable
-from node.cli.rabbitmq_tools.api import BAD_DATA, NO_USER, USAGE, Api, Failure
+from node.cli.output import get_dotted_field, print_line, printable
+from node.cli.rabbitmq_tools.api import EXIT_BAD_DATA, EXIT_NO_USER, EXIT_USAGE, Api, Failure
 
-NEVER_NULL = frozenset(
+NEVER_NULL_COLUMNS = frozenset(
     {
         "name",
         "messages",
@@ -25,7 +25,7 @@ NEVER_NULL = frozenset(
 """Common columns of the long lists, which the API can select: it leaves out a column that is null."""
 
 
-class Table(NamedTuple):
+class ListCommand(NamedTuple):
     """`columns` are shown unless the command names others. In `path`, `{user}` is the command's argument.
 
     A table with `options`, which have their defaults, takes no argument. `empty` is printed in place of no rows.
@@ -40,7 +40,7 @@ class Table(NamedTuple):
     fields: Mapping[str, str] | None = None
 
 
-_POLICY = "vhost name pattern apply-to definition priority"
+_POLICY_COLUMNS = "vhost name pattern apply-to definition priority"
 _SHOVEL_FIELDS = {
     f"{end}{part}": f"{prefix}{part or '_uri'}"
     for end, prefix in (("source", "src"), ("destination", "dest"))
@@ -48,55 +48,57 @@ _SHOVEL_FIELDS = {
 } | {"termination_reason": "reason", "last_changed": "timestamp"}
 _SHOVEL_FIELDS |= {"source_address": "src_address", "destination_address": "dest_address"}
 LISTS = {
-    "list_users": Table("Listing users ...", "users", "user tags"),
-    "list_vhosts": Table("Listing vhosts ...", "vhosts", "name"),
-    "list_permissions": Table(
+    "list_users": ListCommand("Listing users ...", "users", "user tags"),
+    "list_vhosts": ListCommand("Listing vhosts ...", "vhosts", "name"),
+    "list_permissions": ListCommand(
         'Listing permissions for vhost "{vhost}" ...', "vhosts/{vhost}/permissions", "user configure write read"),
-    "list_user_permissions": Table(
+    "list_user_permissions": ListCommand(
         'Listing permissions for user "{user}" ...', "users/{user}/permissions", "vhost configure write read"),
-    "list_topic_permissions": Table(
+    "list_topic_permissions": ListCommand(
         'Listing topic permissions for vhost "{vhost}" ...', "vhosts/{vhost}/topic-permissions",
         "user exchange write read"),
-    "list_user_topic_permissions": Table(
+    "list_user_topic_permissions": ListCommand(
         'Listing topic permissions for user "{user}" ...', "users/{user}/topic-permissions",
         "vhost exchange write read"),
-    "list_policies": Table('Listing policies for vhost "{vhost}" ...', "policies/{vhost}", _POLICY),
-    "list_operator_policies": Table(
-        'Listing operator policy overrides for vhost "{vhost}" ...', "operator-policies/{vhost}", _POLICY),
-    "list_parameters": Table(
+    "list_policies": ListCommand('Listing policies for vhost "{vhost}" ...', "policies/{vhost}", _POLICY_COLUMNS),
+    "list_operator_policies": ListCommand(
+        'Listing operator policy overrides for vhost "{vhost}" ...', "operator-policies/{vhost}", _POLICY_COLUMNS),
+    "list_parameters": ListCommand(
         'Listing runtime parameters for vhost "{vhost}" ...', "parameters", "component name value"),
-    "list_global_parameters": Table("Listing global runtime parameters ...", "global-parameters", "name value"),
-    "list_vhost_limits": Table(
+    "list_global_parameters": ListCommand("Listing global runtime parameters ...", "global-parameters", "name value"),
+    "list_vhost_limits": ListCommand(
         'Listing limits for vhost "{vhost}" ...', "vhost-limits/{vhost}", "limits", {"global": ""}, ""),
-    "list_user_limits": Table(
+    "list_user_limits": ListCommand(
         'Listing limits for user "{user}" ...', "user-limits/{user}", "limits", {"global": "", "user": "guest"}, "{}"),
-    "list_feature_flags": Table("Listing feature flags ...", "feature-flags", "name state"),
-    "list_queues": Table(
+    "list_feature_flags": ListCommand("Listing feature flags ...", "feature-flags", "name state"),
+    "list_queues": ListCommand(
         "Timeout: 60.0 seconds ...\nListing queues for vhost {vhost} ...", "queues/{vhost}", "name messages"),
-    "list_exchanges": Table("Listing exchanges for vhost {vhost} ...", "exchanges/{vhost}", "name type"),
-    "list_bindings": Table(
+    "list_exchanges": ListCommand("Listing exchanges for vhost {vhost} ...", "exchanges/{vhost}", "name type"),
+    "list_bindings": ListCommand(
         "Listing bindings for vhost {vhost}...", "bindings/{vhost}",
         "source_name source_kind destination_name destination_kind routing_key arguments"),
-    "list_connections": Table("Listing connections ...", "connections", "user peer_host peer_port state"),
-    "list_channels": Table("Listing channels ...", "channels", "name user consumer_count messages_unacknowledged"),
-    "list_consumers": Table(
+    "list_connections": ListCommand("Listing connections ...", "connections", "user peer_host peer_port state"),
+    "list_channels": ListCommand(
+        "Listing channels ...", "channels", "name user consumer_count messages_unacknowledged"
+    ),
+    "list_consumers": ListCommand(
         "Listing consumers in vhost {vhost} ...", "consumers/{vhost}",
         "queue_name channel_pid consumer_tag ack_required prefetch_count active arguments"),
-    "shovel_status": Table(
+    "shovel_status": ListCommand(
         "Shovel status of the cluster", "shovels",
         f"name vhost type state forwarded pending remaining remaining_unacked {' '.join(_SHOVEL_FIELDS)}",
         fields=_SHOVEL_FIELDS),
-    "federation_status": Table(
+    "federation_status": ListCommand(
         "Listing federation links of the cluster ...", "federation-links",
         "id vhost type status upstream uri exchange upstream_exchange queue upstream_queue error last_changed",
         {"only_down": ""}, fields={"last_changed": "timestamp"}),
 }  # fmt: skip
 GLOBAL_LISTS = {
-    "vhost-limits/{vhost}": Table("Listing limits for all vhosts ...", "vhost-limits", "vhost limits"),
-    "user-limits/{user}": Table("Listing limits for all users ...", "user-limits", "user limits"),
+    "vhost-limits/{vhost}": ListCommand("Listing limits for all vhosts ...", "vhost-limits", "vhost limits"),
+    "user-limits/{user}": ListCommand("Listing limits for all users ...", "user-limits", "user limits"),
 }
 """What `--global` lists instead, by the path."""
-FIELDS = {
+API_FIELD_BY_COLUMN = {
     "user": "name",
     "limits": "value",
     "source_name": "source",
@@ -108,26 +110,26 @@ FIELDS = {
 """The API's field for a column, where it has none of that name."""
 
 
-def show_list(api: Api, table: Table, words: list[str], options: Mapping[str, str]) -> None:
+def show_list(api: Api, table: ListCommand, words: list[str], options: Mapping[str, str]) -> None:
     values, form = dict(options), options.get("formatter", "table")
     if form not in ("table", "pretty_table", "json"):
-        raise Failure(f"this is Warren, whose formatters are table and json, not {form}", USAGE)
+        raise Failure(f"this is Warren, whose formatters are table and json, not {form}", EXIT_USAGE)
     if values.get("global"):
         table = GLOBAL_LISTS[table.path]
     if "{user}" in table.path and "user" not in table.options:
         if len(words) != 1:
-            raise Failure("Error (argument validation): name one user", USAGE)
+            raise Failure("Error (argument validation): name one user", EXIT_USAGE)
         values["user"], words = words[0], []
     if form != "json" and not options.keys() & {"quiet", "silent"}:
         for line in table.banner.split("\n"):
             print_line(line.format_map(values))
     columns = " ".join(words).replace(",", " ").split() or table.columns.split()
-    is_narrow = table.path.startswith(("queues", "connections")) and NEVER_NULL.issuperset(columns)
+    is_narrow = table.path.startswith(("queues", "connections")) and NEVER_NULL_COLUMNS.issuperset(columns)
     items = api.find(*fill_path(table.path, values), **{"columns": ",".join(columns)} if is_narrow else {})
     if items is None and "user" in values:
-        raise Failure(f'{{:no_such_user, "{values["user"]}"}}', NO_USER)
+        raise Failure(f'{{:no_such_user, "{values["user"]}"}}', EXIT_NO_USER)
     if items is None:
-        raise Failure(f"Virtual host '{values['vhost']}' does not exist", BAD_DATA)
+        raise Failure(f"Virtual host '{values['vhost']}' does not exist", EXIT_BAD_DATA)
     items = _select_columns(table, items, values)
     rows = [{column: _value(item, column) for column in columns} for item in items]
     if form == "json":
@@ -141,7 +143,7 @@ def show_list(api: Api, table: Table, words: list[str], options: Mapping[str, st
         print("\t".join(printable(_cell(value)) for value in row.values()))
 
 
-def _select_columns(table: Table, items: list[Any], values: Mapping[str, str]) -> list[Any]:
+def _select_columns(table: ListCommand, items: list[Any], values: Mapping[str, str]) -> list[Any]:
     if table.path == "parameters":
         return [item for item in items if item["vhost"] == values["vhost"]]
     if values.get("only_down"):
@@ -154,9 +156,9 @@ def _select_columns(table: Table, items: list[Any], values: Mapping[str, str]) -
 def _value(item: Mapping[str, Any], column: str) -> object:
     if column == "source_kind":
         return "exchange"
-    if column not in item and column not in FIELDS:
-        raise Failure(f"Error (argument validation): Info key(s) {column} are not supported", USAGE)
-    value = item[column] if column in item else find(item, FIELDS[column])
+    if column not in item and column not in API_FIELD_BY_COLUMN:
+        raise Failure(f"Error (argument validation): Info key(s) {column} are not supported", EXIT_USAGE)
+    value = item[column] if column in item else get_dotted_field(item, API_FIELD_BY_COLUMN[column])
     return _json(value) if column in ("definition", "value", "limits") else [] if value == {} else value
 
 

@@ -4,7 +4,7 @@ import signal
 
 from node.cli.http_client import RequestError
 from node.cli.rabbitmq_tools import admin, ctl, plugins
-from node.cli.rabbitmq_tools.api import BAD_DATA, UNAVAILABLE, Failure, warn
+from node.cli.rabbitmq_tools.api import EXIT_BAD_DATA, EXIT_UNAVAILABLE, Failure, warn
 from node.config.settings import ConfigError
 from node.config.textfile import TextError
 
@@ -18,13 +18,13 @@ def main(tool: str, arguments: list[str]) -> int:
     except Failure as error:
         text, code = str(error), error.code
     except RequestError as error:
-        text, code = str(error), UNAVAILABLE
+        text, code = str(error), EXIT_UNAVAILABLE
     except (OSError, TextError, ConfigError) as error:
-        text, code = str(error), BAD_DATA
+        text, code = str(error), EXIT_BAD_DATA
     else:
         return 0
     if tool == "rabbitmqadmin":
         warn(f"*** {text}\n\n")
         return 1
-    warn(text if text.startswith("Error") or code == BAD_DATA else f"Error:\n{text}")
+    warn(text if text.startswith("Error") or code == EXIT_BAD_DATA else f"Error:\n{text}")
     return code

@@ -7,8 +7,13 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
-from node.cli.rabbitmq_tools.api import UNAVAILABLE, USAGE, Failure, local_node, split_options, warn
-from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_OF, PLUGINS_WITH_PORTS, running_plugins
+from node.cli.rabbitmq_tools.api import EXIT_UNAVAILABLE, EXIT_USAGE, Failure, local_node, split_options, warn
+from node.config.rabbitmq_plugins import (
+    PLUGINS_BUILT_IN,
+    PLUGINS_BY_PROTOCOL,
+    PLUGINS_WITH_PORTS,
+    running_plugins,
+)
 from node.config.textfile import read_text
 from node.runtime.rabbitmq_compat.conf_keys import plugins_of
 from node.storage import fsync
@@ -24,7 +29,7 @@ SHORT_OPTIONS = {
 }
 SWITCHES = {"quiet", "silent", "minimal", "enabled", "implicitly_enabled", "offline", "online"}
 ANSWER_S_MAX = 60
-READ_AT_START = ("rabbitmq_auth_backend_", "rabbitmq_event_exchange")
+PLUGINS_NEEDING_RESTART = ("rabbitmq_auth_backend_", "rabbitmq_event_exchange")
 
 
 def run(arguments: list[str]) -> None:
@@ -41,13 +46,15 @@ def run(arguments: list[str]) -> None:
                 print(name if "minimal" in options else f"[{state}] {name}")
     elif command == "is_enabled":
         if missing := [name for name in names if name not in running]:
-            raise Failure(f"These plugins are not enabled: {', '.join(missing)}", UNAVAILABLE)
+            raise Failure(f"These plugins are not enabled: {', '.join(missing)}", EXIT_UNAVAILABLE)
     elif command in ("enable", "set", "disable"):
         wanted = _wanted_plugins(command, set(names), listed)
         if (wanted == listed or _write(file, wanted)) and "offline" not in options:
             _apply(file, before=listed, wanted=wanted)
     else:
-        raise Failure("this is Warren, whose commands are enable, disable, set, list and is_enabled", USAGE)
+        raise Failure(
+            "this is Warren, whose commands are enable, disable, set, list and is_enabled", EXIT_USAGE
+        )
 
 
 def _wanted_plugins(command: str, names: set[str], listed: set[str]) -> set[str]:
@@ -61,7 +68,7 @@ def _wanted_plugins(command: str, names: set[str], listed: set[str]) -> set[str]
         )
     if os.environ.get("RABBITMQ_ENABLED_PLUGINS"):
         warn("rabbitmq-plugins: this has no effect while RABBITMQ_ENABLED_PLUGINS is set")
-    dependants = {dependant for plugin, dependant in PLUGINS_OF.values() if plugin in names}
+    dependants = {dependant for plugin, dependant in PLUGINS_BY_PROTOCOL.values() if plugin in names}
     return {"enable": listed | known, "set": known, "disable": listed - names - dependants}[command]
 
 
@@ -77,28 +84,30 @@ def _write(file: Path, plugins: set[str]) -> bool:
 def _apply(file: Path, *, before: set[str], wanted: set[str]) -> None:
     """A change that the node refuses is undone, because the node would not start with it either."""
     try:
-        answers = _tell_node() if (before | wanted) & PLUGINS_WITH_PORTS else []
+        answers = _request_plugin_reload() if (before | wanted) & PLUGINS_WITH_PORTS else []
         if errors := [each["error"] for each in answers if each["error"]]:
             if wanted != before and _write(file, before):
-                _tell_node()
+                _request_plugin_reload()
             raise Failure(f"the plugins stay as they were: {errors[0]}")
     except (OSError, ValueError) as error:
         warn(f"rabbitmq-plugins: the node did not answer ({error}), so its ports change at its next start")
         return
     for note in answers[0]["notes"] if answers else ():
         warn(f"rabbitmq-plugins: {note}")
-    for protocol, plugins in PLUGINS_OF.items() if answers else ():
+    for protocol, plugins in PLUGINS_BY_PROTOCOL.items() if answers else ():
         if (
             before.intersection(plugins)
             and wanted.isdisjoint(plugins)
             and _running_plugins().intersection(plugins)
         ):
             warn(f"rabbitmq-plugins: {protocol} stays on, because a variable or a setting of Warren opens it")
-    if local_node() and (late := sorted(name for name in before ^ wanted if name.startswith(READ_AT_START))):
+    if local_node() and (
+        late := sorted(name for name in before ^ wanted if name.startswith(PLUGINS_NEEDING_RESTART))
+    ):
         warn(f"rabbitmq-plugins: these change at the next start of the node: {' '.join(late)}")
 
 
-def _tell_node() -> list[dict[str, Any]]:
+def _request_plugin_reload() -> list[dict[str, Any]]:
     """The answer of each process; see `LivePlugins`. One that does not listen yet reads the file when it does."""
     pattern, answers = plugins_socket("*"), []
     for path in sorted(pattern.parent.glob(pattern.name)):

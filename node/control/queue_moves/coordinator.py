@@ -35,7 +35,7 @@ from cluster.timeouts import SESSION_GRACE_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import Move, MoveReason, Phase, QueueRecord
+from node.broker.metadata.records import Move, MovePhase, MoveReason, QueueRecord
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
@@ -54,9 +54,9 @@ CLAIM_MS_MAX = REQUEST_TIMEOUT_MS - 2 * DRAIN_MS_MAX
 """The consumers of a node that has not claimed them after so long are cancelled, so that the queue goes on
 before the requests that wait for it time out."""
 assert CLAIM_MS_MAX > SESSION_GRACE_MS, "a node that is silent within its grace keeps its consumers"
-STANDBY_MS = 3 * DRAIN_MS_MAX
+FOLLOWER_TAKEOVER_MS = 3 * DRAIN_MS_MAX
 """After so long in one phase, every replica of the shard takes the steps: a leader with a stalled disk takes none."""
-SWEPT_MAX = 200
+SWEEP_COMMANDS_MAX = 200
 """Commands of one sweep."""
 
 
@@ -79,9 +79,9 @@ class MoveCoordinator:
         self._shards = shards
         self._frontend = frontend
         self._workers: dict[int, Worker] = {}  # by uid: a queue has one command in flight
-        self._seen_ms: dict[Move, int] = {}  # when its present phase was first seen, by `Clock.run_ms`
-        self._leaders: dict[Move, int] = {}  # of the target, since then
-        self._import_ends: dict[
+        self._phase_since_ms: dict[Move, int] = {}  # when its present phase was first seen, by `Clock.run_ms`
+        self._target_leaders: dict[Move, int] = {}  # of the target, since then
+        self._import_log_indexes: dict[
             int, int
         ] = {}  # by unsettled move: an index of the target that is behind its import
         self.moved = self.aborted = 0
@@ -96,33 +96,40 @@ class MoveCoordinator:
     def step(self) -> None:
         """Advance the active and the unsettled moves. Call this in every turn while there are any."""
         for uid, move in list(self._metadata.moves.active.items()):
-            group = move.source if move.phase is Phase.DRAINING else move.target
-            if move.phase is Phase.SWITCHED and group in self._shards:
+            group = move.source if move.phase is MovePhase.DRAINING else move.target
+            if move.phase is MovePhase.SWITCHED and group in self._shards:
                 leader = self._directory.handles[group].leader
-                if not leader or self._leaders.get(move) != leader:  # nobody could claim so far
-                    self._leaders[move], self._seen_ms[move] = leader, self._directory.clock.run_ms
-            if self._leads(group) or (group in self._shards and self._is_overdue(move, STANDBY_MS)):
+                if not leader or self._target_leaders.get(move) != leader:  # nobody could claim so far
+                    self._target_leaders[move], self._phase_since_ms[move] = (
+                        leader,
+                        self._directory.clock.run_ms,
+                    )
+            if self._leads(group) or (group in self._shards and self._is_overdue(move, FOLLOWER_TAKEOVER_MS)):
                 self._advance(group, uid)
         for uid, move in list(self._metadata.moves.unsettled.items()):
-            if move.phase is Phase.ENDED and self._leads(move.target):
+            if move.phase is MovePhase.ENDED and self._leads(move.target):
                 self._advance(move.target, uid)
 
     def sweep(self) -> None:
         """Clean up after ended moves, and finish those that a recovery has taken out of the metadata."""
         active = self._metadata.moves.active.values()
-        self._seen_ms = {move: ms for move, ms in self._seen_ms.items() if move in active}
-        self._leaders = {move: leader for move, leader in self._leaders.items() if move in active}
+        self._phase_since_ms = {move: ms for move, ms in self._phase_since_ms.items() if move in active}
+        self._target_leaders = {
+            move: leader for move, leader in self._target_leaders.items() if move in active
+        }
         unsettled = {move.id for move in self._metadata.moves.unsettled.values()}
-        self._import_ends = {move: index for move, index in self._import_ends.items() if move in unsettled}
+        self._import_log_indexes = {
+            move: index for move, index in self._import_log_indexes.items() if move in unsettled
+        }
         self._workers = {uid: worker for uid, worker in self._workers.items() if worker.is_busy}
         for group, machine in self._shards.items():
             for uid in machine.state_of(MoveStates).by_uid if self._leads(group) else ():
-                if len(self._workers) < SWEPT_MAX:
+                if len(self._workers) < SWEEP_COMMANDS_MAX:
                     self._advance(group, uid)
             if self._leads(group):
-                self._drop_unplanned(group, machine)
+                self._drop_unplanned_copies(group, machine)
 
-    def _drop_unplanned(self, group: int, machine: QueueMachine) -> None:
+    def _drop_unplanned_copies(self, group: int, machine: QueueMachine) -> None:
         """No copy is the only one: its source keeps the queue until the import."""
         plans = self._metadata.moves.plans
         for uid, copy in machine.state_of(MoveStates).incoming.by_uid.items():
@@ -141,15 +148,15 @@ class MoveCoordinator:
         is_unsettled = uid in self._metadata.moves.unsettled
         if record is None:
             if uid <= self._metadata.revision:
-                self._submit(uid, group, lambda number: moving.trim_state(number, uid, 0))
+                self._submit(uid, group, lambda number: moving.trim_to_tombstone(number, uid, 0))
         elif record.group != group:
             if (
                 state.exported or self._shards[group].is_sealed(uid)
             ) and move.id >= state.move + is_unsettled:
-                self._submit(uid, group, lambda number: moving.trim_state(number, uid, state.move))
+                self._submit(uid, group, lambda number: moving.trim_to_tombstone(number, uid, state.move))
         elif state.stage is Stage.SEALED and state.move >= move.id:
             self._worker(uid).run(self._hand_over, record, state._replace(target=state.target or move.target))
-        elif move.phase is Phase.DRAINING and (
+        elif move.phase is MovePhase.DRAINING and (
             state.move < move.id or state[:2] == (move.id, Stage.STOPPING)
         ):
             if self._is_overdue(move, DRAIN_MS_MAX):
@@ -158,9 +165,9 @@ class MoveCoordinator:
             self._worker(uid).run(self._undo_if_lost, uid, move)
         elif state.move < move.id:  # only a recovery takes an import or an abort out of a shard
             self._submit(uid, group, lambda number: moving.keep_queue(number, uid, move.id))
-        elif move.phase is Phase.DRAINING and self._metadata.is_shard_uncertain(uid):
-            self._worker(uid).run(self._compare_with_target, record, move, state)
-        elif move.phase is not Phase.ENDED:
+        elif move.phase is MovePhase.DRAINING and self._metadata.is_shard_uncertain(uid):
+            self._worker(uid).run(self._resolve_after_recovery, record, move, state)
+        elif move.phase is not MovePhase.ENDED:
             self._worker(uid).run(self._end, record, move, state)
         elif is_unsettled and self._is_on_all_voters(move):
             self._submit(
@@ -170,7 +177,7 @@ class MoveCoordinator:
     def _is_on_all_voters(self, move: Move) -> bool:
         """Of an import that the target's leader has applied. A recovery may go on from any voter."""
         group = self._directory.groups[move.target]
-        index, raft = self._import_ends.setdefault(move.id, group.begun), group.raft
+        index, raft = self._import_log_indexes.setdefault(move.id, group.begun), group.raft
         matches = {node: each.match_index for node, each in raft.progress.items()} | {
             raft.id: raft.log.persisted
         }
@@ -203,7 +210,9 @@ class MoveCoordinator:
             )
             yield from self.switch(task, record, state.move, state.target)
 
-    def _compare_with_target(self, task: Task, record: QueueRecord, move: Move, state: MoveState) -> Script:
+    def _resolve_after_recovery(
+        self, task: Task, record: QueueRecord, move: Move, state: MoveState
+    ) -> Script:
         """A recovery may have lost the seal and the switch of an aborted move. Then the target has the newer queue."""
         uid, last_move = record.uid, None
         if move.target in self._directory.handles:
@@ -232,7 +241,7 @@ class MoveCoordinator:
             is_done = yield from self._ask(
                 task, METADATA_GROUP, lambda number: changes.end_move(number, uid, move.id)
             )
-            if is_done and move.phase is Phase.DRAINING:
+            if is_done and move.phase is MovePhase.DRAINING:
                 self._report(record, move.target, is_moved=False)
             return
         origins = self._directory.groups[group].origins
@@ -244,7 +253,7 @@ class MoveCoordinator:
 
     def _is_overdue(self, move: Move, limit_ms: int) -> bool:
         run_ms = self._directory.clock.run_ms
-        return run_ms >= self._seen_ms.setdefault(move, run_ms) + limit_ms
+        return run_ms >= self._phase_since_ms.setdefault(move, run_ms) + limit_ms
 
     def _report(self, record: QueueRecord, target: int, *, is_moved: bool) -> None:
         self.moved += is_moved

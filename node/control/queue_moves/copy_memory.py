@@ -28,7 +28,7 @@ class CopyMemory:
         shortages = {health.detector.node: health.shortage} | health.detector.shortages()
         return {node for node, shortage in shortages.items() if Health.LOW_ON_MEMORY in shortage}
 
-    def short_node(self, target: int, own_bytes: int, needs: Iterable[tuple[int, int]]) -> int:
+    def node_without_room(self, target: int, own_bytes: int, needs: Iterable[tuple[int, int]]) -> int:
         """One that has no room for a copy to a shard. 0: all have.
 
         Args:

@@ -22,10 +22,10 @@ from node.broker.queues import commands
 from node.broker.queues.commands import Parts, hollow
 from node.broker.queues.moves import copy_commands, rows
 from node.broker.queues.moves.commands import import_copy
-from node.broker.queues.moves.copy_commands import Resume
-from node.broker.queues.moves.name_rounds import STEP_NAMES_MAX, NameRounds
+from node.broker.queues.moves.copy_commands import ResumePoint
+from node.broker.queues.moves.name_rounds import STEP_NAMES_MAX, StreamNameRounds
 from node.broker.queues.moves.places import FIRST_PLACE, Place, Span
-from node.broker.queues.moves.timelines import hand_over
+from node.broker.queues.moves.timelines import hand_over_traces
 from node.broker.queues.state import columns
 from node.control.jobs import Job
 from node.session.pending_requests import NoReply, Script
@@ -70,14 +70,14 @@ class CopySender:
         self._uid = uid
         self._plan = plan
         self._pace = pace
-        self._token = int.from_bytes(job.requests.node.random_bytes(7))
+        self._fencing_token = int.from_bytes(job.requests.node.random_bytes(7))
         self._end: Place = (0, 0, 0)
         self._sent_rows: rows.Snapshot = {}
         self._rounds = 0
-        self._names: NameRounds | None = None
+        self._stream_name_rounds: StreamNameRounds | None = None
         self._unanswered_bytes = self.sent_bytes = 0
         self.copied_bytes = self.state_bytes = 0
-        self._copied_count = self._missing_count = self._round_count = self._received_count = 0
+        self._copied_count = self._missing_count = self._round_message_count = self._received_at_snapshot = 0
 
     @property
     def percent(self) -> int:
@@ -86,31 +86,31 @@ class CopySender:
         return 100 * self._copied_count // total if total else 100 * bool(self._rounds)
 
     @property
-    def has_bulk(self) -> bool:
+    def is_first_round(self) -> bool:
         """Whether its first round has yet to end."""
         return not self._rounds
 
-    def race(self) -> tuple[int, int]:
+    def copied_and_added(self) -> tuple[int, int]:
         """How many messages this round has copied, and at most how many have come meanwhile and are still there."""
         done, queue = (
-            self._round_count - self._missing_count,
+            self._round_message_count - self._missing_count,
             self._job.machine.stored_queues().get(self._uid),
         )
         if queue is None:
             return done, 0
         history = queue.kind.history
         kept = queue.held_count + queue.outbox.message_count + (history.count if history is not None else 0)
-        return done, min(queue.books.received - self._received_count, kept)
+        return done, min(queue.books.received - self._received_at_snapshot, kept)
 
     def begin(self) -> Generator[None, Any, int]:
         """Go on where the last sender has stopped. Returns the last move of the queue that the target knows."""
         job, source = self._job, self._source
         reply = yield from job.ask(
-            self._plan.target, copy_commands.begin_copy, self._uid, self._token, self._plan.id
+            self._plan.target, copy_commands.begin_copy, self._uid, self._fencing_token, self._plan.id
         )
         if reply is None:
             raise CopyLost
-        resume = Resume.decode(reply)
+        resume = ResumePoint.decode(reply)
         yield from job.ask(
             source.id, commands.sync_point
         )  # a new leader may know less than the last sender did
@@ -126,7 +126,7 @@ class CopySender:
             yield from self._job.pause()
         machine, before_bytes = self._job.machine, self.sent_bytes
         present, sent = machine.export_rows(self._uid), self._sent_rows
-        self._received_count = machine.stored_queues()[self._uid].books.received if present else 0
+        self._received_at_snapshot = machine.stored_queues()[self._uid].books.received if present else 0
         changed = yield from self._changed_rows(present)
         yield from self._send_messages((yield from self._missing_spans(changed)))
         for some in self._changed_names():
@@ -141,29 +141,31 @@ class CopySender:
         """Have the target import the copy. The last round must have begun after the seal."""
         node, queue = self._job.requests.node, self._job.machine.stored_queues().get(self._uid)
         timelines = queue.observer.timelines(self._uid) if queue is not None else []
-        for command in hand_over(self._uid, timelines, is_for_target=True):
+        for command in hand_over_traces(self._uid, timelines, is_for_target=True):
             node.submit(self._plan.target, command)
-        if (yield from self._job.ask(self._plan.target, import_copy, self._uid, move, self._token)) < move:
+        if (
+            yield from self._job.ask(self._plan.target, import_copy, self._uid, move, self._fencing_token)
+        ) < move:
             yield from self._restart_copy()
-        for command in hand_over(self._uid, timelines, is_for_target=False):
+        for command in hand_over_traces(self._uid, timelines, is_for_target=False):
             node.submit(self._plan.source, command)
 
     def close(self) -> None:
         del (
             self._pace
         )  # otherwise it and its transfer keep each other in memory, with all rows that were sent
-        if self._names is not None:
-            self._names.close()
+        if self._stream_name_rounds is not None:
+            self._stream_name_rounds.close()
 
     def _changed_names(self) -> Iterable[list[Row]]:
         queue = self._job.machine.stored_queues().get(self._uid)
         kind = queue.kind if queue is not None else None
-        self._names = self._names or NameRounds.of(self._uid, kind)
-        if self._names is None:
+        self._stream_name_rounds = self._stream_name_rounds or StreamNameRounds.of(self._uid, kind)
+        if self._stream_name_rounds is None:
             return ()
-        if not self._names.follows(kind):
+        if not self._stream_name_rounds.follows(kind):
             raise CopyLost
-        return self._names.begin_round()
+        return self._stream_name_rounds.begin_round()
 
     def _changed_rows(self, present: rows.Snapshot) -> Generator[None, Any, list[tuple[bytes, bytes]]]:
         changed, sent = [], self._sent_rows
@@ -176,7 +178,7 @@ class CopySender:
 
     def _restart_copy(self) -> Script:
         """The source has all that the copy has. If another sender has taken over, the token is void."""
-        yield from self._job.ask(self._plan.target, copy_commands.drop_copy, self._uid, self._token)
+        yield from self._job.ask(self._plan.target, copy_commands.drop_copy, self._uid, self._fencing_token)
         raise CopyLost
 
     def _missing_spans(self, changed: list[tuple[bytes, bytes]]) -> Generator[None, Any, Iterator[Span]]:
@@ -195,7 +197,7 @@ class CopySender:
             missing += sum([count for *_, count in spans])
             yield from self._job.spend(len(runs) / STEP_RUNS_MAX)
         self._copied_count, self._missing_count = max(self._copied_count, total - missing), missing
-        self._round_count = missing
+        self._round_message_count = missing
         return heapq.merge(*[chain.from_iterable(map(_spans_of, blocks)) for blocks in chains])
 
     def _send_messages(self, spans: Iterable[Span]) -> Script:
@@ -203,7 +205,7 @@ class CopySender:
         size_bytes = 0
         for index, of_entry in groupby(spans, itemgetter(0)):
             wanted = [span[1:] for span in of_entry]
-            for (offset, first, _), parts in (yield from self._copies(index, wanted)):
+            for (offset, first, _), parts in (yield from self._copy_entry_spans(index, wanted)):
                 command = b"".join(parts)  # its views would keep the whole entry in memory
                 copies.append(((index, offset, first), (command,)))
                 size_bytes += len(command)
@@ -217,7 +219,7 @@ class CopySender:
         if copies:
             yield from self._send_copies(copies, size_bytes)
 
-    def _copies(
+    def _copy_entry_spans(
         self, index: int, wanted: list[hollow.Span]
     ) -> Generator[None, Any, Iterable[tuple[hollow.Span, Parts]]]:
         """A sealed queue cannot wait for the end of a lost message, because no consumer can skip it there."""
@@ -226,15 +228,17 @@ class CopySender:
         except MessagesLost:
             if not self._job.machine.is_sealed(self._uid):
                 raise
-            return hollow.placeholders(wanted)
+            return hollow.lost_span_placeholders(wanted)
         if entry is None or (queue := self._job.machine.stored_queues().get(self._uid)) is None:
             return ()
-        return hollow.copies(entry.data, wanted, entry.ts, generation=queue.generation, index=entry.index)
+        return hollow.copy_commands(
+            entry.data, wanted, entry.ts, generation=queue.generation, index=entry.index
+        )
 
     def _read(self, index: int) -> Generator[None, Any, Entry | None]:
         """None: its messages have died since the snapshot."""
         is_awaited = self._job.machine.is_sealed(self._uid)
-        read = self._job.scan if self.has_bulk and not is_awaited else self._job.read
+        read = self._job.scan if self.is_first_round and not is_awaited else self._job.read
         try:
             return (yield from read(index)) if index in self._job.machine.live() else None
         except KeyError as error:
@@ -251,23 +255,25 @@ class CopySender:
     def _send_rows(self, changed: list[Row]) -> Script:
         start = size_bytes = 0
         for stop, (key, value) in enumerate(changed, 1):
-            size_bytes += len(key) + (len(value) + BLOCK_COST_BYTES * rows.is_costly(key) if value else 0)
+            size_bytes += len(key) + (
+                len(value) + BLOCK_COST_BYTES * rows.is_costly_to_import(key) if value else 0
+            )
             if size_bytes >= COMMAND_BYTES_MAX:
-                yield from self._send_some_rows(changed[start:stop], size_bytes)
+                yield from self._send_row_batch(changed[start:stop], size_bytes)
                 start, size_bytes = stop, 0
-        yield from self._send_some_rows(changed[start:], size_bytes)
+        yield from self._send_row_batch(changed[start:], size_bytes)
 
-    def _send_some_rows(self, some: list[Row], size_bytes: int) -> Script:
+    def _send_row_batch(self, some: list[Row], size_bytes: int) -> Script:
         self._unanswered_bytes = (
             WINDOW_BYTES  # so a round ends with a reply, and the target's clients get their turns
         )
         yield from self._send(size_bytes, partial(copy_commands.copy_rows, rows=some))
-        if self.has_bulk:
+        if self.is_first_round:
             self.state_bytes += sum([rows.memory_of(key, value) for key, value in some if value])
 
     def _send(self, size_bytes: int, command: Callable[[int, int, int], Parts]) -> Script:
         yield from self._pace(size_bytes)
-        token, self._token = self._token, self._token + 1
+        token, self._fencing_token = self._fencing_token, self._fencing_token + 1
         self.sent_bytes += size_bytes
         self._unanswered_bytes += size_bytes
         if self._unanswered_bytes < WINDOW_BYTES:
@@ -279,6 +285,6 @@ class CopySender:
 
 
 def _spans_of(block: bytes) -> Iterator[Span]:
-    for position in range(columns.length(block)):
+    for position in range(columns.record_count(block)):
         index, offset, first, count = columns.record(block, position)
         yield index, offset, first, count

@@ -9,13 +9,13 @@ from collections.abc import Iterable
 from enum import IntEnum
 from typing import NamedTuple
 
-from cluster.membership.disk_shares import LEAVING_HOLDER, NEGLIGIBLE, DiskShares
-from cluster.membership.planner import crowding
+from cluster.membership.disk_shares import LEAVING_PSEUDO_NODE, NEGLIGIBLE_FRACTION, DiskShares
+from cluster.membership.planner import colocated_pairs
 from cluster.membership.usage import Usage
 from cluster.roster import Roster
 
-CHOSEN_MAX = 64
-ROOM_USED_MAX = 0.9
+CHOSEN_QUEUES_MAX = 64
+ROOM_FRACTION_MAX = 0.9
 """Of a node's room, by the copies that are planned at once."""
 
 
@@ -59,7 +59,7 @@ def choose_disk_moves(roster: Roster, usage: Usage, source: int, backlogs: Itera
     kept: Counter[Obstacle] = Counter()
     for backlog in sorted(backlogs, key=lambda each: (-each.size_bytes, each.uid)):
         kept[backlog.obstacle or balancer.place(backlog)] += backlog.size_bytes
-        if len(balancer.chosen) == CHOSEN_MAX or not balancer.has_excess():
+        if len(balancer.chosen) == CHOSEN_QUEUES_MAX or not balancer.has_excess():
             break
     return Choice(balancer.chosen) if balancer.chosen or not kept else Choice({}, kept.most_common(1)[0][0])
 
@@ -67,7 +67,7 @@ def choose_disk_moves(roster: Roster, usage: Usage, source: int, backlogs: Itera
 def is_urgent(roster: Roster, usage: Usage, source: int) -> bool:
     """Whether a voter of a shard is low on disk, was so lately, or waits to leave."""
     voters = roster.placements[source].voters
-    return any(node in usage.backing_off or roster.members[node].departure for node in voters)
+    return any(node in usage.recently_low_members or roster.members[node].departure for node in voters)
 
 
 def moves_to_emptier_nodes(roster: Roster, shares: DiskShares, *, source: int, target: int) -> bool:
@@ -83,14 +83,14 @@ def room_for_copy(roster: Roster, usage: Usage, source: int, node: int) -> int:
     Otherwise one new node could not relieve three full ones.
     """
     voters = roster.placements[source].voters
-    is_repaid = node in roster.members and roster.nodes_of([node]) <= roster.nodes_of(voters)
-    if is_repaid and node in usage.disks and not usage.backing_off.isdisjoint(voters):
+    is_repaid = node in roster.members and roster.node_names_of([node]) <= roster.node_names_of(voters)
+    if is_repaid and node in usage.disks and not usage.recently_low_members.isdisjoint(voters):
         return usage.disks[node].headroom_bytes
     return usage.free.get(node, 0)
 
 
 def is_as_safe(roster: Roster, voters: tuple[int, ...], former: tuple[int, ...]) -> bool:
-    return len(voters) >= len(former) and crowding(roster, voters) <= crowding(roster, former)
+    return len(voters) >= len(former) and colocated_pairs(roster, voters) <= colocated_pairs(roster, former)
 
 
 class _DiskBalancer:
@@ -101,10 +101,10 @@ class _DiskBalancer:
         self._shares = shares = DiskShares(roster, usage)
         self._voters = roster.placements[source].voters
         self._overfull = shares.overfull() & shares.holders(self._voters)
-        self._room = {
-            node: ROOM_USED_MAX * room_for_copy(roster, usage, source, node) for node in roster.members
+        self._free_bytes_by_node = {
+            node: ROOM_FRACTION_MAX * room_for_copy(roster, usage, source, node) for node in roster.members
         }
-        self._taken: Counter[str] = Counter()
+        self._planned_bytes_by_node: Counter[str] = Counter()
         self._targets = self._find_targets(usage, source) if self._overfull else {}
         self.chosen: dict[int, int] = {}
 
@@ -115,8 +115,8 @@ class _DiskBalancer:
         """
         roster, shares, own = self._roster, self._shares, self._voters
         shards = sorted(range(1, len(roster.placements)), key=lambda gid: (usage.size_of(gid), -gid))
-        barred = shares.holders(usage.backing_off & roster.members.keys()) - shares.holders(own) | {
-            LEAVING_HOLDER
+        barred = shares.holders(usage.recently_low_members & roster.members.keys()) - shares.holders(own) | {
+            LEAVING_PSEUDO_NODE
         }
         targets = {
             voters: gid
@@ -130,7 +130,9 @@ class _DiskBalancer:
 
     def has_excess(self) -> bool:
         shares = self._shares
-        self._overfull = {n for n in self._overfull if shares.excess(n) > NEGLIGIBLE * shares.tolerance(n)}
+        self._overfull = {
+            n for n in self._overfull if shares.excess(n) > NEGLIGIBLE_FRACTION * shares.tolerance(n)
+        }
         return bool(self._overfull)
 
     def place(self, backlog: Backlog) -> Obstacle:
@@ -145,13 +147,18 @@ class _DiskBalancer:
             return Obstacle.NO_ROOM
         # During a drain room is scarce, so none is spent on the relief of other nodes.
         best = max(
-            fitting, key=lambda each: (-len(changes[each]) * (LEAVING_HOLDER in self._overfull), gains[each])
+            fitting,
+            key=lambda each: (-len(changes[each]) * (LEAVING_PSEUDO_NODE in self._overfull), gains[each]),
         )
         self.chosen[backlog.uid] = self._targets[best]
         shares.held.update(changes[best])
-        self._taken.update(dict.fromkeys(shares.holders(best), size_bytes))
+        self._planned_bytes_by_node.update(dict.fromkeys(shares.holders(best), size_bytes))
         return Obstacle.NONE
 
     def _fits(self, size_bytes: int, voters: tuple[int, ...]) -> bool:
         members = self._roster.members
-        return all(self._taken[members[n].profile.node_name] + size_bytes <= self._room[n] for n in voters)
+        return all(
+            self._planned_bytes_by_node[members[n].profile.node_name] + size_bytes
+            <= self._free_bytes_by_node[n]
+            for n in voters
+        )

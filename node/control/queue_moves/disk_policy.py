@@ -7,7 +7,7 @@ from collections.abc import Callable, Hashable, Iterator, Mapping
 
 from cluster.membership import swaps
 from cluster.membership.disk_shares import DiskShares
-from cluster.membership.lifecycle import REVIEW_MS
+from cluster.membership.lifecycle import BALANCE_CHECK_MS
 from cluster.multiraft.host import Host
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
@@ -15,18 +15,18 @@ from node.broker.metadata.records import MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.disk_balance import Backlog, Obstacle, choose_disk_moves, is_urgent
-from node.control.queue_moves.shard_scale import ShardScale
-from node.control.usage_reports import SIZES_MS
+from node.control.queue_moves.shard_scale import ShardSizeEstimator
+from node.control.usage_reports import SIZE_INTERVAL_MS
 
-SETTLING_MS = SIZES_MS + 2_000
+SETTLING_MS = SIZE_INTERVAL_MS + 2_000
 """For so long after a backlog has moved, the figures of the other nodes may be older."""
-SHRINKING_MS = 300_000
+SHRINK_TIMEOUT_MS = 300_000
 """The bytes that a queue has left behind count as freed, until the shard has not shrunk for so long."""
-DELAY_MS = swaps.DELAY_MS + 2 * REVIEW_MS
+DELAY_MS = swaps.IMBALANCE_MS_MIN + 2 * BALANCE_CHECK_MS
 """An imbalance that is not urgent must last so long. A swap comes first, because it pauses no client."""
-OTHER_PLAN_MS = 30_000
+OTHER_PLAN_WAIT_MS = 30_000
 """So long the balancers wait for the move of an operator or a colocation group, which may be stuck for good."""
-PLACED_MS = 3_600_000
+OPERATOR_HOLD_MS = 3_600_000
 """For so long, a queue stays where an operator has put it. So do the queues beside it, unless that is urgent."""
 WEIGHING_BUDGET = 2_000
 URGENT_WEIGHING_BUDGET = 10_000
@@ -54,12 +54,12 @@ class DiskPolicy:
         self._shards = shards
         self._mover = mover
         self._is_backing_off = is_backing_off
-        self._scales: dict[int, ShardScale] = {}
+        self._size_estimators: dict[int, ShardSizeEstimator] = {}
         self._moved_ms: dict[int, int] = {}  # by shard: when a backlog was last on its way to or from it
         # By shard: until when, and its least stored bytes.
         self._shrinking_shards: dict[int, tuple[int, int]] = {}
-        self._wanted_ms: dict[int, int] = {}  # by shard: from when on each review has found moves
-        self._review_ms = 0
+        self._imbalanced_since_ms: dict[int, int] = {}  # by shard: from when on each review has found moves
+        self._review_due_ms = 0
 
     def note(self, plan: MovePlan, *, has_ended: bool) -> None:
         """Call this in each pass for the plans since the last one."""
@@ -69,8 +69,11 @@ class DiskPolicy:
             self._host.clock.now_ms,
             self._host.directory.log_time(METADATA_GROUP) - plan.since_ms,
         )
-        self._shrinking_shards[plan.source] = (now_ms + SHRINKING_MS, self._usage.stored.get(plan.source, 0))
-        if plan.reason is MoveReason.DISK or has_ended or age_ms < OTHER_PLAN_MS:
+        self._shrinking_shards[plan.source] = (
+            now_ms + SHRINK_TIMEOUT_MS,
+            self._usage.stored.get(plan.source, 0),
+        )
+        if plan.reason is MoveReason.DISK or has_ended or age_ms < OTHER_PLAN_WAIT_MS:
             self._moved_ms |= {plan.source: now_ms, plan.target: now_ms}
 
     def measure(self) -> None:
@@ -79,18 +82,20 @@ class DiskPolicy:
         usage.unsettled = frozenset([gid for gid, ms in self._moved_ms.items() if now_ms < ms + SETTLING_MS])
         for gid, (until_ms, least_bytes) in list(self._shrinking_shards.items()):
             if usage.stored.get(gid, 0) < least_bytes:
-                self._shrinking_shards[gid] = (now_ms + SHRINKING_MS, usage.stored[gid])
+                self._shrinking_shards[gid] = (now_ms + SHRINK_TIMEOUT_MS, usage.stored[gid])
             elif now_ms >= until_ms:
                 del self._shrinking_shards[gid]
-        kept = {gid: each for gid, each in self._scales.items() if each.machine is self._shards.get(gid)}
+        kept = {
+            gid: each for gid, each in self._size_estimators.items() if each.machine is self._shards.get(gid)
+        }
         led = [gid for gid in self._shards if usage.disks and host.handles[gid].leads]
-        self._scales = {gid: kept.get(gid) or self._take_over(gid) for gid in led}
-        budget = URGENT_WEIGHING_BUDGET if usage.backing_off else WEIGHING_BUDGET
-        for gid, scale in sorted(self._scales.items(), key=lambda each: each[1].as_of_ms or 0):
+        self._size_estimators = {gid: kept.get(gid) or self._new_size_estimator(gid) for gid in led}
+        budget = URGENT_WEIGHING_BUDGET if usage.recently_low_members else WEIGHING_BUDGET
+        for gid, scale in sorted(self._size_estimators.items(), key=lambda each: each[1].as_of_ms or 0):
             moved_ms = self._moved_ms.get(gid, 0)
             if not host.groups[gid].is_mid_apply:
                 budget = scale.step(budget, now_ms=now_ms, moved_ms=moved_ms)
-            if not scale.is_newer(moved_ms):
+            if not scale.is_weighed_since(moved_ms):
                 usage.obstacles[gid] = Obstacle.MEASURING
                 continue
             if usage.obstacles.get(gid, Obstacle.MEASURING) == Obstacle.MEASURING:
@@ -101,13 +106,15 @@ class DiskPolicy:
                 is_shrinking=gid in self._shrinking_shards,
             )
 
-    def _take_over(self, gid: int) -> ShardScale:
+    def _new_size_estimator(self, gid: int) -> ShardSizeEstimator:
         """After a restart, only the last leader's report shows that queues have left."""
         if 0 < self._usage.size_of(gid) < (stored_bytes := self._usage.stored.get(gid, 0)):
-            self._shrinking_shards.setdefault(gid, (self._host.clock.now_ms + SHRINKING_MS, stored_bytes))
-        return ShardScale(self._shards[gid], self._unit_of)
+            self._shrinking_shards.setdefault(
+                gid, (self._host.clock.now_ms + SHRINK_TIMEOUT_MS, stored_bytes)
+            )
+        return ShardSizeEstimator(self._shards[gid], self._move_unit_of)
 
-    def _unit_of(self, uid: int) -> Hashable:
+    def _move_unit_of(self, uid: int) -> Hashable:
         """A colocation group counts once, and so do all queues that cannot move."""
         return self._metadata.colocation.key_of(uid) or uid if self._metadata.moves.is_movable(uid) else None
 
@@ -120,25 +127,27 @@ class DiskPolicy:
     def review(self, *, is_enabled: bool) -> bool:
         """Call this in each pass while the cluster is steady. Returns whether it has planned moves."""
         roster, usage, now_ms = self._host.roster, self._usage, self._host.clock.now_ms
-        if now_ms < self._review_ms or not self.is_measured:
+        if now_ms < self._review_due_ms or not self.is_measured:
             return False
         shares = DiskShares(roster, usage)
         overfull, wanted_ms = (
             shares.overfull(),
-            self._wanted_ms if now_ms < self._review_ms + DELAY_MS else {},
+            self._imbalanced_since_ms if now_ms < self._review_due_ms + DELAY_MS else {},
         )
-        self._review_ms, self._wanted_ms = now_ms + REVIEW_MS, {}
-        usage.obstacles |= dict.fromkeys(self._scales, Obstacle.NONE if is_enabled else Obstacle.DISABLED)
-        for gid in sorted(self._scales, key=usage.size_of, reverse=True) if is_enabled else ():
+        self._review_due_ms, self._imbalanced_since_ms = now_ms + BALANCE_CHECK_MS, {}
+        usage.obstacles |= dict.fromkeys(
+            self._size_estimators, Obstacle.NONE if is_enabled else Obstacle.DISABLED
+        )
+        for gid in sorted(self._size_estimators, key=usage.size_of, reverse=True) if is_enabled else ():
             if not usage.size_of(gid) or overfull.isdisjoint(shares.holders(roster.placements[gid].voters)):
                 continue
             backlogs = list(self._backlogs(gid))
             targets, usage.obstacles[gid] = choose_disk_moves(roster, usage, gid, backlogs)
             if not targets:
                 continue
-            since_ms = self._wanted_ms[gid] = wanted_ms.get(gid, now_ms)
+            since_ms = self._imbalanced_since_ms[gid] = wanted_ms.get(gid, now_ms)
             size_bytes = sum([each.size_bytes for each in backlogs if each.uid in targets])
-            due_ms = since_ms + DELAY_MS + 1000 * size_bytes // swaps.DELAY_BYTES_PER_S
+            due_ms = since_ms + DELAY_MS + 1000 * size_bytes // swaps.ASSUMED_COPY_BYTES_PER_S
             if now_ms < due_ms and not is_urgent(roster, usage, gid):
                 usage.obstacles[gid] = Obstacle.DELAYED
                 continue
@@ -147,14 +156,14 @@ class DiskPolicy:
             return True
         return False
 
-    def lately_placed(self, gid: int) -> set[int]:
+    def operator_placed_uids(self, gid: int) -> set[int]:
         """The queues that an operator has moved into a shard."""
-        since_ms = self._host.directory.log_time(METADATA_GROUP) - PLACED_MS
+        since_ms = self._host.directory.log_time(METADATA_GROUP) - OPERATOR_HOLD_MS
         placed, uids = self._metadata.moves.placed, self._metadata.topology.uids_in(gid)
         return {uid for uid, each in placed.items() if uid in uids and each.since_ms > since_ms}
 
     def _backlogs(self, gid: int) -> Iterator[Backlog]:
-        metadata, scale, placed = self._metadata, self._scales[gid], self.lately_placed(gid)
+        metadata, scale, placed = self._metadata, self._size_estimators[gid], self.operator_placed_uids(gid)
         weights, seen = scale.weights, set[int]()
         can_wait = not is_urgent(self._host.roster, self._usage, gid)
         for uid in weights.sampled:

@@ -3,7 +3,12 @@
 Users who may only monitor read these sentences, so they name no queue.
 """
 
-from cluster.membership.disk_shares import FILL_GAP_MIN, LEAVING_HOLDER, NEGLIGIBLE, DiskShares
+from cluster.membership.disk_shares import (
+    LEAVING_PSEUDO_NODE,
+    NEGLIGIBLE_FRACTION,
+    TOLERATED_FILL_MIN,
+    DiskShares,
+)
 from cluster.membership.usage import Usage
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health
@@ -13,17 +18,19 @@ from node.control.queue_moves.disk_balance import Obstacle
 
 DISABLED_TEXT = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
 MEASURING_TEXT = "The nodes are measuring their disks and queues after a change. Moves may follow shortly."
-FULLY_REPLICATED = "Every node stores every queue, so no move can free disk space. Add nodes for more room."
-EVEN = "The disks are evenly used."
+FULLY_REPLICATED_TEXT = (
+    "Every node stores every queue, so no move can free disk space. Add nodes for more room."
+)
+DISKS_EVEN_TEXT = "The disks are evenly used."
 ALL_FULL_TEXT = "All disks are about equally full. Add nodes, grow the disks, or consume or purge queues."
 COLOCATING_TEXT = (
     "The queues of a colocation group are apart. They move together once all nodes are up and run this release. "
     "After a move that was cancelled or given up, that can take ten minutes."
 )
-SHARDS_MAX = 3
+EXPLAINED_SHARDS_MAX = 3
 """So many shards are explained, the largest first."""
 
-_CAUSES: dict[int, str] = {
+_OBSTACLE_TEXTS: dict[int, str] = {
     Obstacle.DISABLED: "move_queues is off on its leader. Turn it on, or use `warren queues move`.",
     Obstacle.DELAYED: "the backlog may soon be consumed. They will move if the difference lasts.",
     Obstacle.NO_TARGET: (
@@ -72,7 +79,7 @@ def blocker(host: Host) -> str:
     return ""
 
 
-def explain_split(count: int, smallest_bytes: int) -> str:
+def explain_split_groups(count: int, smallest_bytes: int) -> str:
     """For the colocation groups that fit nowhere."""
     groups, which = ("group stays", "It") if count == 1 else ("groups stay", "The smallest")
     return (
@@ -85,9 +92,9 @@ def explain_disks(roster: Roster, usage: Usage) -> list[str]:
     """For a steady cluster whose figures are up to date."""
     shares = DiskShares(roster, usage)
     if not (overfull := shares.overfull()):
-        if not (low := sorted(roster.nodes_of(usage.evacuating & roster.members.keys()))):
-            return [EVEN]
-        if shares.mean_fill > 1 - 2 * FILL_GAP_MIN:
+        if not (low := sorted(roster.node_names_of(usage.evacuating & roster.members.keys()))):
+            return [DISKS_EVEN_TEXT]
+        if shares.mean_fill > 1 - 2 * TOLERATED_FILL_MIN:
             return [ALL_FULL_TEXT]
         sentence = (
             f"The queues on {', '.join(low)} take no more than a fair share, and the space of messages that have "
@@ -97,14 +104,14 @@ def explain_disks(roster: Roster, usage: Usage) -> list[str]:
     sentences = []
     for gid in sorted(range(1, len(roster.placements)), key=usage.size_of, reverse=True):
         names = sorted(overfull & shares.holders(roster.placements[gid].voters))
-        cause = _CAUSES.get(usage.obstacles.get(gid, Obstacle.NONE))
-        if cause and any(usage.size_of(gid) > NEGLIGIBLE * shares.excess(name) for name in names):
+        cause = _OBSTACLE_TEXTS.get(usage.obstacles.get(gid, Obstacle.NONE))
+        if cause and any(usage.size_of(gid) > NEGLIGIBLE_FRACTION * shares.excess(name) for name in names):
             trouble = (
                 "holds up a drain"
-                if LEAVING_HOLDER in names
+                if LEAVING_PSEUDO_NODE in names
                 else f"is on the fullest disks ({', '.join(names)})"
             )
             sentences.append(
                 f"Shard {gid} {trouble}. Its queues stay, because {cause.format(replicas=roster.replicas)}"
             )
-    return sentences[:SHARDS_MAX] or [MEASURING_TEXT]
+    return sentences[:EXPLAINED_SHARDS_MAX] or [MEASURING_TEXT]

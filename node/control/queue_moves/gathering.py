@@ -16,19 +16,19 @@ from cluster.replication.envelope import ColocatedBytes
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import PLANS_MAX, TOGETHER_MAX, ColocationKey, MoveReason
+from node.broker.metadata.records import COLOCATED_MOVES_MAX, MOVE_PLANS_MAX, ColocationKey, MoveReason
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.control.queue_moves import explanation
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.control.queue_moves.disk_balance import is_as_safe
 
-GROUPS_MAX: Final = 32
-WEIGHED_MAX: Final = 256
+GROUPS_PER_PASS_MAX: Final = 32
+SAMPLED_QUEUES_MAX: Final = 256
 """Groups that one pass weighs, and the queues of each in one shard. They stand for the others."""
-QUEUE_BYTES: Final = 4096
+QUEUE_OVERHEAD_BYTES: Final = 4096
 """What the move of an empty queue counts for."""
-OWN_PLANS_MAX: Final = PLANS_MAX // 4
+OWN_PLANS_MAX: Final = MOVE_PLANS_MAX // 4
 """It adds no plan beyond so many, which leaves room for operators and for full disks."""
 RETRY_MS_MIN: Final = 10_000
 RETRY_MS_MAX: Final = 600_000
@@ -68,8 +68,8 @@ class Colocator:
             return
         self._host.rest.note_activity()
         self._passes += 1
-        start = self._passes % -(-len(split) // GROUPS_MAX) * GROUPS_MAX
-        keys = list(islice(split, start, start + GROUPS_MAX))
+        start = self._passes % -(-len(split) // GROUPS_PER_PASS_MAX) * GROUPS_PER_PASS_MAX
+        keys = list(islice(split, start, start + GROUPS_PER_PASS_MAX))
         groups = [self._colocation.groups[key] for key in keys]
         for shard, machine in self._shards.items():
             parts = [group[shard] for group in groups if shard in group]
@@ -80,7 +80,7 @@ class Colocator:
                     self._host.messenger.send(node, report)
         if handle.leads:
             self._cancel_without_room()
-        self._review(keys, may_plan=handle.leads)
+        self._plan_moves(keys, may_plan=handle.leads)
 
     def explain(self) -> list[str]:
         """Why groups are apart although no move is planned."""
@@ -89,7 +89,9 @@ class Colocator:
         if stuck := [
             each.sizes for key, each in self._reported_splits.items() if each.lacks_room and key in split
         ]:
-            return [explanation.explain_split(len(stuck), min([sum(sizes.values()) for sizes in stuck]))]
+            return [
+                explanation.explain_split_groups(len(stuck), min([sum(sizes.values()) for sizes in stuck]))
+            ]
         return [explanation.COLOCATING_TEXT]
 
     def _receive(self, _node: int, report: ColocatedBytes) -> None:
@@ -97,7 +99,7 @@ class Colocator:
             if (key := self._colocation.key_of(uid)) is not None:
                 self._reported_splits.setdefault(key, _SplitGroup()).sizes[report.group] = size_bytes
 
-    def _review(self, keys: list[ColocationKey], *, may_plan: bool) -> None:
+    def _plan_moves(self, keys: list[ColocationKey], *, may_plan: bool) -> None:
         now_ms, count = self._host.clock.now_ms, len(self._moves.plans)
         on_their_way = set(map(self._colocation.key_of, [*self._moves.plans, *self._moves.active]))
         reserved = sum(
@@ -119,7 +121,7 @@ class Colocator:
                     group.retry.start(now_ms)
                     group.planned_bytes = sum(sizes.values()) - sizes.get(target, 0)
                     reserved += group.planned_bytes
-                    count += min(sum([len(shards[source]) for source in sources]), TOGETHER_MAX)
+                    count += min(sum([len(shards[source]) for source in sources]), COLOCATED_MOVES_MAX)
 
     def _choose_target(self, sizes: dict[int, int], reserved_bytes: int) -> int:
         """One of the group's shards, or else any other. 0: none has room, beside the groups that are on their way."""
@@ -144,7 +146,7 @@ class Colocator:
         for uid, plan in plans.items():
             if key_of(uid) not in spared and not self._has_room(plan.target, 1):
                 spared.add(key_of(uid))
-                self._host.directory[METADATA_GROUP].submit(changes.cancel_plan(0, uid, plan.id))
+                self._host.directory[METADATA_GROUP].submit(changes.cancel_move_plan(0, uid, plan.id))
 
     def _has_room(self, shard: int, size_bytes: int) -> bool:
         free, handle = self._host.membership.lifecycle.usage.free, self._host.handles.get(shard)
@@ -154,5 +156,7 @@ class Colocator:
 
 def _weigh(machine: QueueMachine, uids: Collection[int]) -> tuple[int, int]:
     """One of the queues, and the bytes of all."""
-    sample = list(islice(uids, WEIGHED_MAX))
-    return sample[0], (sum(map(machine.stored_bytes, sample)) // len(sample) + QUEUE_BYTES) * len(uids)
+    sample = list(islice(uids, SAMPLED_QUEUES_MAX))
+    return sample[0], (sum(map(machine.stored_bytes, sample)) // len(sample) + QUEUE_OVERHEAD_BYTES) * len(
+        uids
+    )

@@ -41,20 +41,20 @@ MEMBERS_MIN = 4
 """With fewer, the shards are not evened out."""
 STEADY_PASSES = 10
 """Passes for which all members must have been well. A queue must be as old."""
-SHORT_BYTES_MAX = 256 << 10
-BUSY_BYTES_MAX = 16 << 20
+SHORT_QUEUE_BYTES_MAX = 256 << 10
+BUSY_QUEUE_BYTES_MAX = 16 << 20
 """A queue that holds more does not move for the sake of the numbers, or for its clients and its load."""
 USELESS_PLAN_TIMEOUT_MS = 30_000
 """A plan of the balancer is cancelled when it has been stuck or needless for so long."""
 EXAMINED_MAX = 500
 BUSY_EXAMINED_MAX = 16
 """Queues of a shard that one pass examines, and busy ones for which it compares all shards."""
-PAUSE_MS = 10_000
+ABORT_COOLDOWN_MS = 10_000
 """After an aborted move, which has paused publishers for a second, no short queue moves for so long."""
-BACKOFF_MS_MIN = 2 * PAUSE_MS
+BACKOFF_MS_MIN = 2 * ABORT_COOLDOWN_MS
 BACKOFF_MS_MAX = 3_600_000
 """Until the same queue is tried again. It doubles with each move, whether that succeeds or not."""
-CANCELLED_MS = 60_000
+CANCEL_BACKOFF_MS = 60_000
 """So much longer it is after the move of a backlog was cancelled."""
 ABORTS_MAX = 3
 """After so many in a row, a queue is no longer moved for its clients or its load."""
@@ -64,7 +64,7 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class _MoveHistory:
-    """The moves of one queue since the members have last changed. `place`: see `BusyQueue.last_place`."""
+    """The moves of one queue since the members have last changed. `place`: see `BusyQueue.last_placement`."""
 
     backoff: Backoff = field(default_factory=lambda: Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX))
     aborts: int = 0
@@ -95,11 +95,11 @@ class MovePolicy:
         self._metadata = metadata
         self._shards = shards
         self._transfers = transfers
-        self._gathering = gathering
+        self._colocator = gathering
         self._mover = transfers.coordinator
-        self._disks = DiskPolicy(host, metadata, shards, self._mover, self._is_backing_off)
+        self._disk_policy = DiskPolicy(host, metadata, shards, self._mover, self._is_backing_off)
         # The revisions of the metadata in the last steady passes.
-        self._revisions: deque[int] = deque(maxlen=STEADY_PASSES)
+        self._steady_pass_revisions: deque[int] = deque(maxlen=STEADY_PASSES)
         self._meters: dict[int, TrafficMeter] = {}
         self._watched_plans: dict[int, MovePlan] = {}
         self._useless_since_ms: dict[MovePlan, int] = {}  # since when
@@ -117,15 +117,17 @@ class MovePolicy:
         now_ms = self._host.clock.now_ms
         self._passes += 1
         self._note_outcomes(now_ms)
-        self._disks.measure()
+        self._disk_policy.measure()
         self._cancel_useless_plans(now_ms)
         if explanation.blocker(self._host):
-            self._revisions.clear()
+            self._steady_pass_revisions.clear()
         else:
-            self._revisions.append(self._metadata.revision)
-        if len(self._revisions) >= STEADY_PASSES and self._disks.review(is_enabled=self.is_enabled):
+            self._steady_pass_revisions.append(self._metadata.revision)
+        if len(self._steady_pass_revisions) >= STEADY_PASSES and self._disk_policy.review(
+            is_enabled=self.is_enabled
+        ):
             return
-        if self.is_enabled and self._revisions and self._has_no_drain_or_alarm():
+        if self.is_enabled and self._steady_pass_revisions and self._has_no_drain_or_alarm():
             self._move_short_queues(now_ms)
         else:
             self._meters.clear()
@@ -134,16 +136,16 @@ class MovePolicy:
         """Why no queue moves, and what to do about it, in sentences. There are none while moves are planned."""
         if self._metadata.moves.plans:
             return []
-        return self._gathering.explain() + self._explain_balance()
+        return self._colocator.explain() + self._explain_balance()
 
     def _explain_balance(self) -> list[str]:
         roster = self._host.roster
         sentences = [] if self.is_enabled else [explanation.DISABLED_TEXT]
         if len(roster.node_names) <= roster.replicas:
-            return [*sentences, explanation.FULLY_REPLICATED]
+            return [*sentences, explanation.FULLY_REPLICATED_TEXT]
         if blocker := explanation.blocker(self._host):
             return [*sentences, blocker]
-        if not self._disks.is_measured:
+        if not self._disk_policy.is_measured:
             return sentences or [explanation.MEASURING_TEXT]
         return sentences + explanation.explain_disks(roster, self._membership.lifecycle.usage)
 
@@ -163,7 +165,7 @@ class MovePolicy:
             self._metadata.colocation.members(uid),
         )
         if source in self._shards:
-            size_bytes = sum([self._weight(source, each) for each in members])
+            size_bytes = sum([self._queue_bytes(source, each) for each in members])
         else:
             size_bytes = usage.size_of(source) * len(members) // len(topology.uids_in(source))
 
@@ -198,12 +200,12 @@ class MovePolicy:
             else self._spreading_moves(sources, counts, now_ms)
         )
         for source, chosen in choices:
-            if chosen and (tolerated := self._sparing_disks(source, chosen)):
+            if chosen and (tolerated := self._filter_by_disk_balance(source, chosen)):
                 for uid, target in tolerated.items():
                     self._mover.begin(uid, source=source, target=target)
                 return
         if is_packing:  # what is left may never move, such as backlogs and the queues of persistent sessions
-            self._paused_until_ms = now_ms + PAUSE_MS
+            self._paused_until_ms = now_ms + ABORT_COOLDOWN_MS
 
     def _note_outcomes(self, now_ms: int) -> None:
         topology, roster = self._metadata.topology, self._membership.roster
@@ -211,7 +213,7 @@ class MovePolicy:
             self._members, self._move_histories = set(roster.members), {}
         self.watch()
         for uid, plan in self._watched_plans.items():
-            self._disks.note(plan, has_ended=uid not in self._metadata.moves.plans)
+            self._disk_policy.note(plan, has_ended=uid not in self._metadata.moves.plans)
         for uid in [uid for uid in self._watched_plans if uid not in self._metadata.moves.plans]:
             move, record = self._watched_plans.pop(uid), topology.queue_by_uid(uid)
             past = self._move_histories.setdefault(uid, _MoveHistory())
@@ -219,8 +221,8 @@ class MovePolicy:
             if record is not None and record.group == move.source:
                 past.aborts += 1
                 if move.reason is MoveReason.DISK:
-                    past.backoff.due_ms += CANCELLED_MS
-                self._paused_until_ms = now_ms + PAUSE_MS
+                    past.backoff.due_ms += CANCEL_BACKOFF_MS
+                self._paused_until_ms = now_ms + ABORT_COOLDOWN_MS
             elif move.target <= roster.shard_count:
                 past.aborts, past.place = 0, roster.placements[move.target]
                 self._membership.lifecycle.usage.moved_ms |= {move.source: now_ms, move.target: now_ms}
@@ -238,7 +240,7 @@ class MovePolicy:
         routes = {(plan.source, plan.target, plan.reason) for plan in overdue}
         for uid, plan in plans.items() if overdue else ():
             if plan in overdue or (uid not in running and (plan.source, plan.target, plan.reason) in routes):
-                self._host.directory[METADATA_GROUP].submit(changes.cancel_plan(0, uid, plan.id))
+                self._host.directory[METADATA_GROUP].submit(changes.cancel_move_plan(0, uid, plan.id))
 
     def _is_plan_useless(self, uid: int, transfer: Transfer) -> bool:
         plan, roster = transfer.plan, self._host.roster
@@ -250,7 +252,7 @@ class MovePolicy:
         ):
             return True
         if plan.reason is MoveReason.LOAD:
-            return self._weight(plan.source, uid) > BUSY_BYTES_MAX
+            return self._queue_bytes(plan.source, uid) > BUSY_QUEUE_BYTES_MAX
         shares = DiskShares(roster, self._membership.lifecycle.usage)
         return not (
             self.is_enabled and moves_to_emptier_nodes(roster, shares, source=plan.source, target=plan.target)
@@ -263,15 +265,15 @@ class MovePolicy:
             return False
         return len(roster.members) >= MEMBERS_MIN or is_fully_replicated(roster)
 
-    def _sparing_disks(self, source: int, chosen: dict[int, int]) -> dict[int, int]:
+    def _filter_by_disk_balance(self, source: int, chosen: dict[int, int]) -> dict[int, int]:
         """Those of the moves that undo neither an operator's nor one for the disks."""
-        if self._disks.lately_placed(source):
+        if self._disk_policy.operator_placed_uids(source):
             return {}
         placements, tolerated = self._host.roster.placements, {}
         shares = DiskShares(self._host.roster, self._membership.lifecycle.usage)
         for uid, target in chosen.items():
             change = shares.change(
-                self._weight(source, uid), placements[source].voters, placements[target].voters
+                self._queue_bytes(source, uid), placements[source].voters, placements[target].voters
             )
             if shares.tolerates(change, negligible=0):
                 shares.held.update(change)
@@ -289,7 +291,12 @@ class MovePolicy:
     ) -> Iterator[tuple[int, dict[int, int]]]:
         """Each source, with the target of each queue that it should give away."""
         for gid in sources:
-            yield gid, dict.fromkeys(islice(self._movable(gid), MOVES_MAX), self._packing_target(gid, counts))
+            yield (
+                gid,
+                dict.fromkeys(
+                    islice(self._movable_short_queues(gid), MOVES_MAX), self._packing_target(gid, counts)
+                ),
+            )
 
     def _spreading_moves(
         self, sources: list[int], counts: dict[int, int], now_ms: int
@@ -300,7 +307,7 @@ class MovePolicy:
         balancer = QueueBalancer(roster, usage, busy.values(), now_ms) if busy else None
         if balancer is not None:
             for gid in sources:
-                yield gid, balancer.choose_moves(gid, self._movable_of(gid, busy.values()))
+                yield gid, balancer.choose_moves(gid, self._movable_busy_queues(gid, busy.values()))
 
         def stays(uid: int) -> bool:
             has_moved = uid in self._move_histories and self._move_histories[uid].place is not None
@@ -308,7 +315,10 @@ class MovePolicy:
 
         for gid in sources:
             if counts[gid] > 1:
-                yield gid, choose_moves(roster, gid, counts, filterfalse(stays, self._movable(gid)))
+                yield (
+                    gid,
+                    choose_moves(roster, gid, counts, filterfalse(stays, self._movable_short_queues(gid))),
+                )
 
     def _busy_queues(self, gid: int) -> Iterator[BusyQueue]:
         """A shard's load is divided among its queues by their messages."""
@@ -321,22 +331,22 @@ class MovePolicy:
                 place = self._move_histories[uid].place if uid in self._move_histories else None
                 yield BusyQueue(uid, gid, load * rates[uid] / total, windows, place)
 
-    def _movable_of(self, gid: int, busy: Collection[BusyQueue]) -> Iterator[BusyQueue]:
+    def _movable_busy_queues(self, gid: int, busy: Collection[BusyQueue]) -> Iterator[BusyQueue]:
         for queue in self._next_to_examine(
             [queue for queue in busy if queue.shard == gid], BUSY_EXAMINED_MAX
         ):
             has_given_up = (
                 queue.uid in self._move_histories and self._move_histories[queue.uid].aborts >= ABORTS_MAX
             )
-            if not has_given_up and self._is_movable(self._shards[gid], queue.uid, BUSY_BYTES_MAX):
+            if not has_given_up and self._is_movable(self._shards[gid], queue.uid, BUSY_QUEUE_BYTES_MAX):
                 yield queue
 
-    def _movable(self, gid: int) -> Iterator[int]:
+    def _movable_short_queues(self, gid: int) -> Iterator[int]:
         meter, machine = self._meters[gid], self._shards[gid]
         if meter.passes < STEADY_PASSES:
             return iter(())
         examined = self._next_to_examine(self._metadata.topology.uids_in(gid), EXAMINED_MAX)
-        return (uid for uid in examined if self._is_movable(machine, uid, SHORT_BYTES_MAX))
+        return (uid for uid in examined if self._is_movable(machine, uid, SHORT_QUEUE_BYTES_MAX))
 
     def _next_to_examine(self, queues: Collection[T], count_max: int) -> Iterator[T]:
         """Those whose turn it is in this pass."""
@@ -347,7 +357,7 @@ class MovePolicy:
         metadata, record = self._metadata, self._metadata.topology.queue_by_uid(uid)
         if (
             record is None
-            or uid > self._revisions[0]
+            or uid > self._steady_pass_revisions[0]
             or not machine.has_queue(uid)
             or self._is_backing_off(uid)
         ):
@@ -367,6 +377,6 @@ class MovePolicy:
             self._host.clock.now_ms
         )
 
-    def _weight(self, gid: int, uid: int) -> int:
+    def _queue_bytes(self, gid: int, uid: int) -> int:
         queue = self._shards[gid].stored_queues().get(uid) if gid in self._shards else None
         return weight_of(queue) if queue is not None else 0

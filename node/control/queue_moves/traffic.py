@@ -7,7 +7,7 @@ from node.broker.effects import MessageCounts
 from node.broker.queues.machine import QueueMachine
 
 WINDOW_PASSES = 5
-WINDOWS = 4
+BUSY_WINDOWS_MIN = 4
 """A queue is busy if it was so in each of them. So its clients have stayed for 10 to 20 s."""
 BUSY_PER_S = 50
 PUBLISHER_WEIGHT = 2
@@ -20,7 +20,7 @@ class Traffic(NamedTuple):
     published: dict[int, float]
     delivered: dict[int, float]
 
-    def distance(self, placement: Placement) -> float:
+    def extra_hop_share(self, placement: Placement) -> float:
         """The share of the traffic, from 0 to 1, that takes a hop beyond its replication in a shard with this place.
 
         A publish takes one unless it begins at the leader, and a delivery unless it ends at a replica.
@@ -55,7 +55,8 @@ class TrafficMeter:
         self.busy: dict[int, list[Traffic]] = {}
         self.published_per_s = 0.0
         self.passes = 0
-        self._streaks: dict[int, list[Traffic]] = {}  # like `busy`, also of those with fewer windows so far
+        # Like `busy`, also of those with fewer windows so far.
+        self._busy_windows_by_uid: dict[int, list[Traffic]] = {}
         self._since_ms = now_ms
         machine.take_traffic()
 
@@ -68,9 +69,13 @@ class TrafficMeter:
         self._since_ms = now_ms
         totals = {uid: sum(by_node.values()) for uid, by_node in window.published.items()}
         self.published_per_s = sum(totals.values()) / window.seconds
-        self._streaks = {
-            uid: [*self._streaks.get(uid, ()), window.traffic(uid)][-WINDOWS:]
+        self._busy_windows_by_uid = {
+            uid: [*self._busy_windows_by_uid.get(uid, ()), window.traffic(uid)][-BUSY_WINDOWS_MIN:]
             for uid, total in totals.items()
             if total >= BUSY_PER_S * window.seconds
         }
-        self.busy = {uid: streak for uid, streak in self._streaks.items() if len(streak) == WINDOWS}
+        self.busy = {
+            uid: streak
+            for uid, streak in self._busy_windows_by_uid.items()
+            if len(streak) == BUSY_WINDOWS_MIN
+        }

@@ -15,7 +15,7 @@ from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.records import MovePlan, MoveReason, Phase
+from node.broker.metadata.records import MovePhase, MovePlan, MoveReason
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.footprint import Footprint
@@ -38,26 +38,26 @@ CACHED_BYTES = 16 << 20
 SHORT_ROUND_BYTES = 256 << 10
 SHORT_ROUND_MS = 200
 """Clients wait for the last round. It begins after one that was within either limit."""
-PATIENT_ROUNDS = 4
+STALLED_ROUNDS_TOLERATED = 4
 """So many rounds may fail to shrink. What no limit of publishers holds back, such as retries, then needs more: the copy
 ignores its rate limit, and each further such round doubles `SHORT_ROUND_MS`."""
 ROUNDS_WITHOUT_PROGRESS_MAX = 9
 """Beyond these the plan is cancelled, because the target keeps the messages of all rounds until the import."""
-KEEP_UP_MS = 200
+WAITING_ROUND_INTERVAL_MS = 200
 """Between the rounds of a copy that waits for its companions to catch up."""
 RETRY_MS_MIN = 2_000
 RETRY_MS_MAX = 60_000
-CUTOVERS_MAX = 6
+CUTOVER_ATTEMPTS_MAX = 6
 """Each that is aborted has paused the clients. After so many, the plan is cancelled."""
 ALARM_MS_MAX = 30_000
 """A copy that waits may be what keeps a memory alarm on, and with it all publishers blocked. After so long, it goes."""
-WEIGH_MS = 1_000
+FOOTPRINT_REFRESH_MS = 1_000
 """The memory of a queue is counted again after so long."""
 SWITCHING_BYTES_MAX = 1 << 20
 """Queues with more state than this switch one after the other, because each would wait for the imports of all."""
-GIVEN_UP_MAX = 64
+GIVEN_UP_HISTORY_MAX = 64
 BUSY_MESSAGES_PER_S = 4_000
-DUTY_MS, CYCLE_MS = 100, 400
+DUTY_ON_MS, DUTY_CYCLE_MS = 100, 400
 """On a node with such traffic, the bulk of a copy is sent only in this part of each cycle. At full speed, it would
 take half of the clients' rate."""
 
@@ -107,7 +107,7 @@ class Transfers:
         reports: MemoryReports,
     ) -> None:
         self.memory = CopyMemory(host, reports)
-        self._alarm_ms: dict[
+        self._memory_alarm_since_ms: dict[
             tuple[int, MovePlan, int], int
         ] = {}  # since when each has seen the alarm of a node
         self.host = host
@@ -122,7 +122,7 @@ class Transfers:
         )
         self.running: dict[int, Transfer] = {}
         self.sent_bytes = 0
-        self.given_up: deque[tuple[int, MovePlan, str]] = deque(maxlen=GIVEN_UP_MAX)
+        self.given_up: deque[tuple[int, MovePlan, str]] = deque(maxlen=GIVEN_UP_HISTORY_MAX)
         self.has_more = False
 
     def step(self) -> None:
@@ -150,12 +150,12 @@ class Transfers:
             self.host.clock.run_ms,
         )
         keys = [(*key, node) for node in alarmed for due in self._due_plans.values() for key in due]
-        self._alarm_ms = {key: self._alarm_ms.get(key, run_ms) for key in keys}
+        self._memory_alarm_since_ms = {key: self._memory_alarm_since_ms.get(key, run_ms) for key in keys}
         for uid, plan, node in keys:
-            is_overdue = run_ms >= self._alarm_ms[uid, plan, node] + ALARM_MS_MAX
+            is_overdue = run_ms >= self._memory_alarm_since_ms[uid, plan, node] + ALARM_MS_MAX
             if is_overdue and uid in self.running and self.running[uid].holds_memory_on(node):
-                self._alarm_ms |= {(uid, plan, each): run_ms for each in alarmed}
-                self.running[uid].give_up_for(node)
+                self._memory_alarm_since_ms |= {(uid, plan, each): run_ms for each in alarmed}
+                self.running[uid].give_up_for_memory(node)
         if alarmed and not any(each.activity in _SENDING_ACTIVITIES for each in self.running.values()):
             self._jobs.evict(0)
 
@@ -185,7 +185,7 @@ class Transfer:
         self._convergence = Convergence()
         self._is_caught_up = self._is_idle = False  # idle: it has stopped its rounds for a while
         self._late_members: list[str] = []  # the members that the last cutover has waited for
-        self.short_of_memory = ""  # the node that it last waited for
+        self.low_memory_node = ""  # the node that it last waited for
         self._footprint, self._weigh_at_ms = Footprint(), 0
 
     @property
@@ -212,8 +212,8 @@ class Transfer:
         is_stuck_here = node == self._host.membership.node and self.activity in _STUCK_ACTIVITIES
         return is_stuck_here or node in self._transfers.memory.replicas(self.plan.target)
 
-    def give_up_for(self, node: int) -> None:
-        self._job.requests.run(self._give_up, f"{self._name_of(node)} stayed low on memory")
+    def give_up_for_memory(self, node: int) -> None:
+        self._job.requests.run(self._give_up, f"{self._node_name(node)} stayed low on memory")
 
     def run(self) -> Script:
         job, uid, plan, node = self._job, self._uid, self.plan, self._job.requests.node
@@ -255,20 +255,22 @@ class Transfer:
                     and not self._is_sealed()
                 ):
                     return False
-            elif self._obstacle() is not None:
+            elif self._cutover_obstacle() is not None:
                 self._is_idle = True
-                while not self._is_sealed() and (obstacle := self._obstacle()) is not None:
+                while not self._is_sealed() and (obstacle := self._cutover_obstacle()) is not None:
                     yield from self._wait(obstacle)
                 self._is_caught_up = self._is_idle = False
             elif not self._may_lead_cutover():
-                until_ms = self._host.clock.now_ms + KEEP_UP_MS
+                until_ms = self._host.clock.now_ms + WAITING_ROUND_INTERVAL_MS
                 while (
                     not (self._is_sealed() or self._may_lead_cutover()) and self._host.clock.now_ms < until_ms
                 ):
                     yield from self._wait(Activity.AWAITS_GROUP)
             elif (yield from self._cut_over()) and not self._is_sealed():
                 aborts += 1
-                if aborts >= CUTOVERS_MAX or all(each._is_cheap() for each in self._companions() or [self]):
+                if aborts >= CUTOVER_ATTEMPTS_MAX or all(
+                    each._is_cheap_to_cancel() for each in self._colocated_transfers() or [self]
+                ):
                     return False
                 self.activity = Activity.AWAITS_RETRY
                 yield from self._job.sleep(backoff.grow())
@@ -282,7 +284,7 @@ class Transfer:
         self.activity, began_ms = self._sending_activity(), clock.now_ms
         convergence.begin_round(self.sender.sent_bytes, began_ms)
         size_bytes = yield from self.sender.send_round()
-        short_ms = SHORT_ROUND_MS << max(convergence.rounds_without_progress - PATIENT_ROUNDS, 0)
+        short_ms = SHORT_ROUND_MS << max(convergence.rounds_without_progress - STALLED_ROUNDS_TOLERATED, 0)
         self._is_caught_up = size_bytes <= SHORT_ROUND_BYTES or clock.now_ms - began_ms <= short_ms
         if self._is_caught_up:
             convergence.catch_up(clock.now_ms)
@@ -292,18 +294,18 @@ class Transfer:
     def _sending_activity(self) -> Activity:
         return Activity.THROTTLING if self._convergence.limit(self._host.clock.now_ms) else Activity.COPYING
 
-    def _companions(self) -> list["Transfer"]:
+    def _colocated_transfers(self) -> list["Transfer"]:
         """See `Moves.companions`. Empty: some have no job yet."""
         uids, running = self._moves.companions(self._uid), self._transfers.running
         return [running[uid] for uid in uids] if all(uid in running for uid in uids) else []
 
     def _may_lead_cutover(self) -> bool:
-        companions = self._companions()
+        companions = self._colocated_transfers()
         return companions[:1] == [self] and all(
             each._is_caught_up and not each._is_idle for each in companions
         )
 
-    def _is_cheap(self) -> bool:
+    def _is_cheap_to_cancel(self) -> bool:
         """Whether little is lost if the plan is cancelled."""
         is_optional = self.plan.is_automatic and self.plan.reason is not MoveReason.COLOCATION
         return is_optional and self.sender.copied_bytes <= SHORT_ROUND_BYTES
@@ -312,11 +314,11 @@ class Transfer:
         """It outlasts the job, which ends with the plan."""
         uid, plan, transfers = self._uid, self.plan, self._transfers
         transfers.given_up.append((uid, plan, cause))
-        is_ended = yield from task.ask(METADATA_GROUP, changes.cancel_plan, uid, plan.id)
+        is_ended = yield from task.ask(METADATA_GROUP, changes.cancel_move_plan, uid, plan.id)
         if is_ended and (record := transfers.metadata.topology.queue_by_uid(uid)) is not None:
             transfers.coordinator.report_given_up(record, plan.target, cause)
 
-    def _obstacle(self) -> Activity | None:
+    def _cutover_obstacle(self) -> Activity | None:
         """What would make a cutover fail now, or take long."""
         machine, detector, active = self._job.machine, self._host.health.detector, self._moves.active
         if self._uid in active or any(move.source != self.plan.source for move in active.values()):
@@ -331,8 +333,11 @@ class Transfer:
             return Activity.AWAITS_NODES
         is_near = all(
             each is self
-            or (each.activity in (*_SENDING_ACTIVITIES, Activity.AWAITS_GROUP) and not each.sender.has_bulk)
-            for each in self._companions()
+            or (
+                each.activity in (*_SENDING_ACTIVITIES, Activity.AWAITS_GROUP)
+                and not each.sender.is_first_round
+            )
+            for each in self._colocated_transfers()
         )
         return None if is_near else Activity.AWAITS_GROUP
 
@@ -354,12 +359,14 @@ class Transfer:
         self.activity = Activity.SWITCHING
         if not (
             yield from job.ask(
-                METADATA_GROUP, changes.begin_move, uid, source=plan.source, target=plan.target
+                METADATA_GROUP, changes.begin_queue_cutover, uid, source=plan.source, target=plan.target
             )
         ):
             return False
         move = self._moves.last(uid)
-        while move.phase is Phase.DRAINING and self._moves.active.get(uid) == move and not self._is_sealed():
+        while (
+            move.phase is MovePhase.DRAINING and self._moves.active.get(uid) == move and not self._is_sealed()
+        ):
             moves = {each: self._moves.last(each).id for each in self._moves.companions(uid)}
             if self._have_all_stopped({uid: move.id, **moves}):
                 others = [each for each in moves.items() if each[0] != uid]
@@ -383,35 +390,35 @@ class Transfer:
         """Moves and snapshots share one rate limit. The last round waits for nothing, because clients wait for it."""
         limit, clock = self._host.senders.limit, self._host.clock
         while not self._is_sealed():
-            if self._lacks_room():
+            if self._lacks_disk_space():
                 yield from self._wait(Activity.AWAITS_ROOM)
                 self._convergence.interrupt()
             elif self._lacks_memory():
                 yield from self._wait(Activity.AWAITS_MEMORY)
                 self._convergence.interrupt()
-            elif self._convergence.rounds_without_progress < PATIENT_ROUNDS and (
-                not limit.has_refilled(0, clock.now_ms) or self._gives_way(clock.now_ms)
+            elif self._convergence.rounds_without_progress < STALLED_ROUNDS_TOLERATED and (
+                not limit.has_refilled(0, clock.now_ms) or self._yields_to_clients(clock.now_ms)
             ):
                 yield from self._wait(self._sending_activity())
             else:
-                done, added = self.sender.race()
+                done, added = self.sender.copied_and_added()
                 self._convergence.observe(self.sender.sent_bytes, clock.now_ms, done=done, added=added)
                 self.activity = self._sending_activity()
                 break
         limit.take(size_bytes, clock.now_ms)
         self._transfers.sent_bytes += size_bytes
 
-    def _gives_way(self, now_ms: int) -> bool:
+    def _yields_to_clients(self, now_ms: int) -> bool:
         """Not while it slows publishers, who would only be slowed for longer."""
         is_busy = self._host.membership.lifecycle.usage.own_messages_per_s >= BUSY_MESSAGES_PER_S
-        is_off = is_busy and self.sender.has_bulk and now_ms % CYCLE_MS >= DUTY_MS
+        is_off = is_busy and self.sender.is_first_round and now_ms % DUTY_CYCLE_MS >= DUTY_ON_MS
         return is_off and not self._convergence.limit(now_ms)
 
-    def _lacks_room(self) -> bool:
+    def _lacks_disk_space(self) -> bool:
         host, usage, plan = self._host, self._host.membership.lifecycle.usage, self.plan
         full = [node for node in host.handles[plan.target].configuration.voters if usage.free.get(node) == 0]
         if full and MoveReason.DISK in [
-            self._moves.plans[uid].reason for uid in self._moves.planned_with(self._uid)
+            self._moves.plans[uid].reason for uid in self._moves.planned_group_members(self._uid)
         ]:
             return not all(room_for_copy(host.roster, usage, plan.source, node) for node in full)
         return bool(full)
@@ -423,19 +430,19 @@ class Transfer:
             now_ms >= self._weigh_at_ms
             and (queue := self._job.machine.stored_queues().get(self._uid)) is not None
         ):
-            self._footprint, self._weigh_at_ms = Footprint.of(queue), now_ms + WEIGH_MS
+            self._footprint, self._weigh_at_ms = Footprint.of(queue), now_ms + FOOTPRINT_REFRESH_MS
         needs: Counter[int] = Counter()
         for each in transfers.running.values():
             if each is self or each.activity in _SENDING_ACTIVITIES:
-                needs[each.plan.target] += each._footprint.missing_bytes(
+                needs[each.plan.target] += each._footprint.memory_needed_bytes(
                     state_bytes=each.sender.state_bytes, message_bytes=each.sender.copied_bytes
                 )
         own_bytes = 0 if self.sender.sent_bytes else self._footprint.index_bytes
-        if node := transfers.memory.short_node(self.plan.target, own_bytes, needs.items()):
-            self.short_of_memory = self._name_of(node)
+        if node := transfers.memory.node_without_room(self.plan.target, own_bytes, needs.items()):
+            self.low_memory_node = self._node_name(node)
         return bool(node)
 
-    def _name_of(self, node: int) -> str:
+    def _node_name(self, node: int) -> str:
         return node_name_of(self._host.membership.names.get(node, "a node"))
 
     def _wait(self, activity: Activity) -> Script:

@@ -1,7 +1,7 @@
 """The client's side of an AMQP 0-9-1 connection, without IO: login, heartbeats, requests, and received messages.
 
-It has two channels. Messages use `DATA`, and an error there ends the connection. Requests use the other one, which is
-opened again after an error. They are made by scripts, one script at a time:
+It has two channels. Messages use `DATA_CHANNEL`, and an error there ends the connection. Requests use the other one,
+which is opened again after an error. They are made by scripts, one script at a time:
 
     def declare() -> Script:
         reply = yield QueueDeclare(queue="orders", passive=True)  # may raise ChannelError
@@ -30,8 +30,8 @@ Script = Generator[Method, Any, None]
 
 REPLY_SUCCESS: Final = 200
 RESOURCE_ERROR: Final = 506
-DATA: Final = 1
-REQUESTS: Final = 2
+DATA_CHANNEL: Final = 1
+REQUEST_CHANNEL: Final = 2
 PREFETCH_MAX: Final = 0xFFFF
 FRAME_BYTES_MAX: Final = 131_072
 FRAME_BYTES_MIN: Final = 4_096
@@ -94,16 +94,16 @@ class AmqpClient(LinkConnection):
     # -- for a subclass
 
     def on_method(self, method: Method) -> None:
-        """On the channel `DATA`, and without content."""
+        """On the channel `DATA_CHANNEL`, and without content."""
 
     def on_messages(self, messages: list[Message]) -> None:
         """Deliveries, or returned messages."""
 
     def on_peeked(self, message: Message) -> None:
-        """A delivery on the channel `REQUESTS`."""
+        """A delivery on the channel `REQUEST_CHANNEL`."""
 
     def survives(self, _close: methods.ChannelClose) -> bool:
-        """The broker has closed the channel `DATA`. True: it is opened again, and the connection stays."""
+        """The broker has closed the channel `DATA_CHANNEL`. True: it is opened again, and the connection stays."""
         return False
 
     def on_ack(self, first: int, last: int, *, is_multiple: bool) -> None:
@@ -122,7 +122,7 @@ class AmqpClient(LinkConnection):
     def is_busy(self) -> bool:
         return bool(self._scripts)
 
-    def send_method(self, method: Method, channel: int = DATA) -> None:
+    def send_method(self, method: Method, channel: int = DATA_CHANNEL) -> None:
         self.write(method_frame(channel, method))
 
     def warn_of_small_frames(self) -> None:
@@ -137,7 +137,7 @@ class AmqpClient(LinkConnection):
         """For good. The connection stays open, and holds no part of a message."""
         self._body, self._large_body, self._is_deaf = [], None, True
         self.intake.expect(0)
-        self.intake.want(is_reading=False, needs_answers=False)
+        self.intake.request_reading(is_reading=False, needs_answers=False)
         self.intake.after_read()
 
     @property
@@ -180,7 +180,7 @@ class AmqpClient(LinkConnection):
             if kind in (BODY, HEADER):
                 self._on_content(item[1], item[2], is_header=kind == HEADER)
             elif kind == METHOD and item[2] == _DELIVER:
-                self._begin(_delivery(item[3]))
+                self._begin(_decode_deliver(item[3]))
             elif kind == METHOD:
                 self._report_messages()
                 self._on_method(item[1], decode_method(item[2], item[3]))
@@ -226,7 +226,7 @@ class AmqpClient(LinkConnection):
             if self._large_body is not None:
                 self.intake.expect(0)
                 message.body, self._large_body = self._large_body.getvalue(), None
-            if channel == DATA:
+            if channel == DATA_CHANNEL:
                 self._messages.append(message)
             else:
                 self.on_peeked(message)
@@ -243,10 +243,10 @@ class AmqpClient(LinkConnection):
             self._on_connection_method(method)
         elif not self._is_logged_in:
             self.fail(f"the broker breaks the protocol: {method.name} before the login")
-        elif isinstance(method, methods.ChannelClose) and channel == REQUESTS and self._scripts:
+        elif isinstance(method, methods.ChannelClose) and channel == REQUEST_CHANNEL and self._scripts:
             self._reopen(channel)
             self._resume(ChannelError(method.reply_code, method.reply_text))
-        elif isinstance(method, methods.ChannelClose) and channel == DATA and self.survives(method):
+        elif isinstance(method, methods.ChannelClose) and channel == DATA_CHANNEL and self.survives(method):
             self._reopen(channel)
         elif isinstance(method, methods.ChannelClose):
             self.on_read()  # confirms that came before it count
@@ -258,7 +258,7 @@ class AmqpClient(LinkConnection):
         elif isinstance(method, methods.BasicReturn):
             names = [name.encode(errors="surrogateescape") for name in (method.exchange, method.routing_key)]
             self._begin(Message(names[0], names[1], b"", b"", 0))
-        elif channel == DATA:
+        elif channel == DATA_CHANNEL:
             self.on_method(method)
         elif not isinstance(method, methods.BasicCancel):  # which answers no request
             self._resume(method)
@@ -272,7 +272,7 @@ class AmqpClient(LinkConnection):
             script = self._scripts[0]
             try:
                 request = script.throw(value) if isinstance(value, ChannelError) else script.send(value)
-                self.send_method(request, REQUESTS)
+                self.send_method(request, REQUEST_CHANNEL)
             except StopIteration:
                 self._scripts.popleft()
                 value = None
@@ -300,12 +300,12 @@ class AmqpClient(LinkConnection):
                 self._write_idle_ms, self._read_idle_ms = heartbeat_s * 500, heartbeat_s * 2_000
                 self.frame_max = max(method.frame_max or FRAME_BYTES_MAX, FRAME_BYTES_MIN)
                 self.frame_max = min(self.frame_max, RECEIVED_FRAME_BYTES_MAX)
-                self.send_method(methods.ConnectionTuneOk(REQUESTS, self.frame_max, heartbeat_s), 0)
+                self.send_method(methods.ConnectionTuneOk(REQUEST_CHANNEL, self.frame_max, heartbeat_s), 0)
                 self.send_method(methods.ConnectionOpen(self.uri.vhost or "/"), 0)
             case methods.ConnectionOpenOk() if not self._is_logged_in:
                 self._is_logged_in = True
-                self.send_method(methods.ChannelOpen(), DATA)
-                self.send_method(methods.ChannelOpen(), REQUESTS)
+                self.send_method(methods.ChannelOpen(), DATA_CHANNEL)
+                self.send_method(methods.ChannelOpen(), REQUEST_CHANNEL)
                 self._resume(None)
             case methods.ConnectionClose():
                 self.lacked_resources = method.reply_code == RESOURCE_ERROR
@@ -334,7 +334,7 @@ class AmqpClient(LinkConnection):
         return methods.ConnectionStartOk(properties, "PLAIN", f"\0{user}\0{password}".encode())
 
 
-def _delivery(arguments: bytes) -> Message | None:
+def _decode_deliver(arguments: bytes) -> Message | None:
     """Decode basic.deliver, in a fraction of the time of `decode_method`. None: it is malformed."""
     try:
         tag_at = 1 + arguments[0]

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import takewhile
 from typing import Final
 
-from node.links.amqp.client import DATA, AmqpClient, Script
+from node.links.amqp.client import DATA_CHANNEL, AmqpClient, Script
 from node.links.amqp.declarations import Setup, declare_nothing
 from node.links.ends import DestinationEvents, Message
 from node.links.interfaces import LinkContext
@@ -80,10 +80,10 @@ class AmqpDestination(AmqpClient):
         self._unconfirmed.update(enumerate(messages, self._next_tag))
         self._next_tag += len(messages)
         frames: list[bytes] = []
-        for stretch in _without_gaps(messages):
+        for stretch in _split_at_gaps(messages):
             if self.is_numbered:
                 numbers = LinkPublishes(stretch[0].sequence, stretch[0].number, low, self._queue)
-                frames.append(methods.method_frame(DATA, numbers))
+                frames.append(methods.method_frame(DATA_CHANNEL, numbers))
             self._publish(stretch, frames)
         if frames:
             self.write(b"".join(frames))
@@ -100,23 +100,27 @@ class AmqpDestination(AmqpClient):
             if message.size_bytes <= COPIED_BYTES_MAX:
                 parts += (RECORD_HEAD.pack(len(head), len(message.body)), head, message.body)
                 continue
-            self.write(b"".join([*frames, self._frames([*parts, RECORD_HEAD.pack(len(head), 0), head, b""])]))
+            self.write(
+                b"".join([*frames, self._encode_frames([*parts, RECORD_HEAD.pack(len(head), 0), head, b""])])
+            )
             parts.clear()
             frames.clear()
             self._write_body(memoryview(message.body))
         if parts:
-            frames.append(self._frames(parts))
+            frames.append(self._encode_frames(parts))
 
-    def _frames(self, parts: list[bytes]) -> bytes:
+    def _encode_frames(self, parts: list[bytes]) -> bytes:
         """Each message has three parts."""
         flags, count = bytes((self._options.is_mandatory,)), len(parts) // 3
-        return content_frames(b"".join(parts), 0, count, DATA, _PUBLISH, -1, b"", flags, self.frame_max)[0]
+        return content_frames(
+            b"".join(parts), 0, count, DATA_CHANNEL, _PUBLISH, -1, b"", flags, self.frame_max
+        )[0]
 
     def _write_body(self, body: memoryview) -> None:
         step = self.frame_max - _FRAME_HEAD.size - len(_FRAME_END)
         for at in range(0, len(body), step):
             payload = body[at : at + step]
-            self.write(_FRAME_HEAD.pack(_BODY_FRAME, DATA, len(payload)))
+            self.write(_FRAME_HEAD.pack(_BODY_FRAME, DATA_CHANNEL, len(payload)))
             self.write(payload)
             self.write(_FRAME_END)
 
@@ -135,7 +139,7 @@ class AmqpDestination(AmqpClient):
         elif isinstance(method, LinkUnroutable):
             self._unroutable_tag = tag = method.delivery_tag
             if (message := self._unconfirmed.pop(tag, None)) is not None:
-                self._refuse([message], self._no_route(message))
+                self._refuse([message], self._no_route_reason(message))
         elif isinstance(method, methods.BasicNack):
             tags = self._tags(method.delivery_tag, method.delivery_tag, is_multiple=method.multiple)
             messages = [self._unconfirmed.pop(tag) for tag in tags]
@@ -166,7 +170,7 @@ class AmqpDestination(AmqpClient):
             else:
                 self._confirmed.append(message)
         if returned:
-            self._refuse(returned, self._no_route(returned[0]))
+            self._refuse(returned, self._no_route_reason(returned[0]))
 
     def on_read(self) -> None:
         confirmed, self._confirmed = self._confirmed, []
@@ -184,7 +188,7 @@ class AmqpDestination(AmqpClient):
     def _refuse(self, messages: list[Message], reason: str) -> None:
         self._link.refused(messages, f"{self.uri}: {reason}")
 
-    def _no_route(self, message: Message) -> str:
+    def _no_route_reason(self, message: Message) -> str:
         return f"nothing takes messages for {self._describe_address(message)}: declare or bind a queue"
 
     def _describe_address(self, message: Message) -> str:
@@ -194,7 +198,7 @@ class AmqpDestination(AmqpClient):
         return f"exchange {exchange!r} with routing key {key!r}"
 
 
-def _without_gaps(messages: Sequence[Message]) -> Iterable[Sequence[Message]]:
+def _split_at_gaps(messages: Sequence[Message]) -> Iterable[Sequence[Message]]:
     """Cut messages where their numbers jump."""
     start = 0
     if messages[-1].number - messages[0].number >= len(messages):

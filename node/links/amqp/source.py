@@ -17,7 +17,7 @@ from typing import Final
 
 from cluster.replication import incarnations
 from node.errors import AmqpError
-from node.links.amqp.client import DATA, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
+from node.links.amqp.client import DATA_CHANNEL, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, declare_nothing
 from node.links.amqp.source_lock import SourceLock
 from node.links.amqp.stream_cursor import StreamCursor, rename_offset_header
@@ -25,9 +25,9 @@ from node.links.amqp.stream_tail import StreamError, Tail, TailSearch
 from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
-from node.links.rabbitmq.options import SOURCE_LOCK
+from node.links.rabbitmq.options import SOURCE_LOCK_OPTION
 from node.links.uri import Uri
-from node.message.content_header import ORIGINAL, without_original
+from node.message.content_header import ORIGINAL, without_amqp10_original
 from node.message.field_types import Long, Table
 from node.message.properties import decode_header
 from node.protocols.amqp091.wire import methods
@@ -42,7 +42,12 @@ STREAM_REFUSALS: Final = tuple(
     f"PRECONDITION_FAILED - invalid arg '{name}' for queue " for name in ("x-priority", LINK_ARGUMENT)
 )
 """Both values are valid, so only a stream refuses them. A long name cuts off the end of the text, which says that."""
-DELIVERY_HEADERS: Final = ("x-delivery-count", "x-acquired-count", "x-shovelled-timestamp", "x-received-from")
+PER_DELIVERY_HEADERS: Final = (
+    "x-delivery-count",
+    "x-acquired-count",
+    "x-shovelled-timestamp",
+    "x-received-from",
+)
 """The broker or the link's rewrite sets these anew for each delivery of a message."""
 BUSY_POLL_MS: Final = 2_000
 IDLE_POLL_MS: Final = 30_000
@@ -81,11 +86,11 @@ class AmqpSource(AmqpClient):
         self.is_open = self.is_consuming = self._is_cancelled = False
         self._count: int | None = None  # of the queue's messages
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
-        self._search: TailSearch | None = None
+        self._tail_search: TailSearch | None = None
         self._lock: SourceLock | None = None  # from the first `consume` on
         self._is_finishing = self._is_suspended = False
         self._polled_ms = self._delivered_ms = 0
-        self._next_deliveries = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
+        self._next_numbering = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
         self._delivered: list[Message] = []  # in this read
         self.run(self._open())
 
@@ -124,22 +129,22 @@ class AmqpSource(AmqpClient):
             self._count = None
         else:
             self._count = getattr(reply, "message_count", None)
-        if self._cursor is not None and self._search is None:
+        if self._cursor is not None and self._tail_search is None:
             yield from self._search_tail()
 
     def _search_tail(self) -> Script:
-        self._search = TailSearch(self, self._options.queue, self._count, self._found_tail)
-        yield from self._search.start()
+        self._tail_search = TailSearch(self, self._options.queue, self._count, self._on_tail_found)
+        yield from self._tail_search.start()
 
-    def _found_tail(self) -> None:
-        assert self._search is not None
-        search, self._search = self._search, None
+    def _on_tail_found(self) -> None:
+        assert self._tail_search is not None
+        search, self._tail_search = self._tail_search, None
         self._use_tail(search)
 
     def _use_tail(self, tail: Tail) -> None:
         assert self._cursor is not None
         try:
-            self._cursor.found_tail(tail)
+            self._cursor.on_tail(tail)
         except StreamError as error:
             self.fail(str(error))
         if self._cursor.awaits_upgrade and self.is_consuming:
@@ -149,8 +154,8 @@ class AmqpSource(AmqpClient):
         super().tick()
         if self.is_closed or self._is_finishing or self._is_suspended:
             return
-        if self._search is not None:
-            self._search.tick()
+        if self._tail_search is not None:
+            self._tail_search.tick()
         elif not self.is_open:
             self.is_open = self._cursor is not None and self._cursor.is_ready()
         elif (self._count is not None or self._cursor is not None) and not self.is_busy:
@@ -177,7 +182,7 @@ class AmqpSource(AmqpClient):
 
     def _try_lock(self) -> bool:
         """Returns whether it may consume."""
-        if self._lock is None and self.is_rabbitmq and self.uri.options.get(SOURCE_LOCK) != "false":
+        if self._lock is None and self.is_rabbitmq and self.uri.options.get(SOURCE_LOCK_OPTION) != "false":
             self._lock = SourceLock(
                 self,
                 self._options.queue,
@@ -201,7 +206,9 @@ class AmqpSource(AmqpClient):
             self.send_method(methods.BasicCancel(self._options.consumer_tag))
 
     def set_reading(self, *, is_reading: bool) -> None:
-        self.intake.want(is_reading=is_reading, needs_answers=self._is_finishing or not self.is_consuming)
+        self.intake.request_reading(
+            is_reading=is_reading, needs_answers=self._is_finishing or not self.is_consuming
+        )
 
     def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         if self._cursor is not None:
@@ -211,7 +218,7 @@ class AmqpSource(AmqpClient):
     def _send_acks(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         tags = [message.tag for message in messages]
         acks = [methods.BasicAck(max(tags), True)] if is_oldest else [methods.BasicAck(tag) for tag in tags]
-        self.write(b"".join([methods.method_frame(DATA, each) for each in acks]))
+        self.write(b"".join([methods.method_frame(DATA_CHANNEL, each) for each in acks]))
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         return message.body == earlier.body and _stable_fields(message) == _stable_fields(earlier)
@@ -233,7 +240,9 @@ class AmqpSource(AmqpClient):
         self.set_reading(is_reading=True)
         if self.is_numbered and not self.is_consuming:
             self.write(
-                b"".join([methods.method_frame(DATA, methods.BasicNack(each.tag)) for each in returned])
+                b"".join(
+                    [methods.method_frame(DATA_CHANNEL, methods.BasicNack(each.tag)) for each in returned]
+                )
             )
         if self.is_numbered and is_deleted:
             self.send_method(LinkRelease(self._options.queue, self.context.key))
@@ -262,15 +271,15 @@ class AmqpSource(AmqpClient):
         return True
 
     def on_peeked(self, message: Message) -> None:
-        if self._search is not None:
-            self._search.peeked(message)
+        if self._tail_search is not None:
+            self._tail_search.peeked(message)
 
     def on_messages(self, messages: list[Message]) -> None:
         # Another broker keeps an original also when a client has changed the message.
         if not self.is_numbered:
             for message in messages:
                 if ORIGINAL in message.header:
-                    message.header = without_original(message.header)
+                    message.header = without_amqp10_original(message.header)
         self._take_in(messages)
 
     def _take_in(self, messages: list[Message]) -> None:
@@ -278,13 +287,13 @@ class AmqpSource(AmqpClient):
             self._on_stream_messages(self._cursor, messages)
             return
         sequence, first, is_inherited = (
-            self._next_deliveries.sequence,
-            self._next_deliveries.first,
-            self._next_deliveries.inherited,
+            self._next_numbering.sequence,
+            self._next_numbering.first,
+            self._next_numbering.inherited,
         )
         for number, message in enumerate(messages, first):
             message.sequence, message.number, message.is_in_doubt = sequence, number, is_inherited
-        self._next_deliveries = LinkDeliveries(sequence, first + len(messages), is_inherited)
+        self._next_numbering = LinkDeliveries(sequence, first + len(messages), is_inherited)
         self._delivered += messages
 
     def _on_stream_messages(self, cursor: StreamCursor, messages: list[Message]) -> None:
@@ -307,14 +316,14 @@ class AmqpSource(AmqpClient):
 
     def on_method(self, method: methods.Method) -> None:
         if isinstance(method, LinkDeliveries):
-            self._next_deliveries = method
+            self._next_numbering = method
         elif isinstance(method, methods.BasicCancelOk):
             self.on_read()
             self.is_consuming = False
             self._link.changed()
         elif isinstance(method, LinkIncarnations) and self._cursor is not None:
             try:
-                self._cursor.found_incarnations(
+                self._cursor.on_incarnations(
                     incarnations.unpack(method.incarnations) if method.known else None
                 )
             except (StreamError, struct.error) as error:
@@ -336,5 +345,5 @@ def _stable_fields(message: Message) -> object:
     except AmqpError:
         return message.exchange, message.routing_key, message.header
     headers = properties.headers or {}
-    properties.headers = {name: value for name, value in headers.items() if name not in DELIVERY_HEADERS}
+    properties.headers = {name: value for name, value in headers.items() if name not in PER_DELIVERY_HEADERS}
     return message.exchange, message.routing_key, properties

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from cluster.backoff import Backoff
-from node.broker.exchanges.federation_upstream import PURPOSE
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.links.amqp.client import AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import RESOURCE_LOCKED
 from node.links.rabbitmq.options import LOCK_PURPOSE
@@ -24,13 +24,13 @@ CONSUMERS_WAIT_MS_MAX: Final = 200_000
 """RabbitMQ drops a silent client of AMQP 1.0 within three of its own heartbeats, which are 60 s by default."""
 RETRY_BACKOFF_MS: Final = (500, 4_000)
 """RabbitMQ logs each refusal."""
-REQUEUE_MS: Final = 1_000
+REQUEUE_WAIT_MS: Final = 1_000
 """RabbitMQ frees the lock and requeues the messages side by side, so a link that had to wait waits so much longer."""
 RENEW_MS: Final = 30_000
 """A policy may let unused queues expire."""
 PREFIX_BYTES_MAX: Final = 200
 """The name begins with that of the source, so that the same permissions are likely to cover it."""
-_ARGUMENTS: Final[Table] = {PURPOSE: LOCK_PURPOSE, "x-queue-type": "classic"}
+_ARGUMENTS: Final[Table] = {PURPOSE_ARGUMENT: LOCK_PURPOSE, "x-queue-type": "classic"}
 
 
 class SourceLock:
@@ -53,11 +53,11 @@ class SourceLock:
         self._awaits_consumers, self._on_change = awaits_consumers, on_change
         prefix = queue.encode(errors="replace")[:PREFIX_BYTES_MAX].decode(errors="ignore")
         self._name = f"{prefix}.lock-{client.context.key:016x}"
-        self.may_consume = self.was_contended = self._was_busy = False
+        self.may_consume = self.was_contended = self._had_to_wait = False
         self.wait_reason = ""
         self._is_wanted = True
         self._begun_ms = self._due_ms = self._now_ms()
-        self._retries = Backoff(*RETRY_BACKOFF_MS)
+        self._retry_backoff = Backoff(*RETRY_BACKOFF_MS)
 
     def tick(self) -> None:
         if not self._client.is_busy and self._now_ms() >= self._due_ms:
@@ -65,13 +65,13 @@ class SourceLock:
 
     def acquire(self) -> Script:
         """One attempt. `tick` makes the others."""
-        reason = yield from self._find_obstacle()
-        was_busy, self._was_busy, now_ms = self._was_busy, bool(reason), self._now_ms()
+        reason = yield from self._find_wait_reason()
+        was_busy, self._had_to_wait, now_ms = self._had_to_wait, bool(reason), self._now_ms()
         if reason:
-            self._retries.start(now_ms)
-            self.wait_reason, self._due_ms = reason, self._retries.due_ms
+            self._retry_backoff.start(now_ms)
+            self.wait_reason, self._due_ms = reason, self._retry_backoff.due_ms
         elif was_busy:
-            self._due_ms = now_ms + REQUEUE_MS
+            self._due_ms = now_ms + REQUEUE_WAIT_MS
         else:
             self.may_consume, self.wait_reason, self._due_ms = True, "", now_ms + RENEW_MS
         self._on_change()
@@ -82,7 +82,7 @@ class SourceLock:
             with suppress(ChannelError):
                 yield QueueDelete(queue=self._name)
 
-    def _find_obstacle(self) -> Generator[Method, Any, str]:
+    def _find_wait_reason(self) -> Generator[Method, Any, str]:
         waited_ms = self._now_ms() - self._begun_ms
         if (yield from self._declare()) and waited_ms < WAIT_MS_MAX:
             self.was_contended = True

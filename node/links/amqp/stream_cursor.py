@@ -21,21 +21,28 @@ from cluster.replication.incarnations import Incarnation, incarnation_at
 from node.broker.queue_arguments import age_ms
 from node.broker.queues.streams import gaps
 from node.links.amqp.client import AmqpClient
-from node.links.amqp.stream_tail import OFFSET, OFFSET_MAX, ORIGINAL_OFFSET, StreamError, Tail, offset_of
+from node.links.amqp.stream_tail import (
+    OFFSET_KEY,
+    OFFSET_MAX,
+    ORIGINAL_OFFSET_HEADER,
+    StreamError,
+    Tail,
+    offset_of,
+)
 from node.links.checkpointer import Checkpointer, ResumePoint
 from node.links.ends import Message
 from node.message.content_header import header_fields, with_header_fields
 from node.message.field_types import Long, Table, Timestamp
 from node.protocols.amqp091.wire.link_methods import INCARNATIONS_ARGUMENT
 
-REPLACED: Final = (
+STREAM_REPLACED_TEXT: Final = (
     "the stream no longer has the last message that was read, so it was replaced or restored: "
-    f"set another {OFFSET}, or delete the link and add it again"
+    f"set another {OFFSET_KEY}, or delete the link and add it again"
 )
 
 
 class StreamCursor:
-    """`arguments` are those of the consumer. Its first call is `found_tail`.
+    """`arguments` are those of the consumer. Its first call is `on_tail`.
 
     Attributes:
         is_pinned: the source cancels the consumer before the stream begins another incarnation.
@@ -45,27 +52,27 @@ class StreamCursor:
     def __init__(self, client: AmqpClient, checkpointer: Checkpointer, queue: str, arguments: Table) -> None:
         self._client, self._checkpointer = client, checkpointer
         self._arguments = {key: value for key, value in arguments.items() if key != "x-priority"}
-        self._start = arguments.get(OFFSET, "next")
-        self._origin = ascii((client.uri.vhost or "/", queue, self._start))
+        self._start = arguments.get(OFFSET_KEY, "next")
+        self._checkpoint_key = ascii((client.uri.vhost or "/", queue, self._start))
         self._is_filtered = "x-stream-filter" in arguments
         self.is_pinned = self.awaits_upgrade = False
         self._incarnations: Sequence[Incarnation] | None = None  # of all that this consumer gets
         self._tail: Tail | None = None
-        self._end_min = 0  # the stream was as long before the present search of its tail
+        self._end_offset_min = 0  # the stream was as long before the present search of its tail
         self._next_offset = 0  # the offset behind the last delivery
         self._resumed_from: ResumePoint | None = None  # until the first delivery
         # Offset, checksum, and offsets missed before it.
         self._held_offsets: deque[tuple[int, int, int]] = deque()
         self._acked_offsets: set[int] = set()  # offsets in `_held_offsets`
-        if checkpointer.find(self._origin) is not None:
-            self._next_offset = self._place.offset
-            self._note_length()
+        if checkpointer.find(self._checkpoint_key) is not None:
+            self._next_offset = self._resume_point.offset
+            self._update_end_offset_min()
 
     @property
     def backlog(self) -> int | None:
         """At RabbitMQ it includes offsets without a message, but none behind the newest one."""
         tail = self._tail
-        if tail is None or self._is_filtered or (self._place.since_s and not self._next_offset):
+        if tail is None or self._is_filtered or (self._resume_point.since_s and not self._next_offset):
             return None
         if tail.end is None:
             return 0 if tail.count == 0 else None
@@ -73,58 +80,58 @@ class StreamCursor:
 
     def is_ready(self) -> bool:
         """Nothing is read before the start is saved: `next` would mean a later place to the next owner."""
-        return self._tail is not None and self._checkpointer.agree()
+        return self._tail is not None and self._checkpointer.adopt_saved_start()
 
     @property
     def has_tail(self) -> bool:
         return self._tail is not None
 
-    def is_beyond(self, tail: Tail) -> bool:
-        return tail.end is not None and tail.end < self._end_min
+    def is_beyond_tail(self, tail: Tail) -> bool:
+        return tail.end is not None and tail.end < self._end_offset_min
 
     def gap_before(self, offset: int) -> range:
         return range(self._next_offset, offset)
 
-    def explains(self, gap: range) -> bool:
+    def is_gap_expected(self, gap: range) -> bool:
         """Whether a filter, a start by time, or retention accounts for offsets that gave no message."""
         tail = self._tail
-        if self._is_filtered or (self._place.since_s and not self._next_offset):
+        if self._is_filtered or (self._resume_point.since_s and not self._next_offset):
             return True
         if tail is None or tail.end is None or tail.count == 0 or self._resumed_from is None:
             return False
         return tail.count is None or gap.stop <= tail.end - tail.count
 
-    def found_tail(self, tail: Tail) -> None:
-        if self.is_beyond(tail):
-            raise StreamError(REPLACED)
+    def on_tail(self, tail: Tail) -> None:
+        if self.is_beyond_tail(tail):
+            raise StreamError(STREAM_REPLACED_TEXT)
         if self._checkpointer.place is None:
-            self._checkpointer.place = self._first_place(tail)
-            self._next_offset = self._place.offset
+            self._checkpointer.place = self._first_resume_point(tail)
+            self._next_offset = self._resume_point.offset
         if tail.end is not None or tail.count == 0:
-            self._checkpointer.note_end(tail.end or 0)
+            self._checkpointer.note_stream_end(tail.end or 0)
         self._tail = tail
-        self._note_length()
+        self._update_end_offset_min()
 
     def resume(self) -> Table:
         """The arguments of a new consumer. The link holds no message."""
-        place = self._resumed_from = self._place
+        place = self._resumed_from = self._resume_point
         self._next_offset = place.offset
         start = Long(place.offset - (place.checksum is not None))
-        arguments = {**self._arguments, OFFSET: Timestamp(place.since_s) if place.since_s else start}
+        arguments = {**self._arguments, OFFSET_KEY: Timestamp(place.since_s) if place.since_s else start}
         return arguments | {INCARNATIONS_ARGUMENT: True} if self._client.is_numbered else arguments
 
-    def found_incarnations(self, incarnations: Sequence[Incarnation] | None) -> None:
+    def on_incarnations(self, incarnations: Sequence[Incarnation] | None) -> None:
         """They come before the consumer's first delivery. None: the stream's group has none yet."""
         self.is_pinned = True
         # A shard of the link's own cluster may be upgraded before the metadata, but only when all nodes are.
         is_upgraded = self._checkpointer.is_upgraded or self._client.uri.is_local
         self.awaits_upgrade = incarnations is None or not is_upgraded
         self._incarnations = None if self.awaits_upgrade else incarnations
-        place = self._place
+        place = self._resume_point
         found = self._incarnation_at(place.offset - 1)
         # 0 is also what the stream has forgotten, so then the checksum decides. Behind a gap, all messages are new.
-        if place.incarnation is not None and found not in (None, 0, gaps.GAP, place.incarnation):
-            raise StreamError(REPLACED)
+        if place.incarnation is not None and found not in (None, 0, gaps.GAP_INCARNATION, place.incarnation):
+            raise StreamError(STREAM_REPLACED_TEXT)
         if place.incarnation is None and place.checksum is not None and found is not None:
             # The next messages may have been sent without their incarnation. Those of this one keep that name.
             self._checkpointer.place = place._replace(sequence=place.sequence ^ found, incarnation=found)
@@ -135,19 +142,19 @@ class StreamCursor:
         expected = None if resumed is None else resumed.checksum
         if expected is not None and offset == self._next_offset - 1:
             if not message.fault and _checksum(message) != expected:
-                raise StreamError(REPLACED)
+                raise StreamError(STREAM_REPLACED_TEXT)
             return False
         if offset is None or offset < self._next_offset:
             offset, message.fault = (
                 self._next_offset,
-                f"the message at offset {self._next_offset} has no valid {OFFSET}",
+                f"the message at offset {self._next_offset} has no valid {OFFSET_KEY}",
             )
         # RabbitMQ's offsets have gaps. There, only a missing repeat shows that retention was faster.
         is_gap_a_loss = self._client.is_numbered if resumed is None else expected is not None
         missed = self._count_up_to(offset) if is_gap_a_loss and not self._is_filtered else 0
         self._held_offsets.append((offset, _checksum(message), missed))
         message.number = self._next_offset = offset + 1
-        message.sequence = self._place.sequence ^ incarnation_at(self._incarnations or (), offset)
+        message.sequence = self._resume_point.sequence ^ incarnation_at(self._incarnations or (), offset)
         message.is_in_doubt = self._checkpointer.note_read(offset)
         return True
 
@@ -162,12 +169,12 @@ class StreamCursor:
                 self._checkpointer.note_missed(range(offset - missed, offset), self._client.context.now_ms())
         if last is not None:
             self._checkpointer.place = ResumePoint(
-                self._origin,
-                self._place.sequence,
+                self._checkpoint_key,
+                self._resume_point.sequence,
                 last[0] + 1,
                 last[1],
                 incarnation=self._incarnation_at(last[0]),
-                stops_at_gaps=self._place.stops_at_gaps,
+                stops_at_gaps=self._resume_point.stops_at_gaps,
             )
 
     def _count_up_to(self, offset: int) -> int:
@@ -178,17 +185,19 @@ class StreamCursor:
         return None if self._incarnations is None else incarnation_at(self._incarnations, offset)
 
     @property
-    def _place(self) -> ResumePoint:
+    def _resume_point(self) -> ResumePoint:
         assert self._checkpointer.place is not None
         return self._checkpointer.place
 
-    def _note_length(self) -> None:
-        self._end_min = 0 if self._place.checksum is None else self._place.offset
+    def _update_end_offset_min(self) -> None:
+        self._end_offset_min = 0 if self._resume_point.checksum is None else self._resume_point.offset
 
-    def _first_place(self, tail: Tail) -> ResumePoint:
+    def _first_resume_point(self, tail: Tail) -> ResumePoint:
         """Turn the start into a place that means the same at any later time."""
         context, start = self._client.context, self._start
-        place = ResumePoint(self._origin, int.from_bytes(context.random_bytes(8), "big"), stops_at_gaps=True)
+        place = ResumePoint(
+            self._checkpoint_key, int.from_bytes(context.random_bytes(8), "big"), stops_at_gaps=True
+        )
         if start == "first":
             return place
         if isinstance(start, int) and not isinstance(start, bool):
@@ -196,7 +205,7 @@ class StreamCursor:
         if isinstance(start, str) and age_ms(start):
             return place._replace(since_s=max(context.now_ms() - age_ms(start), 0) // 1000)
         if start not in ("next", "last"):
-            raise StreamError(f"{OFFSET} must be first, last, next, an offset, or an age such as 1h")
+            raise StreamError(f"{OFFSET_KEY} must be first, last, next, an offset, or an age such as 1h")
         if tail.end is None:
             return place._replace(since_s=0 if tail.count == 0 else tail.began_ms // 1000)
         if start == "last":
@@ -208,7 +217,7 @@ class StreamCursor:
 def rename_offset_header(message: Message) -> None:
     """A stream at the destination would overwrite it."""
     fields = dict(header_fields(message.header))
-    fields[ORIGINAL_OFFSET.encode()] = fields.pop(OFFSET.encode())
+    fields[ORIGINAL_OFFSET_HEADER.encode()] = fields.pop(OFFSET_KEY.encode())
     message.header = with_header_fields(message.header, list(fields.items()))
 
 

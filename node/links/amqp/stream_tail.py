@@ -9,19 +9,19 @@ from dataclasses import dataclass
 from typing import Final
 
 from node.errors import AmqpError
-from node.links.amqp.client import PREFETCH_MAX, REQUESTS, AmqpClient, Script
+from node.links.amqp.client import PREFETCH_MAX, REQUEST_CHANNEL, AmqpClient, Script
 from node.links.ends import Message
 from node.message.properties import decode_only_headers
 from node.protocols.amqp091.wire import methods
 
-OFFSET: Final = "x-stream-offset"
+OFFSET_KEY: Final = "x-stream-offset"
 """An argument of a consumer, and a header of its deliveries."""
-ORIGINAL_OFFSET: Final = "x-original-stream-offset"
+ORIGINAL_OFFSET_HEADER: Final = "x-original-stream-offset"
 OFFSET_MAX: Final = 1 << 61
 WAIT_MS: Final = 5_000
 EMPTY_WAIT_MS: Final = 1_000
 """Nothing says that no message will come. So it waits: if the stream counts some, and if it counts none."""
-_TAG: Final = "tail"
+_CONSUMER_TAG: Final = "tail"
 
 
 class StreamError(Exception):
@@ -30,7 +30,7 @@ class StreamError(Exception):
 
 def offset_of(message: Message) -> int | None:
     try:
-        offset = decode_only_headers(message.header).get(OFFSET)
+        offset = decode_only_headers(message.header).get(OFFSET_KEY)
     except AmqpError:
         return None
     return int(offset) if isinstance(offset, int) and 0 <= offset <= OFFSET_MAX else None
@@ -65,7 +65,7 @@ class TailSearch(Tail):
     def start(self) -> Script:
         client = self._client
         yield methods.BasicQos(prefetch_count=1 if client.is_numbered else PREFETCH_MAX)
-        yield methods.BasicConsume(0, self._queue, _TAG, arguments={OFFSET: "last"})
+        yield methods.BasicConsume(0, self._queue, _CONSUMER_TAG, arguments={OFFSET_KEY: "last"})
         self._deadline_ms = client.context.now_ms() + (EMPTY_WAIT_MS if self.count == 0 else WAIT_MS)
         if client.is_numbered and self.count == 0:  # Warren's count is exact
             self._stop_waiting()
@@ -84,10 +84,10 @@ class TailSearch(Tail):
             self._client.run(self._finish())
 
     def _finish(self) -> Script:
-        yield methods.BasicCancel(_TAG)
+        yield methods.BasicCancel(_CONSUMER_TAG)
         if self.newest is not None:
             # Not an ack: a queue may have taken the stream's name.
-            self._client.send_method(methods.BasicNack(self.newest.tag, multiple=True), REQUESTS)
+            self._client.send_method(methods.BasicNack(self.newest.tag, multiple=True), REQUEST_CHANNEL)
             offset = offset_of(self.newest)
             self.end = None if offset is None else offset + 1
         self.is_done = True

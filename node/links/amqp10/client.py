@@ -22,13 +22,13 @@ from node.protocols.amqp10.wire.scan_items import ACCEPTED, ERROR, FRAME, TRANSF
 
 HANDLE: Final = 0
 FRAME_BYTES_MAX: Final = 131_072
-UNSETTLED_STATE: Final = 2
+TERMINUS_DURABILITY: Final = 2
 """The durability of a terminus. With less, RabbitMQ 3 declares a transient queue."""
 OUTCOMES: Final = tuple(f"amqp:{name}:list" for name in ("accepted", "rejected", "released", "modified"))
-IDLE_MS_MIN: Final = 1_000
+IDLE_DETACH_MS_MIN: Final = 1_000
 """A link that the broker detaches sooner was not idle, and waits for a backoff."""
 ERROR_CHARS_MAX: Final = 500
-_WRONG_HEADERS: Final = {
+_WRONG_HEADER_TEXTS: Final = {
     frames.AMQP_HEADER: "the broker has no SASL: add sasl=none to the URI",
     frames.SASL_HEADER: "the broker needs SASL: remove sasl=none from the URI",
 }
@@ -106,7 +106,7 @@ class Amqp10Client(LinkConnection):
 
     def on_detached(self, detach: p.Detach) -> None:
         is_forced = detach.error is not None and detach.error.condition == Condition.DETACH_FORCED
-        has_lasted = self.is_attached and self.context.now_ms() >= self._attached_ms + IDLE_MS_MIN
+        has_lasted = self.is_attached and self.context.now_ms() >= self._attached_ms + IDLE_DETACH_MS_MIN
         self.is_attached = False
         self.session.send(p.Detach(HANDLE, detach.closed))
         if is_forced and has_lasted and self.is_idle:
@@ -144,12 +144,12 @@ class Amqp10Client(LinkConnection):
     # -- the login
 
     @property
-    def _header(self) -> bytes:
+    def _protocol_header(self) -> bytes:
         return frames.AMQP_HEADER if self._sasl is None else frames.SASL_HEADER
 
     def _send_header(self) -> None:
         self._read = self._read_header
-        self.write(self._header)
+        self.write(self._protocol_header)
         if self._sasl is None:
             body = p.Open(
                 self.uri.options.get("container_id", self.name),
@@ -162,12 +162,12 @@ class Amqp10Client(LinkConnection):
 
     def _read_header(self, data: bytes) -> int:
         header = data[: frames.HEADER_BYTES]
-        if header == self._header:
+        if header == self._protocol_header:
             self._read = self._read_frames if self._sasl is None else self._read_sasl
             return len(header)
         if len(header) == frames.HEADER_BYTES or not b"AMQP".startswith(header[:4]):
             other = "the answer is not AMQP 1.0: check the port, and whether it needs amqps://"
-            self.fail(_WRONG_HEADERS.get(header, other))
+            self.fail(_WRONG_HEADER_TEXTS.get(header, other))
         return 0
 
     def _read_sasl(self, data: bytes) -> int:
@@ -201,8 +201,14 @@ class Amqp10Client(LinkConnection):
         self.frame_max = min(max(body.max_frame_size, frames.FRAME_BYTES_MIN), FRAME_BYTES_MAX)
         self.capabilities = body.offered_capabilities
         product = (body.properties or {}).get("product")
-        self.is_rabbitmq = product == "RabbitMQ" and management.CAPABILITY in body.offered_capabilities
-        if self.is_rabbitmq and body.channel_max and (queue := management.queue_in(self.terminus.address)):
+        self.is_rabbitmq = (
+            product == "RabbitMQ" and management.LINK_PAIR_CAPABILITY in body.offered_capabilities
+        )
+        if (
+            self.is_rabbitmq
+            and body.channel_max
+            and (queue := management.queue_of_address(self.terminus.address))
+        ):
             session = self._sessions_by_channel[1] = Session(1, self.write)
             self.lookup = management.QueueLookup(
                 session, queue, self.on_lookup, declares=self.terminus.declares
@@ -280,10 +286,10 @@ class Amqp10Client(LinkConnection):
     def _fail_with(self, error: p.Error | None, fact: str) -> None:
         self.is_attached, self.condition = False, "" if error is None else error.condition
         self.on_read()  # outcomes that came before it count
-        self.fail(with_error(fact, error))
+        self.fail(append_error_text(fact, error))
 
 
-def with_error(fact: str, error: p.Error | None) -> str:
+def append_error_text(fact: str, error: p.Error | None) -> str:
     if error is None:
         return fact
     text = f"{error.condition} - {error.description}" if error.description else error.condition

@@ -8,7 +8,14 @@ from collections.abc import Sequence
 from typing import Final
 
 from node.errors import AmqpError
-from node.links.amqp10.client import HANDLE, OUTCOMES, UNSETTLED_STATE, Amqp10Client, Terminus, with_error
+from node.links.amqp10.client import (
+    HANDLE,
+    OUTCOMES,
+    TERMINUS_DURABILITY,
+    Amqp10Client,
+    Terminus,
+    append_error_text,
+)
 from node.links.amqp10.messages import records_of
 from node.links.budget import LARGE_BYTES
 from node.links.ends import DestinationEvents, Message
@@ -18,7 +25,7 @@ from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.codec import transfer_frames
 
 BATCH_BYTES_MAX: Final = 1 << 20
-BLOCKED_MS: Final = 2_000
+BLOCKED_AFTER_MS: Final = 2_000
 """It counts as blocked when messages have waited for credit for so long."""
 
 
@@ -40,16 +47,18 @@ class Amqp10Destination(Amqp10Client):
         self._link, self._is_mandatory = link, is_mandatory
         self._unsent: deque[Message] = deque()
         self._unsettled: dict[int, Message] = {}  # by delivery id, unwrapped
-        self._copied_bytes = 0  # the frames of the large ones among them, which may still wait here
+        self._large_frame_bytes = 0  # the frames of the large ones among them, which may still wait here
         self._confirmed: list[Message] = []  # not reported yet
         self._refusal = ""  # why the first of `_unsent` cannot be sent; the next tick reports it
-        self._next_id = self._delivery_count = self._credit = self._bytes_max = self._moved_ms = 0
+        self._next_id = self._delivery_count = self._credit = self._message_bytes_max = (
+            self._last_progress_ms
+        ) = 0
 
     @property
     def blocked_reason(self) -> str:
         if (
             self._unsent or self.session.holds_frames
-        ) and self.context.now_ms() >= self._moved_ms + BLOCKED_MS:
+        ) and self.context.now_ms() >= self._last_progress_ms + BLOCKED_AFTER_MS:
             return f"{self.uri} grants no credit for {self.terminus.address!r}: is it full?"
         return ""
 
@@ -58,7 +67,7 @@ class Amqp10Destination(Amqp10Client):
         return not self._unsettled
 
     def attach(self) -> p.Attach:
-        target = p.Target(self.terminus.address, UNSETTLED_STATE)
+        target = p.Target(self.terminus.address, TERMINUS_DURABILITY)
         return p.Attach(
             self.name,
             HANDLE,
@@ -78,12 +87,12 @@ class Amqp10Destination(Amqp10Client):
 
     def close(self) -> None:
         super().close()
-        self.context.budget.held_bytes -= self._copied_bytes
-        self._copied_bytes = 0
+        self.context.budget.held_bytes -= self._large_frame_bytes
+        self._large_frame_bytes = 0
 
     def send(self, messages: Sequence[Message], low: int) -> None:  # noqa: ARG002 - an override
         if not (self._unsent or self.session.holds_frames):
-            self._moved_ms = self.context.now_ms()
+            self._last_progress_ms = self.context.now_ms()
         self._unsent += messages
         self._flush()
 
@@ -111,29 +120,27 @@ class Amqp10Destination(Amqp10Client):
             )  # fmt: skip
         except (AmqpError, ValueError) as error:
             return f"the next message cannot be converted to AMQP 1.0: {error}"
-        if 0 < self._bytes_max < largest_bytes:
-            return (
-                f"the next message has {largest_bytes} bytes, and the broker takes at most {self._bytes_max}"
-            )
+        if 0 < self._message_bytes_max < largest_bytes:
+            return f"the next message has {largest_bytes} bytes, and the broker takes at most {self._message_bytes_max}"
         self._unsettled.update(enumerate(messages, self._next_id))
-        self._count_copies(messages, 1)
+        self._charge_large_frames(messages, 1)
         self._next_id += count
         self._delivery_count += count
         self._credit -= count
-        self._moved_ms = self.context.now_ms()
+        self._last_progress_ms = self.context.now_ms()
         self.session.send_transfers(frames, frame_count)
         return ""
 
-    def _count_copies(self, messages: list[Message], sign: int) -> None:
+    def _charge_large_frames(self, messages: list[Message], sign: int) -> None:
         if not self.is_closed:
             size_bytes = sign * sum([each.size_bytes for each in messages if each.size_bytes > LARGE_BYTES])
-            self._copied_bytes += size_bytes
+            self._large_frame_bytes += size_bytes
             self.context.budget.held_bytes += size_bytes
 
     # -- events
 
     def on_attached(self, attach: p.Attach) -> None:
-        self.is_open, self._bytes_max = True, attach.max_message_size or 0
+        self.is_open, self._message_bytes_max = True, attach.max_message_size or 0
         self._delivery_count = self._credit = 0
         self._link.changed()
 
@@ -180,14 +187,14 @@ class Amqp10Destination(Amqp10Client):
                 message.is_in_doubt |= self.lookup is None and not isinstance(state, p.Released)
             error = state.error if isinstance(state, p.Rejected) else None
             fact = f"the broker refuses messages for {address!r}"
-            self._refuse(messages, with_error(fact, error) if error else f"{fact}: is it full?")
+            self._refuse(messages, append_error_text(fact, error) if error else f"{fact}: is it full?")
 
     def _settle(self, first_id: int, last_id: int) -> list[Message]:
         unsettled, first = self._unsettled, unwrap(first_id, near=self._next_id)
         ids = range(first, first + ((last_id - first_id) & MASK) + 1)
         known = ids if len(ids) <= len(unsettled) else [each for each in unsettled if each in ids]
         messages = [unsettled.pop(each) for each in known if each in unsettled]
-        self._count_copies(messages, -1)
+        self._charge_large_frames(messages, -1)
         return messages
 
     def _refuse(self, messages: list[Message], reason: str) -> None:

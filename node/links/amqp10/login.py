@@ -12,15 +12,15 @@ MECHANISMS: Final = {"plain": "PLAIN", "external": "EXTERNAL", "anon": "ANONYMOU
 VHOST_PREFIX: Final = "vhost:"
 
 
-def checked(uri: Uri) -> Uri:
+def validated_uri(uri: Uri) -> Uri:
     """With the vhost that its option `hostname` names. Raises ValueError."""
-    if _sasl(uri) not in MECHANISMS:
+    if _sasl_option(uri) not in MECHANISMS:
         raise ValueError(f"the option sasl must be one of {', '.join(MECHANISMS)}")
-    if _sasl(uri) == "plain" and not uri.user:
+    if _sasl_option(uri) == "plain" and not uri.user:
         raise ValueError("sasl=plain needs a user and a password")
     if not re.fullmatch("[0-9]{1,9}", uri.options.get("idle_time_out", "0")):
         raise ValueError("the option idle_time_out must be a number of milliseconds")
-    if _sasl(uri) == "external":  # also for the other protocols, which read a stream
+    if _sasl_option(uri) == "external":  # also for the other protocols, which read a stream
         uri = replace(uri, options={**uri.options, "auth_mechanism": "external"})
     name = hostname(uri)
     if len(name.removeprefix(VHOST_PREFIX).encode()) > 255:
@@ -41,11 +41,11 @@ def idle_ms(uri: Uri) -> int:
 
 def sasl_init(uri: Uri) -> SaslInit | None:
     """None: it connects without SASL."""
-    response = f"\0{uri.user}\0{uri.password or ''}".encode() if _sasl(uri) == "plain" else b""
-    return SaslInit(mechanism, response) if (mechanism := MECHANISMS[_sasl(uri)]) else None
+    response = f"\0{uri.user}\0{uri.password or ''}".encode() if _sasl_option(uri) == "plain" else b""
+    return SaslInit(mechanism, response) if (mechanism := MECHANISMS[_sasl_option(uri)]) else None
 
 
-def _sasl(uri: Uri) -> str:
+def _sasl_option(uri: Uri) -> str:
     if uri.options.get("auth_mechanism", "").lower() == "external":
         return "external"
     return uri.options.get("sasl", "plain" if uri.user else "anon")

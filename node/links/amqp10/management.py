@@ -8,7 +8,7 @@ from typing import Any, Final
 
 from node.links.amqp10.session import Session
 from node.protocols.amqp10.connection.serial import MASK
-from node.protocols.amqp10.session.addresses import MANAGEMENT, parse_source, queue_address
+from node.protocols.amqp10.session.addresses import MANAGEMENT_ADDRESS, parse_source, queue_address
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import Amqp10Error, DecodeError
 from node.protocols.amqp10.wire.reference import message_frames
@@ -20,13 +20,13 @@ from node.protocols.amqp10.wire.sections import (
     value_body,
 )
 
-CAPABILITY: Final = "LINK_PAIR_V1_0"
+LINK_PAIR_CAPABILITY: Final = "LINK_PAIR_V1_0"
 REQUEST_BYTES_MAX: Final = 1_024
 REPLY_BYTES_MAX: Final = 1 << 20
-_REQUESTS, _REPLIES = 0, 1
+_REQUEST_HANDLE, _REPLY_HANDLE = 0, 1
 
 
-def queue_in(address: str) -> str:
+def queue_of_address(address: str) -> str:
     """The queue that an address names at these brokers; "" if it names none."""
     try:
         path = parse_source(address)
@@ -49,11 +49,11 @@ class QueueLookup:
         self.count: int | None = None
         self.is_stream = self._has_ended = False
         self.is_busy = True
-        self._queue, self._on_answer, self._declares = queue, on_answer, declares
+        self._queue, self._on_answer, self._declares_if_missing = queue, on_answer, declares
         self._unsent_verb = "GET"
-        self._sent_count = self._sent_max = 0
+        self._sent_count = self._credit_limit = 0
         self._broker_handle = -1  # of the link for requests
-        self._first_reply: int | None = None  # the count at which the other link begins
+        self._initial_reply_count: int | None = None  # the count at which the other link begins
         self._reply = b""
         session.begin()
 
@@ -66,14 +66,14 @@ class QueueLookup:
             return
         match body:
             case p.Begin():
-                self._attach(_REQUESTS, role=p.SENDER)
-                self._attach(_REPLIES, role=p.RECEIVER)
+                self._attach(_REQUEST_HANDLE, role=p.SENDER)
+                self._attach(_REPLY_HANDLE, role=p.RECEIVER)
             case p.Attach(role=p.RECEIVER):
                 self._broker_handle = body.handle
             case p.Attach():
-                self._first_reply = body.initial_delivery_count or 0
+                self._initial_reply_count = body.initial_delivery_count or 0
             case p.Flow() if body.handle == self._broker_handle:
-                self._sent_max = (body.delivery_count or 0) + (body.link_credit or 0)
+                self._credit_limit = (body.delivery_count or 0) + (body.link_credit or 0)
             case p.Transfer():
                 self._reply += payload
                 if len(self._reply) > REPLY_BYTES_MAX:
@@ -92,16 +92,16 @@ class QueueLookup:
             handle,
             role,
             p.SEND_SETTLED,
-            source=p.Source(MANAGEMENT),
-            target=p.Target(MANAGEMENT),
+            source=p.Source(MANAGEMENT_ADDRESS),
+            target=p.Target(MANAGEMENT_ADDRESS),
             initial_delivery_count=0 if role == p.SENDER else None,
             properties={"paired": True},
         )
         self.session.send(attach)
 
     def _send(self) -> None:
-        has_credit = self._sent_count < self._sent_max and self.session.room
-        if self._first_reply is None or not (self._unsent_verb and has_credit):
+        has_credit = self._sent_count < self._credit_limit and self.session.room
+        if self._initial_reply_count is None or not (self._unsent_verb and has_credit):
             return
         verb, self._unsent_verb = self._unsent_verb, ""
         properties = Properties(str(self._sent_count), None, queue_address(self._queue), verb, "$me")
@@ -112,20 +112,22 @@ class QueueLookup:
         frames = message_frames(
             encode_message(request),
             session.channel,
-            _REQUESTS,
+            _REQUEST_HANDLE,
             self._sent_count,
             is_settled,
             REQUEST_BYTES_MAX,
         )
         session.send_flow(
-            handle=_REPLIES, delivery_count=self._first_reply + self._sent_count & MASK, link_credit=1
+            handle=_REPLY_HANDLE,
+            delivery_count=self._initial_reply_count + self._sent_count & MASK,
+            link_credit=1,
         )
         session.send_transfers(b"".join(frames), len(frames))
         self._sent_count += 1
 
     def _on_reply(self) -> None:
         reply, self._reply = decode_message(self._reply), b""
-        declares, self._declares = self._declares, False
+        declares, self._declares_if_missing = self._declares_if_missing, False
         if reply.properties.subject == "404" and declares:
             self._unsent_verb = "PUT"
         else:

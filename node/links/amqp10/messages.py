@@ -4,7 +4,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from node.limits import NAME_BYTES_MAX
-from node.links.amqp.source import DELIVERY_HEADERS
+from node.links.amqp.source import PER_DELIVERY_HEADERS
 from node.links.ends import Message
 from node.message.content_header import ORIGINAL, header_fields, with_header_fields
 from node.message.field_types import encode_longstr
@@ -16,9 +16,10 @@ from node.protocols.amqp10.wire.field_values import to_fields
 from node.protocols.amqp10.wire.from_record import from_record, stored_at
 from node.protocols.amqp10.wire.types import Symbol, encode
 
-TIMESTAMP: Final = "x-opt-shovelled-timestamp"
-_OF_DELIVERY: Final = frozenset(
-    name.encode() for name in (*DELIVERY_HEADERS, TIMESTAMP, "x-opt-locked-until", "x-opt-lock-token")
+TIMESTAMP_ANNOTATION: Final = "x-opt-shovelled-timestamp"
+_PER_DELIVERY_ANNOTATIONS: Final = frozenset(
+    name.encode()
+    for name in (*PER_DELIVERY_HEADERS, TIMESTAMP_ANNOTATION, "x-opt-locked-until", "x-opt-lock-token")
 )
 """Annotations that a broker or the link sets anew for each delivery."""
 
@@ -31,7 +32,7 @@ class Decoder:
 
     def __init__(self, *, is_rabbitmq: bool) -> None:
         self._is_rabbitmq = is_rabbitmq
-        self._prefix = b"?"  # the last header and annotations, which neighbours mostly share
+        self._last_payload_prefix = b"?"  # the last header and annotations, which neighbours mostly share
         self._exchange = b""
         self._key: bytes | None = None
         self._is_redelivered = False
@@ -40,11 +41,11 @@ class Decoder:
         """One that cannot be converted has a `fault`."""
         messages: list[Message] = []
         while len(messages) < len(payloads):
-            runs, _, error = to_runs(payloads, len(messages), _by_subject)
+            runs, _, error = to_runs(payloads, len(messages), _route_by_subject)
             for arguments, count, data in runs:
                 end, subject, route_bytes = 0, arguments[2:-1], len(arguments) - 1
                 for payload in payloads[len(messages) : len(messages) + count]:
-                    if not payload.startswith(self._prefix):
+                    if not payload.startswith(self._last_payload_prefix):
                         self._read_prefix(payload)
                     head_bytes, body_bytes = RECORD_HEAD.unpack_from(data, end)
                     head_at = end + RECORD_HEAD.size
@@ -54,24 +55,24 @@ class Decoder:
                     key = subject if self._key is None else self._key
                     messages.append(Message(self._exchange, key, header, body, 0, 0, 0, self._is_redelivered))
             if error is not None:
-                messages.append(faulty(f"the next message cannot be read: {error.text}"))
+                messages.append(faulty_message(f"the next message cannot be read: {error.text}"))
         return messages
 
     def _read_prefix(self, payload: bytes) -> None:
         sections = find_sections(payload)
         bare = [value_at for code, _, value_at, _ in sections if code > layout.ANNOTATIONS]
-        self._prefix = payload[: bare[0]] if bare else b"?"
+        self._last_payload_prefix = payload[: bare[0]] if bare else b"?"
         is_first, count = encoded.fields(layout.value_of(payload, sections, layout.HEADER), 5)[3:]
         self._is_redelivered = count[0] in encoded.UINTS and encoded.unsigned(count) > 0
         if self._is_rabbitmq:  # the others do not set first-acquirer
-            self._is_redelivered |= not encoded.FLAGS.get(is_first)
+            self._is_redelivered |= not encoded.NULLABLE_BOOLEANS.get(is_first)
             annotations = _annotations(payload, sections)
             exchange, key = [annotations.get(name) for name in (b"x-exchange", b"x-routing-key")]
             self._exchange = encoded.content(exchange)[:NAME_BYTES_MAX] if exchange else b""
             self._key = encoded.content(key)[:NAME_BYTES_MAX] if key else None
 
 
-def faulty(fault: str) -> Message:
+def faulty_message(fault: str) -> Message:
     return Message(b"", b"", encode_header(0, BasicProperties()), b"", 0, fault=fault)
 
 
@@ -93,7 +94,7 @@ def stable_fields(message: Message) -> object:
     sections = find_sections(payload)
     annotations = _annotations(payload, sections)
     others = [payload[start:end] for code, start, _, end in sections if code != layout.ANNOTATIONS]
-    return {name: annotations[name] for name in annotations.keys() - _OF_DELIVERY}, others
+    return {name: annotations[name] for name in annotations.keys() - _PER_DELIVERY_ANNOTATIONS}, others
 
 
 def annotate(message: Message, values: dict[str, Any]) -> None:
@@ -117,7 +118,7 @@ def _annotations(payload: bytes, sections: layout.Sections) -> dict[bytes, bytes
     return {encoded.text_of(key) or key: value for key, value in pairs}
 
 
-def _by_subject(_to: str | None, subject: str | None, _jms_kind: int | None) -> bytes:
+def _route_by_subject(_to: str | None, subject: str | None, _jms_kind: int | None) -> bytes:
     """A subject that is too long is no key: a part of it could match other bindings."""
     key = (subject or "").encode()
     return b"\0%c%b\0" % (len(key), key) if len(key) <= NAME_BYTES_MAX else b"\0\0\0"

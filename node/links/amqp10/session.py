@@ -19,11 +19,11 @@ class Session:
         self.channel = channel
         self.room = self.next_incoming_id = self._next_outgoing_id = 0
         self._write = write
-        self._held = memoryview(b"")
+        self._held_frames = memoryview(b"")
 
     @property
     def holds_frames(self) -> bool:
-        return bool(self._held)
+        return bool(self._held_frames)
 
     def begin(self) -> None:
         self.send(Begin(next_outgoing_id=0, incoming_window=WINDOW_FRAMES, outgoing_window=WINDOW_FRAMES))
@@ -48,12 +48,12 @@ class Session:
 
     def send_transfers(self, frames: bytes, count: int) -> None:
         """Those beyond the broker's window are held."""
-        assert not self._held, "more is sent only while there is room"
+        assert not self._held_frames, "more is sent only while there is room"
         if count <= self.room:
             self._write_transfers(frames, count)
         else:
-            self._held = memoryview(frames)
-            self._release()
+            self._held_frames = memoryview(frames)
+            self._send_held_frames()
 
     def update(self, body: Begin | Flow) -> None:
         if isinstance(body, Begin):
@@ -61,17 +61,17 @@ class Session:
             return
         seen = body.next_incoming_id or 0
         self.room = remaining_credit(body.incoming_window, seen=seen, sent=self._next_outgoing_id)
-        self._release()
+        self._send_held_frames()
         if body.echo and body.handle is None:
             self.send_flow()
 
-    def _release(self) -> None:
-        held, end, count = self._held, 0, 0
+    def _send_held_frames(self) -> None:
+        held, end, count = self._held_frames, 0, 0
         while end < len(held) and count < self.room:
             end += int.from_bytes(held[end : end + 4])
             count += 1
         if count:
-            self._held = held[end:] or memoryview(b"")  # an empty view would keep all frames
+            self._held_frames = held[end:] or memoryview(b"")  # an empty view would keep all frames
             self._write_transfers(held[:end], count)
 
     def _write_transfers(self, frames: bytes | memoryview, count: int) -> None:

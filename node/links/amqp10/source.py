@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from node.links.amqp.client import PREFETCH_MAX
 from node.links.amqp.source import BUSY_POLL_MS, IDLE_POLL_MS
-from node.links.amqp10.client import HANDLE, OUTCOMES, UNSETTLED_STATE, Terminus
+from node.links.amqp10.client import HANDLE, OUTCOMES, TERMINUS_DURABILITY, Terminus
 from node.links.amqp10.messages import Decoder, stable_fields
 from node.links.amqp10.transfers import TransferReader
 from node.links.ends import Message, Source, SourceEvents
@@ -46,9 +46,9 @@ class Amqp10Source(TransferReader):
         super().__init__(context, options.terminus, attempt)
         self._options, self._link, self._attempt = options, link, attempt
         self.is_consuming = self._is_finishing = self._has_finished = False
-        self._prefetch = self._unsettled = 0
-        self._delivery_count = self._count_max = 0  # their difference is the credit
-        self._sequence, self._next_number = int.from_bytes(context.random_bytes(8), "big"), 1
+        self._prefetch = self._unsettled_count = 0
+        self._delivery_count = self._delivery_limit = 0  # their difference is the credit
+        self._sequence_id, self._next_number = int.from_bytes(context.random_bytes(8), "big"), 1
         self._decoder = Decoder(is_rabbitmq=False)
         self._delivered: list[Message] = []  # in this read
         self._polled_ms, self._delivered_ms = context.now_ms(), 0
@@ -60,13 +60,13 @@ class Amqp10Source(TransferReader):
 
     @property
     def is_idle(self) -> bool:
-        return not self._unsettled and self._partial is None
+        return not self._unsettled_count and self._partial is None
 
     def attach(self) -> p.Attach:
         filters = {name: Described(Symbol(name), value) for name, value in self._options.filters.items()}
         source = p.Source(
             self.terminus.address,
-            UNSETTLED_STATE,
+            TERMINUS_DURABILITY,
             "never",
             filter=filters or None,
             default_outcome=p.RELEASED,
@@ -93,11 +93,13 @@ class Amqp10Source(TransferReader):
         self.is_consuming = False
 
     def set_reading(self, *, is_reading: bool) -> None:
-        self.intake.want(is_reading=is_reading, needs_answers=not (self.is_attached and self.is_consuming))
+        self.intake.request_reading(
+            is_reading=is_reading, needs_answers=not (self.is_attached and self.is_consuming)
+        )
 
     def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:  # noqa: ARG002 - an override
         self.write(self.dispositions([message.tag for message in messages], p.ACCEPTED))
-        self._unsettled -= len(messages)
+        self._unsettled_count -= len(messages)
         self._renew_credit()
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
@@ -118,20 +120,24 @@ class Amqp10Source(TransferReader):
 
     def _renew_credit(self) -> None:
         """A quarter of the prefetch at a time."""
-        count_max = self._delivery_count + self._prefetch - self._unsettled
-        if self.is_consuming and self.is_attached and 4 * (count_max - self._count_max) >= self._prefetch:
-            self._count_max = count_max
+        count_max = self._delivery_count + self._prefetch - self._unsettled_count
+        if (
+            self.is_consuming
+            and self.is_attached
+            and 4 * (count_max - self._delivery_limit) >= self._prefetch
+        ):
+            self._delivery_limit = count_max
             self._send_flow()
 
     def _send_flow(self) -> None:
-        credit = max(self._count_max - self._delivery_count, 0)
+        credit = max(self._delivery_limit - self._delivery_count, 0)
         self.session.send_flow(handle=HANDLE, delivery_count=self._delivery_count & MASK, link_credit=credit)
 
     # -- events
 
     def on_lookup(self) -> None:
         if self.lookup is not None and self.lookup.is_stream and not (self.is_open or self._is_finishing):
-            self._hand_over()
+            self._switch_to_stream_source()
         elif self._lacks_subscription:
             self._has_finished = True  # there is nothing to clean up
             self.fail(
@@ -148,7 +154,7 @@ class Amqp10Source(TransferReader):
         has_jms = {"SHARED-SUBS", "DELAYED_DELIVERY"}.issubset(self.capabilities)
         return is_exchange and self.is_rabbitmq and not has_jms
 
-    def _hand_over(self) -> None:
+    def _switch_to_stream_source(self) -> None:
         if ignored := [name for name in self._options.filters if name not in STREAM_ARGUMENTS.values()]:
             self.fail(f"a link cannot filter a stream by {ignored[0]!r}: remove it from src-consumer-args")
         else:
@@ -159,12 +165,12 @@ class Amqp10Source(TransferReader):
         applied = (attach.source and attach.source.filter) or {}
         is_copied = attach.source is not None and attach.source.distribution_mode == "copy"
         if is_copied and self.lookup is not None and not (self.is_open or self._is_finishing):
-            self._hand_over()  # a stream whose lookup has failed
+            self._switch_to_stream_source()  # a stream whose lookup has failed
         elif ignored := [name for name in self._options.filters if name not in applied]:
             self.fail(f"the broker has no filter {ignored[0]!r}: remove it from src-consumer-args")
         elif not self._is_finishing:
             self.is_open, self._decoder = True, Decoder(is_rabbitmq=self.is_rabbitmq)
-            self._delivery_count = self._count_max = attach.initial_delivery_count or 0
+            self._delivery_count = self._delivery_limit = attach.initial_delivery_count or 0
             self._renew_credit()
             self._link.changed()
 
@@ -187,12 +193,12 @@ class Amqp10Source(TransferReader):
         self._renew_credit()
 
     def _take(self, first_id: int, messages: list[Message]) -> None:
-        sequence, shift = self._sequence, self._next_number - first_id
+        sequence, shift = self._sequence_id, self._next_number - first_id
         for tag, message in enumerate(messages, first_id):
             message.tag, message.sequence, message.number = tag, sequence, tag + shift
         self._next_number += len(messages)
         self._delivery_count += len(messages)
-        self._unsettled += len(messages)
+        self._unsettled_count += len(messages)
         self._delivered += messages
 
     def on_read(self) -> None:

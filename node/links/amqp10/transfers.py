@@ -4,10 +4,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 
 from node.links.amqp10.client import HANDLE, Amqp10Client
-from node.links.amqp10.messages import faulty
+from node.links.amqp10.messages import faulty_message
 from node.links.budget import LARGE_BYTES
 from node.links.ends import Message
-from node.protocols.amqp10.connection.incoming import announced_bytes
+from node.protocols.amqp10.connection.incoming import estimate_message_bytes
 from node.protocols.amqp10.connection.shared import disposition_frame
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import DecodeError
@@ -15,7 +15,7 @@ from node.protocols.amqp10.wire.to_record import HEADERS_BYTES_MAX
 
 
 @dataclass(slots=True)
-class _Partial:
+class _PartialDelivery:
     """A delivery of several frames. With a `fault` its data is discarded."""
 
     delivery_id: int
@@ -26,7 +26,7 @@ class _Partial:
 class TransferReader(Amqp10Client):
     """A subclass passes each transfer of `on_frame` to `_on_transfer`."""
 
-    _partial: _Partial | None = None
+    _partial: _PartialDelivery | None = None
 
     def _decode(self, payloads: list[bytes]) -> list[Message]:
         raise NotImplementedError
@@ -58,7 +58,7 @@ class TransferReader(Amqp10Client):
             if transfer.delivery_id is None:
                 raise DecodeError("a delivery begins without delivery-id")
             form = transfer.message_format
-            self._partial = _Partial(
+            self._partial = _PartialDelivery(
                 transfer.delivery_id, f"the next message has the format {form}" if form else ""
             )
         partial = self._partial
@@ -66,7 +66,7 @@ class TransferReader(Amqp10Client):
             raise DecodeError(f"delivery {partial.delivery_id} is not complete")
         if not partial.fault:
             partial.data += payload
-            self._reserve(partial)
+            self._reserve_memory(partial)
         if transfer.more and not transfer.aborted:
             return
         self._partial = None
@@ -74,13 +74,13 @@ class TransferReader(Amqp10Client):
         if transfer.aborted:
             self._on_aborted()
         elif partial.fault:
-            self._take(partial.delivery_id, [faulty(partial.fault)])
+            self._take(partial.delivery_id, [faulty_message(partial.fault)])
         else:
             payloads = [bytes(partial.data)]
             partial.data.clear()
             self._take(partial.delivery_id, self._decode(payloads))
 
-    def _reserve(self, partial: _Partial) -> None:
+    def _reserve_memory(self, partial: _PartialDelivery) -> None:
         """No frame tells a message's size, but its body mostly does. One that outgrows that may have any size."""
         size_bytes, bytes_max = len(partial.data), self.context.message_bytes_max
         if size_bytes > bytes_max + HEADERS_BYTES_MAX:
@@ -88,5 +88,5 @@ class TransferReader(Amqp10Client):
             partial.data.clear()
             self.intake.expect(0)
         elif size_bytes > max(self.intake.expected_bytes, LARGE_BYTES):
-            announced = bytes_max if self.intake.expected_bytes else announced_bytes(partial.data)
+            announced = bytes_max if self.intake.expected_bytes else estimate_message_bytes(partial.data)
             self.intake.expect(min(max(announced, size_bytes), bytes_max) + HEADERS_BYTES_MAX)

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from node.broker.argument_tables import Arguments, decode_table, encode_table, type_class
-from node.broker.exchanges.federation_upstream import Site, path_in
+from node.broker.exchanges.federation_upstream import Site, hops_in
 from node.broker.metadata.machine import MetadataMachine
 from node.links.amqp.client import ChannelError, Script
 from node.links.amqp.declarations import NOT_FOUND
@@ -20,7 +20,7 @@ BOUND_FROM: Final = "x-bound-from"
 BATCH_MAX: Final = 100
 """Bindings for each round trip."""
 
-Copy = tuple[str, bytes]
+BindingCopy = tuple[str, bytes]
 """A routing key, and encoded arguments."""
 
 
@@ -46,21 +46,21 @@ class BindingCopies:
         self._topology = metadata.topology
         self._federated = federated
         self.target = target
-        self._own, self._upstream = own, upstream
+        self._own_site, self._upstream = own, upstream
         # RabbitMQ passes each unbind on, so copies for different targets must differ.
         self._hop = {**own.as_hop(), "exchange": target, "nonce": nonce}
-        self._copies: dict[Copy, None] = {}
+        self._copies: dict[BindingCopy, None] = {}
         self._copied_version = (0, 0)
-        self._renewed_count = 0
-        self.refused: dict[Copy, str] = {}
+        self._renewal_cursor = 0
+        self.refused: dict[BindingCopy, str] = {}
 
     @property
     def is_stale(self) -> bool:
-        return self._version() != self._copied_version
+        return self._bindings_version() != self._copied_version
 
     def update(self) -> Script:
         """It binds first: a binding that replaces another must leave no gap."""
-        self._copied_version, wanted = self._version(), self._wanted_bindings()
+        self._copied_version, wanted = self._bindings_version(), self._wanted_bindings()
         yield from self._request(ExchangeBind, [each for each in wanted if each not in self._copies])
         yield from self._request(ExchangeUnbind, [each for each in self._copies if each not in wanted])
         self._copies = wanted
@@ -68,28 +68,32 @@ class BindingCopies:
 
     def renew(self) -> Script:
         """Bind the next batch again. An upstream exchange that was deleted and declared anew has lost its copies."""
-        start = self._renewed_count if self._renewed_count < len(self._copies) else 0
-        self._renewed_count = start + BATCH_MAX
-        yield from self._request(ExchangeBind, list(self._copies)[start : self._renewed_count])
+        start = self._renewal_cursor if self._renewal_cursor < len(self._copies) else 0
+        self._renewal_cursor = start + BATCH_MAX
+        yield from self._request(ExchangeBind, list(self._copies)[start : self._renewal_cursor])
 
-    def _version(self) -> tuple[int, int]:
+    def _bindings_version(self) -> tuple[int, int]:
         """It changes with the bindings, because a new one has a higher uid than all before it."""
         bindings = self._topology.bindings_from(self._federated.vhost, self._federated.name)
         return len(bindings), next(reversed(bindings.values())).uid if bindings else 0
 
-    def _wanted_bindings(self) -> dict[Copy, None]:
+    def _wanted_bindings(self) -> dict[BindingCopy, None]:
         bindings = self._topology.bindings_from(self._federated.vhost, self._federated.name).values()
-        copied = {table: self._copy(table) for table in dict.fromkeys([each.arguments for each in bindings])}
+        copied = {
+            table: self._copied_arguments(table)
+            for table in dict.fromkeys([each.arguments for each in bindings])
+        }
         return {(each.routing_key, table): None for each in bindings if (table := copied[each.arguments])}
 
-    def _copy(self, table: bytes) -> bytes:
+    def _copied_arguments(self, table: bytes) -> bytes:
         """The arguments of a copy. Empty: the binding goes no further."""
         arguments, federated = dict(decode_table(table)), self._federated
-        path, hops = path_in(arguments, BOUND_FROM), federated.upstream.hops_max
+        path, hops = hops_in(arguments, BOUND_FROM), federated.upstream.hops_max
         if path:
             newest: Arguments = path[0] if isinstance(path[0], dict) else {}
             hops = min(hops, newest["hops"] - 1) if type_class(newest.get("hops")) == "int" else 0
-        is_back = self._own.is_on(path[1:]) and not self._own.is_on(path[:1])  # RabbitMQ knows no alias
+        # RabbitMQ knows no alias.
+        is_back = self._own_site.is_on(path[1:]) and not self._own_site.is_on(path[:1])
         if hops < 1 or is_back or self._upstream.is_on(path):
             return b""
         if arguments.get("x-match") == "all-with-x":  # it would require the header x-bound-from
@@ -97,7 +101,7 @@ class BindingCopies:
         arguments[BOUND_FROM] = [{**self._hop, "hops": Short(hops)}, *path]
         return encode_table(arguments)
 
-    def _request(self, method: type[ExchangeBind | ExchangeUnbind], copies: Sequence[Copy]) -> Script:
+    def _request(self, method: type[ExchangeBind | ExchangeUnbind], copies: Sequence[BindingCopy]) -> Script:
         source = self._federated.upstream_name
         for start in range(0, len(copies), BATCH_MAX):
             batch = copies[start : start + BATCH_MAX]

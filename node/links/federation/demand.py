@@ -14,7 +14,7 @@ from node.broker.queues.consumer_summary import ConsumerSummary
 LINK_PRIORITY: Final = -1
 READ_AHEAD_MS: Final = 1_000
 """Fast consumers get this much work in advance. Otherwise each of their windows would cost several round trips."""
-LIMIT_SHARES: Final = 4
+QUEUE_LIMIT_DIVISOR: Final = 4
 """The read-ahead takes at most one of so many shares of a queue's length limit or time to live."""
 
 
@@ -27,36 +27,43 @@ class Demand:
         self._settled_at_last_sample: dict[tuple[int, int], int] = {}  # at the last sample
         # When; and since the one before, how many were settled, and whether it was contested.
         self._samples: deque[tuple[int, int, bool]] = deque()
-        self._pace = 0  # settled in all samples, beyond one window each
-        self._is_contested = False
-        self._attached_ever = 0  # a link may come and go between two samples
-        self._has_moved_before = True  # the newest message
-        self._body_bytes_max = 1
+        self._excess_ack_rate = 0  # settled in all samples, beyond one window each
+        self._has_competing_links = False
+        self._seen_attach_count = 0  # a link may come and go between two samples
+        self._was_last_federated = True  # the newest message
+        self._largest_body_bytes = 1
 
     def sample(self, now_ms: int) -> None:
         consumers, samples = self._consumers(), self._samples
         if consumers is None:
-            self.windows = self._pace = 0
+            self.windows = self._excess_ack_rate = 0
             return
         settled = sum(
             [count - self._settled_at_last_sample.get(key, count) for key, count in consumers.settled.items()]
         )
         samples.append(
-            (now_ms, settled, consumers.has_lower or consumers.attached_ever != self._attached_ever)
+            (
+                now_ms,
+                settled,
+                consumers.has_lower_priority or consumers.attached_ever != self._seen_attach_count,
+            )
         )
         while samples[0][0] <= now_ms - READ_AHEAD_MS:
             samples.popleft()
         self._settled_at_last_sample, self.windows = consumers.settled, consumers.windows
-        self._attached_ever = consumers.attached_ever
-        self._pace = (
+        self._seen_attach_count = consumers.attached_ever
+        self._excess_ack_rate = (
             max(sum([count for _, count, _ in samples]) - self.windows, 0)
             if self._settled_at_last_sample
             else 0
         )
-        self._is_contested = any(is_contested for _, _, is_contested in samples)
+        self._has_competing_links = any(is_contested for _, _, is_contested in samples)
 
     def note_message(self, body_bytes: int, *, has_moved_before: bool) -> None:
-        self._body_bytes_max, self._has_moved_before = max(self._body_bytes_max, body_bytes), has_moved_before
+        self._largest_body_bytes, self._was_last_federated = (
+            max(self._largest_body_bytes, body_bytes),
+            has_moved_before,
+        )
 
     def room(self) -> int:
         consumers = self._consumers()
@@ -67,13 +74,13 @@ class Demand:
         return 0 if consumers is None else self._read_ahead(consumers)
 
     def _read_ahead(self, consumers: ConsumerSummary) -> int:
-        is_contested = self._is_contested or consumers.attached_ever != self._attached_ever
-        if not (self._pace and consumers.settled) or (self._has_moved_before and is_contested):
+        is_contested = self._has_competing_links or consumers.attached_ever != self._seen_attach_count
+        if not (self._excess_ack_rate and consumers.settled) or (self._was_last_federated and is_contested):
             return 0
         settings = consumers.settings
         limits = (
             settings.length_max,
-            settings.bytes_max // self._body_bytes_max,
-            settings.ttl_ms * self._pace // READ_AHEAD_MS,
+            settings.bytes_max // self._largest_body_bytes,
+            settings.ttl_ms * self._excess_ack_rate // READ_AHEAD_MS,
         )
-        return min([self._pace, *[limit // LIMIT_SHARES for limit in limits if limit >= 0]])
+        return min([self._excess_ack_rate, *[limit // QUEUE_LIMIT_DIVISOR for limit in limits if limit >= 0]])

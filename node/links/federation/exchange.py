@@ -21,7 +21,12 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final
 
-from node.broker.exchanges.federation_upstream import DOWNSTREAM, MAX_HOPS, FederationUpstream, Site
+from node.broker.exchanges.federation_upstream import (
+    DOWNSTREAM_ARGUMENTS,
+    MAX_HOPS_ARGUMENT,
+    FederationUpstream,
+    Site,
+)
 from node.limits import NAME_BYTES_MAX
 from node.links.amqp.client import AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import RESOURCE_LOCKED, declare_missing
@@ -29,8 +34,8 @@ from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import IDLE_POLL_MS, AmqpSource, SourceOptions
 from node.links.federation import headers
 from node.links.federation.bindings import BindingCopies
-from node.links.federation.federated import INTERNAL, FederatedResource
-from node.links.interfaces import State, Status, Stop
+from node.links.federation.federated import INTERNAL_ARGUMENTS, FederatedResource
+from node.links.interfaces import State, Status, StopReason
 from node.links.link import Link, LinkOptions
 from node.links.spec import LinkStart
 from node.message.field_types import Long, Table
@@ -46,14 +51,14 @@ from node.protocols.amqp091.wire.methods import (
 RENEW_MS: Final = IDLE_POLL_MS
 """Nothing tells a link that its exchanges or bindings upstream are gone, so it checks them this often."""
 PRECONDITION_FAILED: Final = 406
-_MAIN, _SPARE, _LOCK = " A", " B", " L"
+_MAIN_SUFFIX, _SPARE_SUFFIX, _LOCK_SUFFIX = " A", " B", " L"
 
 
-def _buffer_name(federated: FederatedResource) -> str:
+def _buffer_queue_name(federated: FederatedResource) -> str:
     """RabbitMQ's form. The cluster's name is not in it: that can change, and two downstreams can share it."""
     suffix = f" {federated.key:016x}"
     text = f"federation: {federated.upstream_name} -> warren:{federated.vhost}:{federated.name}"
-    room = NAME_BYTES_MAX - len(suffix) - len(_MAIN)
+    room = NAME_BYTES_MAX - len(suffix) - len(_MAIN_SUFFIX)
     return " ".join(text.splitlines()).encode(errors="replace")[:room].decode(errors="ignore") + suffix
 
 
@@ -67,18 +72,18 @@ class ExchangeLink:
         self._now_ms, self._random_bytes = context.now_ms, context.random_bytes
         self._site = federated.own_site(start)
         self._announced_site = federated.announced_site(start)
-        self._buffer = _buffer_name(federated)
+        self._buffer_queue = _buffer_queue_name(federated)
         self._hop: Table = {}
         self._client: AmqpClient | None = None  # the latest
-        self._main: BindingCopies | None = None  # None: that connection has not copied the bindings
+        self._main_bindings: BindingCopies | None = None  # None: that connection has not copied the bindings
         self._renewed_ms = 0
-        self._has_replaced = False
-        self._stop: Stop | None = None
-        self._upstream_has_type = True
+        self._has_replaced_exchange = False
+        self._stop_reason: StopReason | None = None
+        self._upstream_has_plugin = True
         self._warning, self._warning_ms = "", 0
         source = SourceOptions(
             upstream.sources,
-            self._buffer,
+            self._buffer_queue,
             setup=self._set_up,
             cleanup=self._clean_up,
             prefetch=upstream.prefetch,
@@ -91,18 +96,20 @@ class ExchangeLink:
             partial(AmqpSource, context, source),
             partial(AmqpDestination, context, destination),
             LinkOptions(
-                rewrite=lambda message: headers.for_exchange(message, upstream, self._hop, self._site),
+                rewrite=lambda message: headers.rewrite_for_exchange(
+                    message, upstream, self._hop, self._site
+                ),
                 reconnect_ms=upstream.reconnect_ms,
             ),
         )
 
     def tick(self) -> None:
-        if self._client is not None and self._stop is None:
-            self._maintain(self._client, self._main)
+        if self._client is not None and self._stop_reason is None:
+            self._maintain(self._client, self._main_bindings)
         self._link.tick()
 
-    def stop(self, reason: Stop) -> None:
-        self._stop = reason
+    def stop(self, reason: StopReason) -> None:
+        self._stop_reason = reason
         self._link.stop(reason)
 
     def abort(self) -> None:
@@ -112,7 +119,7 @@ class ExchangeLink:
         status = self._link.status()
         if self._warning and self._warning_ms >= status.last_error_ms:
             status = replace(status, last_error=self._warning, last_error_ms=self._warning_ms)
-        if status.state is State.RUNNING and self._main and (refused := self._main.refused):
+        if status.state is State.RUNNING and self._main_bindings and (refused := self._main_bindings.refused):
             reason = f"source: {next(iter(refused.values()))}"
             return replace(
                 status, state=State.BLOCKED, reason=reason, last_error=reason, last_error_ms=self._renewed_ms
@@ -131,13 +138,13 @@ class ExchangeLink:
     # -- scripts
 
     def _set_up(self, client: AmqpClient) -> Script:
-        if self._stop is not None:
+        if self._stop_reason is not None:
             return
         site = self._federated.upstream_site(client, self._site)
         self._hop = {"uri": str(client.uri), "exchange": self._federated.upstream_name, **site.as_hop()}
-        earlier, self._client, self._main = self._client, client, None
+        earlier, self._client, self._main_bindings = self._client, client, None
         if earlier is not None and earlier.lacked_resources:
-            self._renewed_ms, self._upstream_has_type = self._now_ms(), True
+            self._renewed_ms, self._upstream_has_plugin = self._now_ms(), True
             self._warn("new bindings are not copied until the upstream has memory for them")
             yield from self._declare_buffer()
         else:
@@ -146,11 +153,13 @@ class ExchangeLink:
     def _declare_all(self, client: AmqpClient) -> Script:
         yield from self._declare_exchange()
         yield from self._declare_buffer()
-        yield from self._copy_bindings(client, has_lock=(yield from self._lock()))
+        yield from self._copy_bindings(client, has_lock=(yield from self._try_lock()))
 
-    def _lock(self) -> Generator[Method, Any, bool]:
+    def _try_lock(self) -> Generator[Method, Any, bool]:
         try:
-            yield QueueDeclare(queue=self._buffer + _LOCK, exclusive=True, arguments=INTERNAL)
+            yield QueueDeclare(
+                queue=self._buffer_queue + _LOCK_SUFFIX, exclusive=True, arguments=INTERNAL_ARGUMENTS
+            )
         except ChannelError as error:
             if error.code != RESOURCE_LOCKED:
                 self._warn(
@@ -163,23 +172,26 @@ class ExchangeLink:
         """Only an exchange that begins empty gets copies with a nonce: in any other they would pile up."""
         site = self._federated.upstream_site(client, self._site)
         nonce = self._random_bytes(8).hex() if has_lock else ""
-        spare, main = self._copies(_SPARE, site, ""), self._copies(_MAIN, site, nonce)
+        spare, main = (
+            self._new_binding_copies(_SPARE_SUFFIX, site, ""),
+            self._new_binding_copies(_MAIN_SUFFIX, site, nonce),
+        )
         for new, old in ((spare, main), (main, spare)):
-            yield from self._declare_internal(new.target)
-            yield QueueBind(queue=self._buffer, exchange=new.target)
+            yield from self._declare_internal_exchange(new.target)
+            yield QueueBind(queue=self._buffer_queue, exchange=new.target)
             yield from new.update()
             if has_lock:
                 yield ExchangeDelete(exchange=old.target)
         if has_lock:
-            yield QueueDelete(queue=self._buffer + _LOCK)
-        self._has_replaced = has_lock
-        self._main, self._renewed_ms, self._upstream_has_type = main, self._now_ms(), True
+            yield QueueDelete(queue=self._buffer_queue + _LOCK_SUFFIX)
+        self._has_replaced_exchange = has_lock
+        self._main_bindings, self._renewed_ms, self._upstream_has_plugin = main, self._now_ms(), True
 
-    def _copies(self, suffix: str, site: Site, nonce: str) -> BindingCopies:
+    def _new_binding_copies(self, suffix: str, site: Site, nonce: str) -> BindingCopies:
         return BindingCopies(
             self._metadata,
             self._federated,
-            self._buffer + suffix,
+            self._buffer_queue + suffix,
             own=self._announced_site,
             upstream=site,
             nonce=nonce,
@@ -202,31 +214,31 @@ class ExchangeLink:
 
     def _declare_buffer(self) -> Script:
         """A buffer with other arguments may have messages, so it is kept."""
-        arguments = {**self._federated.upstream.buffer_arguments, **INTERNAL}
+        arguments = {**self._federated.upstream.buffer_arguments, **INTERNAL_ARGUMENTS}
         try:
-            yield QueueDeclare(queue=self._buffer, durable=True, arguments=arguments)
+            yield QueueDeclare(queue=self._buffer_queue, durable=True, arguments=arguments)
         except ChannelError as error:
             if error.code != PRECONDITION_FAILED or "inequivalent" not in str(error):
                 raise
             self._warn(
-                f"queue {self._buffer!r} keeps its former expires, message-ttl and queue-type: "
+                f"queue {self._buffer_queue!r} keeps its former expires, message-ttl and queue-type: "
                 "delete it there to apply the new ones"
             )
 
     def _warn(self, text: str) -> None:
         self._warning, self._warning_ms = f"source: {text}", self._now_ms()
 
-    def _declare_internal(self, name: str) -> Script:
+    def _declare_internal_exchange(self, name: str) -> Script:
         """A RabbitMQ without its federation plugin gets a fanout. Some releases close the connection to say so."""
         fanout = ExchangeDeclare(
-            0, name, "fanout", durable=True, auto_delete=True, internal=True, arguments=INTERNAL
+            0, name, "fanout", durable=True, auto_delete=True, internal=True, arguments=INTERNAL_ARGUMENTS
         )
         arguments: Table = {
-            MAX_HOPS: Long(self._federated.upstream.hops_max),
-            **dict(zip(DOWNSTREAM, self._announced_site, strict=True)),
-            **INTERNAL,
+            MAX_HOPS_ARGUMENT: Long(self._federated.upstream.hops_max),
+            **dict(zip(DOWNSTREAM_ARGUMENTS, self._announced_site, strict=True)),
+            **INTERNAL_ARGUMENTS,
         }
-        has_type, self._upstream_has_type = self._upstream_has_type, False
+        has_type, self._upstream_has_plugin = self._upstream_has_plugin, False
         filtering = replace(fanout, type=FederationUpstream.name, arguments=arguments)
         for declare in (filtering, fanout) if has_type else (fanout,):
             try:
@@ -234,15 +246,15 @@ class ExchangeLink:
                 break
             except ChannelError as error:  # if both fail, a spare with other settings is left, which will do
                 if error.code != PRECONDITION_FAILED:
-                    self._upstream_has_type = has_type
+                    self._upstream_has_plugin = has_type
                     raise
-        self._upstream_has_type = has_type
+        self._upstream_has_plugin = has_type
 
     def _renew(self, client: AmqpClient, copies: BindingCopies) -> Script:
-        if not self._has_replaced and (yield from self._lock()):
+        if not self._has_replaced_exchange and (yield from self._try_lock()):
             yield from self._copy_bindings(client, has_lock=True)
         else:
-            yield QueueBind(queue=self._buffer, exchange=copies.target)
+            yield QueueBind(queue=self._buffer_queue, exchange=copies.target)
             yield from copies.renew()
 
     def _clean_up(self, _client: AmqpClient) -> Script:
@@ -252,6 +264,6 @@ class ExchangeLink:
         an exchange.
         """
         if self._federated.upstream.cleans_up:
-            yield QueueDelete(queue=self._buffer)
-            yield ExchangeDelete(exchange=self._buffer + _MAIN, if_unused=True)
-            yield ExchangeDelete(exchange=self._buffer + _SPARE, if_unused=True)
+            yield QueueDelete(queue=self._buffer_queue)
+            yield ExchangeDelete(exchange=self._buffer_queue + _MAIN_SUFFIX, if_unused=True)
+            yield ExchangeDelete(exchange=self._buffer_queue + _SPARE_SUFFIX, if_unused=True)

@@ -3,13 +3,13 @@
 from dataclasses import dataclass
 from typing import Final
 
-from node.broker.exchanges.federation_upstream import PURPOSE, Site
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT, Site
 from node.links.amqp.client import AmqpClient
 from node.links.federation.upstreams import Upstream
 from node.links.spec import LinkStart
 from node.message.field_types import Table
 
-INTERNAL: Final[Table] = {PURPOSE: "federation"}
+INTERNAL_ARGUMENTS: Final[Table] = {PURPOSE_ARGUMENT: "federation"}
 
 
 @dataclass(slots=True, frozen=True)

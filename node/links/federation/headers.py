@@ -4,21 +4,21 @@ from itertools import takewhile
 from typing import Any, Final
 
 from node.broker.argument_tables import type_class
-from node.broker.exchanges.federation_upstream import ORIGIN, RECEIVED_FROM, Site, may_forward, path_in
+from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, RECEIVED_FROM, Site, hops_in, may_forward
 from node.links.ends import Message
 from node.links.federation.upstreams import Upstream
 from node.message.field_types import Long, LongstrBytes, Table
 from node.message.properties import BasicProperties, decode_header, encode_header
 
-VISITS_MAX: Final = 1 << 62
+VISIT_COUNT_MAX: Final = 1 << 62
 
 
-def for_exchange(message: Message, upstream: Upstream, hop: Table, own: Site) -> bool:
+def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: Site) -> bool:
     """False: it has come too far, or has been here."""
     properties, headers = _decode(message, upstream)
-    path = path_in(headers)
-    if ORIGIN in headers:
-        _complete_hop(path, headers.pop(ORIGIN))
+    path = hops_in(headers)
+    if ORIGIN_HEADER in headers:
+        _add_origin_to_hop(path, headers.pop(ORIGIN_HEADER))
     if not may_forward(path, own, upstream.hops_max):
         return False
     headers[RECEIVED_FROM] = [{**hop, "redelivered": message.is_redelivered}, *path]
@@ -26,10 +26,10 @@ def for_exchange(message: Message, upstream: Upstream, hop: Table, own: Site) ->
     return True
 
 
-def for_queue(message: Message, upstream: Upstream, hop: Table) -> bool:
+def rewrite_for_queue(message: Message, upstream: Upstream, hop: Table) -> bool:
     """Returns whether it has moved between queues before. Its path names each of them once, with a count."""
     properties, headers = _decode(message, upstream)
-    path = [each for each in path_in(headers) if isinstance(each, dict)]
+    path = [each for each in hops_in(headers) if isinstance(each, dict)]
     has_moved = any("queue" in each for each in path)
     if not has_moved:
         headers["x-original-exchange"] = LongstrBytes(message.exchange)
@@ -44,18 +44,18 @@ def for_queue(message: Message, upstream: Upstream, hop: Table) -> bool:
         if any(each.get(key) != value for key, value in hop.items()):
             others.append(each)
         elif type_class(each.get("visit-count")) == "int":
-            visits = max(visits, min(each["visit-count"], VISITS_MAX))
+            visits = max(visits, min(each["visit-count"], VISIT_COUNT_MAX))
     visit: Table = {**hop, "redelivered": message.is_redelivered, "visit-count": Long(visits + 1)}
     headers[RECEIVED_FROM] = [visit, *others]
     message.header = encode_header(len(message.body), properties)
     return has_moved
 
 
-def _complete_hop(path: list[Any], origin: object) -> None:
+def _add_origin_to_hop(path: list[Any], origin: object) -> None:
     """Of the hops that RabbitMQ has written since the message was in a Warren, the oldest names that Warren."""
     hops = [each for each in path if isinstance(each, dict) and "cluster-name" in each]
     if foreign := list(takewhile(lambda each: "cluster-id" not in each, hops)):
-        foreign[-1][ORIGIN] = origin
+        foreign[-1][ORIGIN_HEADER] = origin
 
 
 def _decode(message: Message, upstream: Upstream) -> tuple[BasicProperties, Table]:

@@ -6,7 +6,7 @@ from itertools import chain
 from typing import Final
 
 from node.broker.argument_tables import decode_table
-from node.broker.exchanges.federation_upstream import PURPOSE
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import ExchangeRecord, QueueRecord
 from node.limits import NAME_BYTES_MAX
@@ -20,7 +20,7 @@ from node.links.federation.upstreams import (
     Upstream,
     parse_set,
     parse_upstream,
-    selections,
+    selected_members,
 )
 from node.links.spec import LinkKind, LinkParameter, LinkSpec
 
@@ -30,7 +30,7 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[Upstream]) -> Ite
 
     @cache
     def selected(table: bytes) -> list[Upstream]:
-        members = selections(metadata, vhost, decode_table(table), parameter.name)
+        members = selected_members(metadata, vhost, decode_table(table), parameter.name)
         return [parameter.settings.with_options(each) for each in members]
 
     if not any(selected(each.table) for each in metadata.policies.in_vhost(vhost, is_operator=False)):
@@ -46,7 +46,7 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[Upstream]) -> Ite
 
 
 def _may_federate(metadata: MetadataMachine, record: ExchangeRecord | QueueRecord) -> bool:
-    if PURPOSE in record.arguments:
+    if PURPOSE_ARGUMENT in record.arguments:
         return False
     if isinstance(record, ExchangeRecord):
         return not record.internal

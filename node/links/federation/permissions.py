@@ -11,10 +11,10 @@ from collections.abc import Callable
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import POLICY_COMPONENT, AuthorRecord, LinkCreator, LinkPermissions
-from node.links.federation.upstreams import ALL, UPSTREAM, UPSTREAM_SET, Upstream, parse_upstream
+from node.links.federation.upstreams import ALL_UPSTREAMS, UPSTREAM, UPSTREAM_SET, Upstream, parse_upstream
 
 
-def check_selection(
+def check_upstream_access(
     metadata: MetadataMachine, author: LinkCreator, vhost: str, is_selected: Callable[[str], object]
 ) -> None:
     """Raises ValueError if a selected upstream leads into a vhost to which the author has no access."""
@@ -38,9 +38,9 @@ def authors_of(
     metadata: MetadataMachine, policy: Policy, upstream: Upstream
 ) -> tuple[tuple[AuthorRecord, str], ...]:
     """The `LinkSpec.authors` of the links by which a policy pulls from an upstream."""
-    vhost, set_name = policy.vhost, policy.definition.get(UPSTREAM_SET, ALL)
+    vhost, set_name = policy.vhost, policy.definition.get(UPSTREAM_SET, ALL_UPSTREAMS)
     authors = [metadata.authors.get(vhost, POLICY_COMPONENT, policy.name)]
-    if set_name != ALL:
+    if set_name != ALL_UPSTREAMS:
         authors.append(metadata.authors.get(vhost, UPSTREAM_SET, str(set_name)))
     return tuple(
         [(each, other) for each in filter(None, authors) for other in _other_vhosts(vhost, upstream)]

@@ -16,7 +16,7 @@ from node.links.ends import Message, SourceEvents
 from node.links.federation import headers
 from node.links.federation.demand import LINK_PRIORITY, Demand
 from node.links.federation.federated import FederatedResource
-from node.links.interfaces import LinkContext, Status, Stop
+from node.links.interfaces import LinkContext, Status, StopReason
 from node.links.link import Link, LinkOptions
 from node.links.rabbitmq.stream_source import StreamSource
 from node.links.spec import LinkStart
@@ -24,11 +24,11 @@ from node.message.field_types import Long, Table
 from node.protocols.amqp091.wire.link_methods import LinkRelease
 from node.protocols.amqp091.wire.methods import QueueDeclare
 
-RELEASE_MS: Final = 60_000
+IDLE_RELEASE_MS: Final = 60_000
 """After so long without a consumer here, what a Warren has reserved for a broken connection goes to its own ones."""
 
 
-class _MeteredSource(StreamSource):
+class _DemandLimitedSource(StreamSource):
     """Its prefetch is the room that there is when it begins to consume."""
 
     def __init__(
@@ -40,12 +40,12 @@ class _MeteredSource(StreamSource):
         room: Callable[[], int],
     ) -> None:
         super().__init__(context, options, link, attempt)
-        self._room = room
+        self._wanted_prefetch = room
         self.prefetch = self.unacked = 0
         self._may_have_reserved = True
 
     def consume(self, count_max: int | None) -> None:
-        self.prefetch, self._may_have_reserved = max(self._room(), 1), True
+        self.prefetch, self._may_have_reserved = max(self._wanted_prefetch(), 1), True
         super().consume(min(self.prefetch, count_max or PREFETCH_MAX))
 
     def release(self) -> None:
@@ -70,11 +70,11 @@ class QueueLink:
         self._federated = federated
         self._start = start
         self._demand = Demand(self._consumers)
-        self._source: _MeteredSource | None = None
+        self._source: _DemandLimitedSource | None = None
         self._checkpointer = Checkpointer(start)
         self._hop: Table = {}
         self._may_declare = True
-        self._consumed_ms = context.now_ms()  # when the queue last had a consumer
+        self._last_had_consumer_ms = context.now_ms()  # when the queue last had a consumer
         destination = DestinationOptions([upstream.destination], "", federated.name)
         self._link = Link(
             context,
@@ -93,15 +93,15 @@ class QueueLink:
         now_ms, source = self._start.context.now_ms(), self._source
         self._demand.sample(now_ms)
         if self._demand.windows:
-            self._consumed_ms = now_ms
+            self._last_had_consumer_ms = now_ms
         if source is not None and source.is_open:
             if source.is_consuming and self._needs_new_prefetch(source.prefetch):
                 source.cancel()  # AMQP cannot change the prefetch of a consumer, so the link starts another
-            elif not source.is_consuming and now_ms >= self._consumed_ms + RELEASE_MS:
+            elif not source.is_consuming and now_ms >= self._last_had_consumer_ms + IDLE_RELEASE_MS:
                 source.release()
         self._link.tick()
 
-    def stop(self, reason: Stop) -> None:
+    def stop(self, reason: StopReason) -> None:
         self._may_declare = False
         self._link.stop(reason)
 
@@ -111,34 +111,40 @@ class QueueLink:
     def status(self) -> Status:
         return self._link.status()
 
-    def _record(self) -> QueueRecord | None:
+    def _queue_record(self) -> QueueRecord | None:
         return self._start.node.metadata.topology.queue(self._federated.vhost, self._federated.name)
 
     def _consumers(self) -> ConsumerSummary | None:
-        record = self._record()
+        record = self._queue_record()
         machine = record and self._start.node.shards.get(record.group)
-        return machine.consumers_above(record.uid, LINK_PRIORITY) if record and machine else None
+        return machine.consumers_above_priority(record.uid, LINK_PRIORITY) if record and machine else None
 
     def _rewrite(self, message: Message) -> bool:
-        has_moved = headers.for_queue(message, self._federated.upstream, self._hop)
+        has_moved = headers.rewrite_for_queue(message, self._federated.upstream, self._hop)
         self._demand.note_message(len(message.body), has_moved_before=has_moved)
         return True
 
     def _has_demand(self) -> bool:
-        return self._must_stay() or self._demand.room() > (self._source.unacked if self._source else 0)
+        return self._must_keep_consuming() or self._demand.room() > (
+            self._source.unacked if self._source else 0
+        )
 
-    def _must_stay(self) -> bool:
+    def _must_keep_consuming(self) -> bool:
         """The upstream deletes an auto-delete queue, with its messages, when its last consumer cancels."""
-        record = self._record()
+        record = self._queue_record()
         return record is not None and record.auto_delete and self._demand.windows > 0
 
-    def _room(self) -> int:
+    def _wanted_prefetch(self) -> int:
         prefetch = self._federated.upstream.prefetch or PREFETCH_MAX
-        return min(prefetch, PREFETCH_MAX if self._must_stay() else self._demand.room(), PREFETCH_MAX)
+        return min(
+            prefetch, PREFETCH_MAX if self._must_keep_consuming() else self._demand.room(), PREFETCH_MAX
+        )
 
     def _needs_new_prefetch(self, prefetch: int) -> bool:
         capacity = self._demand.windows + self._demand.read_ahead()
-        return not self._must_stay() and (self._room() > 2 * prefetch or prefetch > 2 * capacity)
+        return not self._must_keep_consuming() and (
+            self._wanted_prefetch() > 2 * prefetch or prefetch > 2 * capacity
+        )
 
     def _open_source(self, link: SourceEvents, attempt: int) -> AmqpSource:
         federated = self._federated
@@ -151,18 +157,20 @@ class QueueLink:
             arguments={"x-priority": Long(LINK_PRIORITY)},
             checkpointer=self._checkpointer,
         )
-        self._source = _MeteredSource(self._start.context, options, link, attempt, self._room)
+        self._source = _DemandLimitedSource(
+            self._start.context, options, link, attempt, self._wanted_prefetch
+        )
         return self._source
 
     def _set_up(self, client: AmqpClient) -> Script:
         """A deleted queue is declared again only for a consumer. Otherwise a pair could never be deleted."""
-        federated, own = self._federated, self._record()
+        federated, own = self._federated, self._queue_record()
         federated.upstream_site(client, federated.own_site(self._start))
         name = federated.upstream_name
         self._hop = {"uri": str(client.uri), "queue": name}
         declare = None
         if own is not None and (self._may_declare or self._demand.windows):
-            arguments = dict(decode_table(own.active_table))
+            arguments = dict(decode_table(own.table_without_dormant))
             declare = QueueDeclare(
                 0, name, durable=own.durable, auto_delete=own.auto_delete, arguments=arguments
             )

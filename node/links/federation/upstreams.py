@@ -19,7 +19,7 @@ from node.message.field_types import Long, Table
 
 UPSTREAM, UPSTREAM_SET, UPSTREAM_PATTERN = FEDERATION_KEYS
 """The first two are also the components of parameters."""
-ALL: Final = "all"
+ALL_UPSTREAMS: Final = "all"
 HOPS_MAX: Final = 32_767
 """A copied binding counts them in 16 bits."""
 CACHED_SETS_MAX: Final = 64
@@ -29,7 +29,7 @@ _OPTIONS: Final = (
     "message-ttl", "prefetch-count", "queue", "queue-type", "reconnect-delay", "resource-cleanup-mode", "trust-user-id",
 )  # fmt: skip
 
-Member = Mapping[str, Any]
+SetMember = Mapping[str, Any]
 """Of a set: the name under `upstream`, and options that replace those of that upstream."""
 
 
@@ -68,7 +68,7 @@ class Upstream:
         scheme, _, rest = (given if isinstance(given, str) else given[0]).strip().partition("://")
         return f"{scheme}://{rest.rpartition('@')[2].partition('?')[0]}"
 
-    def with_options(self, member: Member) -> "Upstream":
+    def with_options(self, member: SetMember) -> "Upstream":
         options = {key: value for key, value in member.items() if key != "upstream"}
         return parse_upstream(self.destination.vhost or "", {**self.given, **options}) if options else self
 
@@ -94,10 +94,10 @@ def parse_upstream(vhost: str, value: Any) -> Upstream:
     )
 
 
-def parse_set(vhost: str, value: Any) -> list[Member]:
+def parse_set(vhost: str, value: Any) -> list[SetMember]:
     if not isinstance(value, list):
         raise ValueError('the value must be a list, such as [{"upstream": "name"}]')  # noqa: TRY004 - bad input
-    members: list[Member] = [_values(each, "upstream", "a member").given for each in value]
+    members: list[SetMember] = [_values(each, "upstream", "a member").given for each in value]
     for member in members:
         if not isinstance(member.get("upstream"), str):
             raise ValueError("each member needs the name of an upstream, under the key upstream")  # noqa: TRY004
@@ -140,20 +140,26 @@ def _pattern_error(pattern: str) -> str:
     return ""
 
 
-def selections(metadata: MetadataMachine, vhost: str, definition: Arguments, name: str) -> list[Member]:
+def selected_members(
+    metadata: MetadataMachine, vhost: str, definition: Arguments, name: str
+) -> list[SetMember]:
     """How a policy selects the upstream `name`. A set can do so several times, and an invalid policy does not."""
     if policy_errors(definition):
         return []
     set_name, pattern = definition.get(UPSTREAM_SET), definition.get(UPSTREAM_PATTERN)
-    if set_name not in (None, ALL):
+    if set_name not in (None, ALL_UPSTREAMS):
         stored = metadata.parameters.get(vhost, UPSTREAM_SET, str(set_name))
         return [each for each in _members(stored) if each["upstream"] == name] if stored else []
     is_match = pattern is not None and decode_automaton(compile_pattern(pattern)).matches(name)
-    return [{"upstream": name}] if is_match or set_name == ALL or definition.get(UPSTREAM) == name else []
+    return (
+        [{"upstream": name}]
+        if is_match or set_name == ALL_UPSTREAMS or definition.get(UPSTREAM) == name
+        else []
+    )
 
 
 @lru_cache(CACHED_SETS_MAX)
-def _members(stored: Parameter) -> list[Member]:
+def _members(stored: Parameter) -> list[SetMember]:
     try:
         return parse_set(stored.vhost, stored.value)
     except ValueError:

@@ -12,8 +12,8 @@ from collections.abc import Callable, Sequence
 from dataclasses import replace
 from functools import partial
 
-from node.links.interfaces import LinkContext, State, Status, Stop
-from node.links.link import STOP_MS, Link, LinkOptions
+from node.links.interfaces import LinkContext, State, Status, StopReason
+from node.links.link import STOP_TIMEOUT_MS, Link, LinkOptions
 from node.links.mqtt.notices import Notices
 from node.links.mqtt.session import Checkpoint, Session
 from node.links.mqtt.settings import BridgeSettings
@@ -42,7 +42,7 @@ class Bridge:
         self._context = context
         self._settings = settings
         self._status = Status(since_ms=context.now_ms())
-        self._show = partial(self._status.show, context.now_ms)
+        self._set_state = partial(self._status.show, context.now_ms)
         self._notices = notices = Notices(context.now_ms, self._status)
         checkpoints = (
             [Checkpoint(*each) for each in json.loads(checkpoint)]
@@ -57,14 +57,14 @@ class Bridge:
         self._sessions = (local, remote)
         # A direction without rules still acknowledges what its former rules have left.
         self._links = (
-            self._link(local, remote, settings.outward),
-            self._link(remote, local, settings.inward),
+            self._make_link(local, remote, settings.outward),
+            self._make_link(remote, local, settings.inward),
         )
-        self._stop: Stop | None = None
-        self._reached_ms = context.now_ms()
-        self._unreached_ms = 0  # for how long a source has been out of reach
+        self._stop_reason: StopReason | None = None
+        self._last_reachable_ms = context.now_ms()
+        self._unreachable_for_ms = 0  # for how long a source has been out of reach
 
-    def _link(self, source: Session, destination: Session, rules: Sequence[Rule]) -> Link:
+    def _make_link(self, source: Session, destination: Session, rules: Sequence[Rule]) -> Link:
         options = LinkOptions(
             TopicMapper(
                 rules, source.subscriptions, self._notices, drops_refused=self._settings.remote.drops_refused
@@ -77,27 +77,27 @@ class Bridge:
             return
         for link in self._links:
             link.tick()
-        if self._stop is Stop.DELETED and not self._remote.has_left and self._has_successor():
+        if self._stop_reason is StopReason.DELETED and not self._remote.has_left and self._has_successor():
             self._remote.close()
-        self._local.tick(may_dial=self._stop is None)
+        self._local.tick(may_dial=self._stop_reason is None)
         # An owner that is cut off from its cluster must not take the remote session from its successor.
         is_owner = self._local.client is not None and self._context.has_lease()
-        self._remote.tick(may_dial=self._stop is None and is_owner)
+        self._remote.tick(may_dial=self._stop_reason is None and is_owner)
         self._restore_retained()
         self._advance()
-        if self._stop is None:
-            self._show_health()
+        if self._stop_reason is None:
+            self._update_state()
         else:
             self._wind_down()
 
-    def stop(self, reason: Stop) -> None:
+    def stop(self, reason: StopReason) -> None:
         if self._status.state is State.STOPPED:
             return
-        if self._stop is not Stop.DELETED:
-            self._stop = reason
-        self._show(State.STOPPING)
+        if self._stop_reason is not StopReason.DELETED:
+            self._stop_reason = reason
+        self._set_state(State.STOPPING)
         for link in self._links:
-            link.stop(Stop.HANDED_OVER)
+            link.stop(StopReason.HANDED_OVER)
 
     def abort(self) -> None:
         if self._status.state is State.STOPPED:
@@ -107,7 +107,9 @@ class Bridge:
             link.abort()
         for session in self._sessions:
             session.close()
-        self._show(State.STOPPED, errors[0] if errors and self._stop is Stop.DELETED else "")
+        self._set_state(
+            State.STOPPED, errors[0] if errors and self._stop_reason is StopReason.DELETED else ""
+        )
 
     def status(self) -> Status:
         links, sessions = [link.status() for link in self._links], self._sessions
@@ -121,7 +123,7 @@ class Bridge:
             possible_duplicates=sum([each.possible_duplicates for each in links]),
             pending=sum([each.pending for each in links])
             + sum([len(each.source.inbox) for each in sessions]),
-            stalled_ms=max(self._unreached_ms, *[each.stalled_ms for each in links]),
+            stalled_ms=max(self._unreachable_for_ms, *[each.stalled_ms for each in links]),
             is_connected=any(each.is_connected for each in links),
             checkpoint=json.dumps(checkpoints, ensure_ascii=False),
         )
@@ -139,7 +141,7 @@ class Bridge:
         """
         if self._remote.is_lost and (client := self._local.client) is not None:
             settings, self._remote.is_lost = self._settings, False
-            filters = [rule.source_filter for rule in settings.outward if not settings.comes_back(rule)]
+            filters = [rule.source_filter for rule in settings.outward if not settings.would_echo(rule)]
             self._local.subscriptions.fetch_retained(client, filters)
 
     def _wind_down(self) -> None:
@@ -149,35 +151,37 @@ class Bridge:
                 link.abort()
         # A link sends all that it holds until its deadline, and would repeat what is in flight then.
         for session in self._sessions:
-            session.destination.is_draining = self._context.now_ms() >= self._status.since_ms + STOP_MS // 8
-        may_wait = is_connected and self._context.now_ms() < self._status.since_ms + STOP_MS // 2
+            session.destination.is_draining = (
+                self._context.now_ms() >= self._status.since_ms + STOP_TIMEOUT_MS // 8
+            )
+        may_wait = is_connected and self._context.now_ms() < self._status.since_ms + STOP_TIMEOUT_MS // 2
         if may_wait and any(session.destination.has_open_ids for session in self._sessions):
             return
         if all(link.status().state is State.STOPPED for link in self._links):
             for session in self._sessions:
-                session.leave(is_deleted=self._stop is Stop.DELETED)
+                session.leave(is_deleted=self._stop_reason is StopReason.DELETED)
         if (
             all(each.has_left for each in self._sessions)
-            or self._context.now_ms() >= self._status.since_ms + STOP_MS
+            or self._context.now_ms() >= self._status.since_ms + STOP_TIMEOUT_MS
         ):
             self.abort()
 
-    def _show_health(self) -> None:
+    def _update_state(self) -> None:
         sessions, now_ms = self._sessions, self._context.now_ms()
         sources = [each for each in sessions if each.subscriptions.filters]
         if all(each.client and not each.subscriptions.refusal for each in sources):
-            self._reached_ms = now_ms
-        self._unreached_ms = now_ms - self._reached_ms
+            self._last_reachable_ms = now_ms
+        self._unreachable_for_ms = now_ms - self._last_reachable_ms
         refusals = [each.subscriptions.refusal for each in sessions]
         refusals += [link.status().reason for link in self._links]
         if error := self._local.error or self._remote.error:
-            self._show(State.FAILED, error)
+            self._set_state(State.FAILED, error)
         elif refusal := next(filter(None, refusals), ""):
-            self._show(State.BLOCKED, refusal)
+            self._set_state(State.BLOCKED, refusal)
         elif all(each.client and not each.subscriptions.is_busy for each in sessions):
-            self._show(State.RUNNING)
+            self._set_state(State.RUNNING)
         else:
-            self._show(State.STARTING)
+            self._set_state(State.STARTING)
 
 
 def _printable(text: str) -> str:

@@ -8,15 +8,15 @@ from node.links.interfaces import LinkContext
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.packets import DISCONNECT, V5, Answer, Connect, read_answer
 from node.links.uri import Uri
-from node.protocols.mqtt.connection.inbound import read_head
+from node.protocols.mqtt.connection.inbound import read_publish_header
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import Reader, read_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PINGREQ, PacketType, with_length
 from node.protocols.mqtt.wire.properties import SERVER_KEEP_ALIVE, SUBSCRIPTION_ID, split_subscription_ids
 from node.protocols.mqtt.wire.reasons import PacketError, Reason, protocol_error
 
-LOGIN_MS: Final = 15_000
-REQUEST_MS: Final = 60_000
+LOGIN_TIMEOUT_MS: Final = 15_000
+REQUEST_TIMEOUT_MS: Final = 60_000
 HEAD_BYTES_MAX: Final = 1 << 17
 """Of a packet without its payload. So much is read of a PUBLISH that is too large."""
 
@@ -61,10 +61,12 @@ class MqttClient:
         self._events = events
         self._keep_alive_ms = connect.keep_alive_s * 1000
         self._read_ms = self._pinged_ms = context.now_ms()
-        self._login_due_ms = context.now_ms() + (int(uri.options.get("connection_timeout", 0)) or LOGIN_MS)
+        self._login_due_ms = context.now_ms() + (
+            int(uri.options.get("connection_timeout", 0)) or LOGIN_TIMEOUT_MS
+        )
         self._buffer = bytearray()
         self._needed_bytes = 0  # a buffer of no more than this holds no packet
-        self._skipped_bytes = 0  # the rest of a packet that is too large
+        self._bytes_to_skip = 0  # the rest of a packet that is too large
         self._output: list[bytes] = []
         self._socket = context.dialer.dial(uri, self)
         self._socket.write(connect.encode())
@@ -103,7 +105,7 @@ class MqttClient:
         self.write(DISCONNECT)
         self.flush()
         self.intake.expect(0)  # it drops what still comes
-        self.intake.want(is_reading=True, needs_answers=True)
+        self.intake.request_reading(is_reading=True, needs_answers=True)
         self.intake.after_read()
         self.phase = Phase.LOGGING_OUT
 
@@ -129,8 +131,8 @@ class MqttClient:
         self._read_ms = self._context.now_ms()
         if self.phase is Phase.LOGGING_OUT:
             return
-        skipped = min(self._skipped_bytes, len(data))
-        self._skipped_bytes -= skipped
+        skipped = min(self._bytes_to_skip, len(data))
+        self._bytes_to_skip -= skipped
         self._buffer += data[skipped:]
         if len(self._buffer) <= self._needed_bytes:
             return
@@ -168,7 +170,7 @@ class MqttClient:
                 message = self._message(first, Reader(data, start, end))
                 if is_cut:
                     message.fault = f"it has {length} bytes, more than message_size_bytes_max"
-                    self._skipped_bytes = max(start + length - len(data), 0)
+                    self._bytes_to_skip = max(start + length - len(data), 0)
                 self._events.on_message(message)
             else:
                 reader = Reader(data, start, end)
@@ -192,7 +194,7 @@ class MqttClient:
                     identifiers, encoded = split_subscription_ids(encoded)
                     fields = data[start:properties_at] + with_length(encoded)
                     start, end = 0, len(fields)
-            _, properties, head, alias = read_head(fields, first & ~_DUP, start, end, self.version)
+            _, properties, head, alias = read_publish_header(fields, first & ~_DUP, start, end, self.version)
             fault = "it has a topic alias, which the bridge has not offered" if alias else ""
         except PacketError as error:
             properties, head, fault = b"", Header(topic.decode(errors="replace"), qos), error.text

@@ -23,8 +23,8 @@ from typing import Final, cast
 
 from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.links.ends import DestinationEvents, Message
-from node.links.mqtt.client import REQUEST_MS, MqttClient
-from node.links.mqtt.message import MqttMessage, Receipt
+from node.links.mqtt.client import REQUEST_TIMEOUT_MS, MqttClient
+from node.links.mqtt.message import DeliveryProgress, MqttMessage
 from node.links.mqtt.notices import REMEDY_TEXT, Notices
 from node.links.mqtt.packets import Answer
 from node.links.mqtt.source import MqttSource
@@ -32,10 +32,10 @@ from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.packets import PACKET_BYTES_MAX, PacketType, acks
 from node.protocols.mqtt.wire.publishes import template
 
-BLOCKED_MS: Final = 10_000
+BLOCKED_AFTER_MS: Final = 10_000
 UNANSWERED_BYTES_MAX: Final = 1 << 20
 """QoS 0 has no answers. So a ping follows so many bytes of it, and as many more may be written before its answer."""
-_ALL_LOCAL_IDS: Final = (1 << MQTT_BRIDGE_PACKET_IDS + 1) - 2
+_ALL_PACKET_ID_BITS: Final = (1 << MQTT_BRIDGE_PACKET_IDS + 1) - 2
 
 
 @dataclass(slots=True, frozen=True)
@@ -58,7 +58,7 @@ class Limits:
 
 
 @dataclass(slots=True)
-class _Exchange:
+class _QosFlow:
     """What a packet id is used for. Without a receipt, it is being released in case an earlier owner has left it.
 
     PUBREL is awaited from the source. `message` is None when the link need not send it again.
@@ -66,7 +66,7 @@ class _Exchange:
 
     message: MqttMessage | None
     awaited: PacketType
-    receipt: Receipt | None = None
+    receipt: DeliveryProgress | None = None
     is_inherited: bool = False
 
 
@@ -75,7 +75,7 @@ class MqttDestination:
 
     Attributes:
         skipped: messages that it has confirmed, but dropped.
-        inherits: an open packet id stands for the message that the source repeats under it.
+        inherits_packet_ids: an open packet id stands for the message that the source repeats under it.
         is_draining: it begins no further exchange.
     """
 
@@ -92,7 +92,7 @@ class MqttDestination:
         is_persistent: bool,
     ) -> None:
         self.skipped = 0
-        self.inherits = True
+        self.inherits_packet_ids = True
         self.is_draining = False
         self.blocked_reason = ""
         self._source = source
@@ -102,9 +102,9 @@ class MqttDestination:
         self._drops_refused = drops_refused
         self._link: DestinationEvents | None = None
         self._waiting: deque[MqttMessage] = deque()
-        self._exchanges: dict[int, _Exchange] = {}  # oldest first
+        self._qos_flows: dict[int, _QosFlow] = {}  # oldest first
         self._interrupted_ids: deque[int] = deque()  # those that this connection has not taken up yet
-        self._awaiting_source: dict[int, _Exchange] = {}  # those that wait for the source
+        self._awaiting_source_pubrel: dict[int, _QosFlow] = {}  # those that wait for the source
         self._unclaimed_id_bits = -1  # a bit for each id that earlier connections may have left open
         self._is_resumed = False
         self._window = 1  # a slow start: a message that ends each connection has none repeated with it
@@ -135,22 +135,22 @@ class MqttDestination:
 
     @property
     def awaits_answers(self) -> bool:
-        return bool(self._exchanges or self._waiting)
+        return bool(self._qos_flows or self._waiting)
 
     @property
     def has_open_ids(self) -> bool:
-        return bool(self._exchanges or self._awaiting_source)
+        return bool(self._qos_flows or self._awaiting_source_pubrel)
 
     @property
-    def needs_releases(self) -> bool:
+    def awaits_source_pubrel(self) -> bool:
         """Whether its link, or the bridge's stop, is held up until the source's PUBREL is read."""
-        oldest = next(iter(self._awaiting_source.values()), None)
+        oldest = next(iter(self._awaiting_source_pubrel.values()), None)
         return oldest is not None and bool(oldest.message or self._waiting or not self._source.is_consuming)
 
     @property
-    def is_in_step(self) -> bool:
+    def are_ids_in_sync(self) -> bool:
         """Whether each id that is or will be open here names the same message at the source."""
-        exchanges = chain(self._exchanges.values(), self._awaiting_source.values())
+        exchanges = chain(self._qos_flows.values(), self._awaiting_source_pubrel.values())
         return not (self._unclaimed_id_bits or self._source.orphans) and all(
             each.receipt is not None and not each.receipt.is_lost for each in exchanges
         )
@@ -158,17 +158,17 @@ class MqttDestination:
     @property
     def is_idle(self) -> bool:
         """Whether nothing is in flight on this connection."""
-        return len(self._exchanges) == len(self._interrupted_ids)
+        return len(self._qos_flows) == len(self._interrupted_ids)
 
     @property
     def oldest(self) -> MqttMessage | None:
         """Of the messages that were sent and have not arrived."""
-        return next((each.message for each in self._exchanges.values() if each.message), None)
+        return next((each.message for each in self._qos_flows.values() if each.message), None)
 
     def is_free(self, packet_id: int) -> bool:
         return not (
-            packet_id in self._exchanges
-            or packet_id in self._awaiting_source
+            packet_id in self._qos_flows
+            or packet_id in self._awaiting_source_pubrel
             or self._unclaimed_id_bits >> packet_id & 1
         )
 
@@ -176,24 +176,27 @@ class MqttDestination:
         goes_on = connack.is_present and limits == self._limits
         if not goes_on:
             released = {
-                key: each for key, each in self._exchanges.items() if each.awaited is PacketType.PUBCOMP
+                key: each for key, each in self._qos_flows.items() if each.awaited is PacketType.PUBCOMP
             }
-            self._exchanges, self._awaiting_source = released | self._awaiting_source | self._exchanges, {}
-        for packet_id, exchange in reversed(list(self._exchanges.items())):
+            self._qos_flows, self._awaiting_source_pubrel = (
+                released | self._awaiting_source_pubrel | self._qos_flows,
+                {},
+            )
+        for packet_id, exchange in reversed(list(self._qos_flows.items())):
             if (message := exchange.message) is not None:
                 message.is_in_doubt |= not goes_on or exchange.awaited is PacketType.PUBACK
                 if goes_on:
                     continue
                 self._waiting.appendleft(message)
-            del self._exchanges[packet_id]
+            del self._qos_flows[packet_id]
         self._limits, self._window, self._unanswered_bytes, self._awaited_pong = limits, 1, 0, 0
-        self._interrupted_ids, self._oldest_unanswered = deque(self._exchanges), (None, 0)
+        self._interrupted_ids, self._oldest_unanswered = deque(self._qos_flows), (None, 0)
         self._is_resumed = connack.is_present
         if connack.open_ids is not None:
             self._unclaimed_id_bits = connack.open_ids
         else:
-            self._unclaimed_id_bits = _ALL_LOCAL_IDS if connack.is_present and limits.qos_max == 2 else 0
-        for packet_id, exchange in chain(self._exchanges.items(), self._awaiting_source.items()):
+            self._unclaimed_id_bits = _ALL_PACKET_ID_BITS if connack.is_present and limits.qos_max == 2 else 0
+        for packet_id, exchange in chain(self._qos_flows.items(), self._awaiting_source_pubrel.items()):
             if exchange.awaited is not PacketType.PUBACK:
                 self._claim(packet_id)
         self._source.ended.update(dict.fromkeys(self._source.releases))
@@ -201,15 +204,15 @@ class MqttDestination:
     def answered(self, client: MqttClient, answer: Answer) -> None:
         """Take PUBACK, PUBREC or PUBCOMP. Mosquitto repeats a PUBREC unasked when a session resumes."""
         packet_id, is_pubrec = answer.packet_id, answer.kind is PacketType.PUBREC and not answer.is_refusal
-        exchange = self._exchanges.get(packet_id)
+        exchange = self._qos_flows.get(packet_id)
         if is_pubrec and self._is_resumed and self.is_free(packet_id):
-            self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
+            self._send_pubrel(client, packet_id, _QosFlow(None, PacketType.PUBREL))
         if exchange is None or exchange.awaited is not answer.kind or packet_id in self._interrupted_ids:
             return
         if is_pubrec:
             self._on_pubrec(client, packet_id, exchange)
             return
-        del self._exchanges[packet_id]
+        del self._qos_flows[packet_id]
         if exchange.message is None:
             return
         if answer.is_refusal and answer.kind is not PacketType.PUBCOMP:
@@ -219,31 +222,37 @@ class MqttDestination:
 
     def write(self, client: MqttClient, now_ms: int) -> None:
         if self._source.ended:
-            self._pass_releases(client)
-        if self._unclaimed_id_bits and not self.inherits:
+            self._forward_pubrels(client)
+        if self._unclaimed_id_bits and not self.inherits_packet_ids:
             self._release_unclaimed(client)
-        while len(self._exchanges) - len(self._interrupted_ids) < self._window:
+        while len(self._qos_flows) - len(self._interrupted_ids) < self._window:
             if self._interrupted_ids:
-                self._repeat(client, self._interrupted_ids.popleft(), now_ms)
+                self._resend(client, self._interrupted_ids.popleft(), now_ms)
             elif self._waiting and not self._refused and self._may_publish(client, self._waiting[0]):
                 self._publish(client, self._waiting.popleft(), now_ms)
             else:
                 break
-        if len(self._awaiting_source) >= self._limits.in_flight_max and self._waiting and not self._confirmed:
+        if (
+            len(self._awaiting_source_pubrel) >= self._limits.in_flight_max
+            and self._waiting
+            and not self._confirmed
+        ):
             self._break_deadlock(client)
 
     def watch(self, client: MqttClient, now_ms: int) -> None:
         """A packet may be repeated only on a new connection (4.4). This node forgets none, but it may have an alarm."""
-        awaited = next(chain(self._exchanges.values(), () if self._awaiting_source else self._waiting), None)
+        awaited = next(
+            chain(self._qos_flows.values(), () if self._awaiting_source_pubrel else self._waiting), None
+        )
         if awaited is None or awaited is not self._oldest_unanswered[0]:
             self._oldest_unanswered = (awaited, now_ms)
         waited_ms = now_ms - self._oldest_unanswered[1]
-        is_blocked = waited_ms > BLOCKED_MS
+        is_blocked = waited_ms > BLOCKED_AFTER_MS
         self.blocked_reason = (
             f"{client.uri} does not acknowledge: does it have an alarm?" if is_blocked else ""
         )
-        if waited_ms > REQUEST_MS and not client.uri.is_local:
-            client.end(f"no acknowledgement for {REQUEST_MS // 1000} s")
+        if waited_ms > REQUEST_TIMEOUT_MS and not client.uri.is_local:
+            client.end(f"no acknowledgement for {REQUEST_TIMEOUT_MS // 1000} s")
 
     def report(self) -> bool:
         """Returns whether there was anything to report."""
@@ -258,21 +267,21 @@ class MqttDestination:
             return False
         return True
 
-    def _on_pubrec(self, client: MqttClient, packet_id: int, exchange: _Exchange) -> None:
+    def _on_pubrec(self, client: MqttClient, packet_id: int, exchange: _QosFlow) -> None:
         """This cluster has routed the message by now. Others wait for PUBREL, and lose it with their session."""
         receipt = exchange.receipt
         assert receipt is not None
         if receipt.is_released or receipt.is_lost or not self._is_persistent:
-            self._release(client, packet_id, exchange)
+            self._send_pubrel(client, packet_id, exchange)
             return
         exchange.awaited = PacketType.PUBREL
-        self._awaiting_source[packet_id] = self._exchanges.pop(packet_id)
+        self._awaiting_source_pubrel[packet_id] = self._qos_flows.pop(packet_id)
         if client.uri.is_local:
             self._confirm(exchange)
         else:
             self._source.taken(packet_id, receipt)
 
-    def _confirm(self, exchange: _Exchange) -> None:
+    def _confirm(self, exchange: _QosFlow) -> None:
         message, exchange.message = exchange.message, None
         assert message is not None
         if exchange.is_inherited:
@@ -280,21 +289,21 @@ class MqttDestination:
         self._confirmed.append(message)
         self._window += 1
 
-    def _pass_releases(self, client: MqttClient) -> None:
+    def _forward_pubrels(self, client: MqttClient) -> None:
         ended, self._source.ended = self._source.ended, {}
         for packet_id in ended:
-            if packet_id in self._awaiting_source:
-                self._release(client, packet_id, self._awaiting_source.pop(packet_id))
-            elif self._unclaimed_id_bits >> packet_id & 1 and packet_id not in self._exchanges:
-                self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
+            if packet_id in self._awaiting_source_pubrel:
+                self._send_pubrel(client, packet_id, self._awaiting_source_pubrel.pop(packet_id))
+            elif self._unclaimed_id_bits >> packet_id & 1 and packet_id not in self._qos_flows:
+                self._send_pubrel(client, packet_id, _QosFlow(None, PacketType.PUBREL))
 
     def _break_deadlock(self, client: MqttClient) -> None:
         """After a reconnect, a repeat at QoS 1 is the first to be answered, but the last in the link.
 
         If open ids leave it no room, one is released early. Only memory then knows that its message has arrived.
         """
-        if self._source.withholds(self._awaiting_source):
-            self._release(client, *self._awaiting_source.popitem())
+        if self._source.withholds_pubrecs(self._awaiting_source_pubrel):
+            self._send_pubrel(client, *self._awaiting_source_pubrel.popitem())
 
     def _release_unclaimed(self, client: MqttClient) -> None:
         """An id that a message at QoS 1 is using has its turn later."""
@@ -302,11 +311,11 @@ class MqttDestination:
         while rest:
             packet_id = (rest & -rest).bit_length() - 1
             rest &= rest - 1
-            if packet_id not in self._exchanges:
-                self._release(client, packet_id, _Exchange(None, PacketType.PUBREL))
+            if packet_id not in self._qos_flows:
+                self._send_pubrel(client, packet_id, _QosFlow(None, PacketType.PUBREL))
 
-    def _release(self, client: MqttClient, packet_id: int, exchange: _Exchange) -> None:
-        exchange.awaited, self._exchanges[packet_id] = PacketType.PUBCOMP, exchange
+    def _send_pubrel(self, client: MqttClient, packet_id: int, exchange: _QosFlow) -> None:
+        exchange.awaited, self._qos_flows[packet_id] = PacketType.PUBCOMP, exchange
         self._claim(packet_id)
         client.write(acks(PacketType.PUBREL, [packet_id], 0))
 
@@ -315,14 +324,21 @@ class MqttDestination:
             self._unclaimed_id_bits &= ~(1 << packet_id)
 
     def _may_publish(self, client: MqttClient, message: MqttMessage) -> bool:
-        packet_id, exchanges, parked = message.tag, self._exchanges, self._awaiting_source
-        if self.inherits and packet_id and not message.is_redelivered:  # the source has no more repeats
-            self.inherits = False
+        packet_id, exchanges, parked = message.tag, self._qos_flows, self._awaiting_source_pubrel
+        if (
+            self.inherits_packet_ids and packet_id and not message.is_redelivered
+        ):  # the source has no more repeats
+            self.inherits_packet_ids = False
             self._release_unclaimed(client)
         has_room = not self.is_draining and len(exchanges) + len(parked) < self._limits.in_flight_max
-        return has_room and packet_id not in exchanges and packet_id not in parked and self._is_read(client)
+        return (
+            has_room
+            and packet_id not in exchanges
+            and packet_id not in parked
+            and self._keeps_up_with_qos0(client)
+        )
 
-    def _is_read(self, client: MqttClient) -> bool:
+    def _keeps_up_with_qos0(self, client: MqttClient) -> bool:
         """Whether the broker keeps up with QoS 0."""
         if self._unanswered_bytes >= UNANSWERED_BYTES_MAX and client.pongs >= self._awaited_pong:
             client.ping()
@@ -334,7 +350,7 @@ class MqttDestination:
             self._skip(message, "it has expired")
             return
         qos, bytes_max = min(message.head.qos, self._limits.qos_max), self._limits.packet_bytes_max
-        packet_id, is_inherited = message.tag, qos == 2 and self.inherits
+        packet_id, is_inherited = message.tag, qos == 2 and self.inherits_packet_ids
         is_dup = is_inherited and not self.is_free(packet_id)
         packet = self._encode(client, message, packet_id, now_ms, is_dup=is_dup)
         if len(packet) > bytes_max:
@@ -345,13 +361,13 @@ class MqttDestination:
             self._claim(packet_id)
         if qos:
             awaited = PacketType.PUBACK if qos == 1 else PacketType.PUBREC
-            self._exchanges[packet_id] = _Exchange(message, awaited, message.receipt, is_inherited)
+            self._qos_flows[packet_id] = _QosFlow(message, awaited, message.receipt, is_inherited)
         else:
             self._unanswered_bytes += len(packet)
             self._confirmed.append(message)
 
-    def _repeat(self, client: MqttClient, packet_id: int, now_ms: int) -> None:
-        exchange = self._exchanges[packet_id]
+    def _resend(self, client: MqttClient, packet_id: int, now_ms: int) -> None:
+        exchange = self._qos_flows[packet_id]
         if exchange.message is None or exchange.awaited is PacketType.PUBCOMP:
             client.write(acks(PacketType.PUBREL, [packet_id], 0))
         else:

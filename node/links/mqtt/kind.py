@@ -25,22 +25,24 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[BridgeSettings]) 
         title=f"MQTT bridge {parameter.name}",
         settings=settings,
         places=frozenset([local.connect.client_id]),  # what waits here outlasts a change of the URI
-        source="; ".join([f"{_topics(rules, rules[0].source_filter)} at {uri}" for uri, _, rules in ways]),
+        source="; ".join(
+            [f"{_describe_topics(rules, rules[0].source_filter)} at {uri}" for uri, _, rules in ways]
+        ),
         destination="; ".join(
-            [f"{_topics(rules, rules[0].destination_filter)} at {uri}" for _, uri, rules in ways]
+            [f"{_describe_topics(rules, rules[0].destination_filter)} at {uri}" for _, uri, rules in ways]
         ),
         build=lambda start: Bridge(
             start.context,
             settings,
             start.progress.checkpoint,
-            partial(_is_wanted, metadata, remote),
+            partial(_is_session_configured, metadata, remote),
             lambda: metadata.version >= Behaviour.RELEASE_1_1,
         ),
         details={"local_client_id": local.connect.client_id, "client_id": remote.connect.client_id},
     )
 
 
-def _is_wanted(metadata: MetadataMachine, remote: SessionOptions) -> bool:
+def _is_session_configured(metadata: MetadataMachine, remote: SessionOptions) -> bool:
     """Whether a bridge names this session, such as one that was deleted and at once added again."""
     for parameter in metadata.parameters.of_components([MQTT_BRIDGE.component]):
         value = parameter.value
@@ -51,7 +53,7 @@ def _is_wanted(metadata: MetadataMachine, remote: SessionOptions) -> bool:
     return False
 
 
-def _topics(rules: Sequence[Rule], first: str) -> str:
+def _describe_topics(rules: Sequence[Rule], first: str) -> str:
     return f"topics {first}" + (f" and {len(rules) - 1} more" if len(rules) > 1 else "")
 
 

@@ -7,12 +7,12 @@ from node.protocols.mqtt.message import Header
 
 
 @dataclass(slots=True, eq=False)
-class Receipt:
+class DeliveryProgress:
     """What is known of a delivery at QoS 1 or 2.
 
     Attributes:
         checksum: a broker that has lost some of its state gives a packet id to another message. This tells them apart.
-        is_taken: the destination has answered with PUBREC.
+        has_pubrec: the destination has answered with PUBREC.
         is_forwarded: the link is done with the message.
         is_released: the source has sent PUBREL, so it will not repeat the message.
         is_lost: nor will it if it has forgotten the delivery. Then its packet id may name another message there.
@@ -20,7 +20,7 @@ class Receipt:
 
     qos: int
     checksum: int
-    is_taken: bool = False
+    has_pubrec: bool = False
     is_forwarded: bool = False
     is_released: bool = False
     is_lost: bool = False
@@ -32,7 +32,7 @@ class MqttMessage(Message):
 
     head: Header
     identifiers: tuple[int, ...] = ()  # of the subscriptions for which it has come
-    receipt: Receipt | None = None
+    receipt: DeliveryProgress | None = None
 
     @property
     def title(self) -> str:

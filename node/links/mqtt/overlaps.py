@@ -10,7 +10,7 @@ from itertools import zip_longest
 from typing import Final
 
 IDENTIFIER_MAX: Final = (1 << 28) - 1
-NAMED_MAX: Final = 256
+KNOWN_IDENTIFIERS_MAX: Final = 256
 """Identifiers that are remembered. Each filter needs one, and more while the broker refuses others."""
 
 
@@ -25,28 +25,29 @@ class FilterPrecedence:
 
     def __init__(self, wanted: Mapping[str, int]) -> None:
         ranked = sorted(wanted, key=lambda each: -wanted[each])
-        self.superiors: dict[str, list[str]] = {}
+        self.outranking_filters: dict[str, list[str]] = {}
         for position, topic_filter in enumerate(ranked):
             for earlier in ranked[:position]:
                 if overlap(topic_filter, earlier):
-                    self.superiors.setdefault(earlier, [])
-                    self.superiors.setdefault(topic_filter, []).append(earlier)
-        self._named = {_identifier(each): each for each in self.superiors.values()}
+                    self.outranking_filters.setdefault(earlier, [])
+                    self.outranking_filters.setdefault(topic_filter, []).append(earlier)
+        self._filters_by_identifier = {_identifier(each): each for each in self.outranking_filters.values()}
 
     def identify(self, topic_filter: str, present: Iterable[str]) -> int:
         """The identifier of a filter beside those that are `present`. 0: it needs none."""
-        if topic_filter not in self.superiors:
+        if topic_filter not in self.outranking_filters:
             return 0
-        superiors = sorted({*self.superiors[topic_filter]}.intersection(present))
+        superiors = sorted({*self.outranking_filters[topic_filter]}.intersection(present))
         identifier = _identifier(superiors)
-        if len(self._named) < NAMED_MAX:
-            self._named[identifier] = superiors
+        if len(self._filters_by_identifier) < KNOWN_IDENTIFIERS_MAX:
+            self._filters_by_identifier[identifier] = superiors
         return identifier
 
-    def is_copy(self, topic: str, identifiers: Sequence[int]) -> bool:
+    def is_duplicate(self, topic: str, identifiers: Sequence[int]) -> bool:
         """Whether the message also comes for a filter of a higher rank. An unknown identifier proves nothing."""
         return all(
-            any(overlap(topic, superior) for superior in self._named.get(each, ())) for each in identifiers
+            any(overlap(topic, superior) for superior in self._filters_by_identifier.get(each, ()))
+            for each in identifiers
         )
 
 
@@ -54,18 +55,18 @@ def _identifier(superiors: Iterable[str]) -> int:
     return zlib.crc32("\0".join(sorted(superiors)).encode()) % IDENTIFIER_MAX + 1
 
 
-def covers_of(filters: Iterable[str]) -> dict[str, list[str]]:
+def covering_filters(filters: Iterable[str]) -> dict[str, list[str]]:
     """Filters that do not overlap, each with those that it stands for."""
     covers: dict[str, list[str]] = {}
     for topic_filter in filters:
         cover, members = topic_filter, [topic_filter]
         while other := next((each for each in covers if overlap(each, cover)), ""):
-            cover, members = _cover(cover, other), covers.pop(other) + members
+            cover, members = _covering_filter(cover, other), covers.pop(other) + members
         covers[cover] = members
     return covers
 
 
-def _cover(one: str, other: str) -> str:
+def _covering_filter(one: str, other: str) -> str:
     """The narrowest filter that matches all topics of two that overlap."""
     cover = []
     for levels in zip_longest(one.split("/"), other.split("/")):

@@ -6,14 +6,14 @@ from typing import Any, Final, NamedTuple
 
 from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.fields import Reader, encode_binary, encode_varint
-from node.protocols.mqtt.wire.packets import FIRST_BYTES, OPEN_IDS, PacketType, packet, with_length
+from node.protocols.mqtt.wire.packets import FIRST_BYTES, OPEN_IDS_PROPERTY, PacketType, packet, with_length
 from node.protocols.mqtt.wire.reasons import Reason
 
 V3_1_1: Final = 4
 V5: Final = 5
 DISCONNECT: Final = b"\xe0\x00"
 
-_BRIDGE: Final = 0x80
+_BRIDGE_FLAG: Final = 0x80
 _CLEAN, _PASSWORD, _USER = 0x02, 0x40, 0x80
 _NO_LOCAL, _RETAIN_AS_PUBLISHED, _RETAINED_IF_NEW = 0x04, 0x08, 0x10
 _RETURN_CODES: Final = {
@@ -25,7 +25,7 @@ _RETURN_CODES: Final = {
     5: Reason.NOT_AUTHORIZED,
 }
 """A broker that lacks version 5 answers with one of these, too."""
-_WORDS: Final = {each.value: each.name.lower().replace("_", " ") for each in Reason}
+_REASON_TEXTS: Final = {each.value: each.name.lower().replace("_", " ") for each in Reason}
 
 
 @dataclass(slots=True, frozen=True)
@@ -42,7 +42,7 @@ class Connect:
     password: str | None = field(default=None, repr=False)
 
     def encode(self) -> bytes:
-        level = self.version | _BRIDGE * (self.is_private and self.version != V5)
+        level = self.version | _BRIDGE_FLAG * (self.is_private and self.version != V5)
         flags = _USER * (self.user is not None) | _PASSWORD * (self.password is not None)
         start = b"\0\4MQTT" + struct.pack(
             ">BBH", level, flags | _CLEAN * (not self.expiry_s), self.keep_alive_s
@@ -104,7 +104,7 @@ class Answer(NamedTuple):
 
     @property
     def text(self) -> str:
-        words = _WORDS.get(self.reason, f"reason code 0x{self.reason:02X}")
+        words = _REASON_TEXTS.get(self.reason, f"reason code 0x{self.reason:02X}")
         details = self.values.get(properties.REASON_STRING)
         return f"{words} ({details[:300]})" if details else words
 
@@ -115,7 +115,7 @@ def read_answer(kind: PacketType, reader: Reader, version: int, *, is_local: boo
         flags, code = reader.take(2, "CONNACK")
         reason = _RETURN_CODES.get(code, max(code, Reason.UNSPECIFIED_ERROR))
         announced, pairs, _ = _properties(reader, version)
-        open_ids = int(dict(pairs).get(OPEN_IDS, "0"), 16) if is_local and version == V5 else None
+        open_ids = int(dict(pairs).get(OPEN_IDS_PROPERTY, "0"), 16) if is_local and version == V5 else None
         return Answer(kind, 0, reason, announced, bool(flags & 1), open_ids)
     packet_id = reader.packet_id() if kind <= PacketType.UNSUBACK else 0
     values = _properties(reader, version).values if kind in (PacketType.SUBACK, PacketType.UNSUBACK) else {}

@@ -22,7 +22,7 @@ from node.links.mqtt.subscriptions import Subscriptions
 from node.links.uri import Uri
 from node.protocols.mqtt.wire.packets import PacketType
 
-NO_ROOM_MS: Final = 1_000
+MEMORY_STALL_MS_MAX: Final = 1_000
 """For so long, a PUBREL that would free memory may wait behind a large message that waits for memory."""
 
 
@@ -49,7 +49,7 @@ class Checkpoint(NamedTuple):
     in_step_at: str = ""
 
 
-class Goal(Enum):
+class SessionIntent(Enum):
     STAY = auto()
     DISCARD = auto()  # connect once more, with a clean session
     LEAVE = auto()
@@ -83,14 +83,14 @@ class Session:
         self.is_lost = False
         self._was_opened = checkpoint.was_opened
         self._context, self._options, self._notices = context, options, notices
-        self._connect = options.connect
-        self._goal = Goal.STAY
+        self._connect_packet = options.connect
+        self._intent = SessionIntent.STAY
         self._client: MqttClient | None = None
         self._backoff = Backoff(options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
-        self._in_step_at = checkpoint.in_step_at
+        self._ids_synced_with = checkpoint.in_step_at
         places = [self._broker_key(uri) for uri in options.uris]
-        self._failures = places.index(self._in_step_at) if self._in_step_at in places else 0
-        self._opened_ms = self._had_room_ms = 0
+        self._failures = places.index(self._ids_synced_with) if self._ids_synced_with in places else 0
+        self._opened_ms = self._last_unstalled_ms = 0
 
     def pair(self, other: "Session") -> None:
         """Call this first. It publishes what the other one receives."""
@@ -110,29 +110,33 @@ class Session:
 
     @property
     def checkpoint(self) -> Checkpoint:
-        return Checkpoint(self._was_opened, self.subscriptions.filters, self._in_step_at)
+        return Checkpoint(self._was_opened, self.subscriptions.filters, self._ids_synced_with)
 
     @property
     def has_left(self) -> bool:
-        return self._goal is Goal.LEAVE and self._client is None
+        return self._intent is SessionIntent.LEAVE and self._client is None
 
     def tick(self, *, may_dial: bool) -> None:
         now_ms = self._context.now_ms()
         if self._client is not None:
             self._client.tick()
-        elif (self._goal is Goal.DISCARD or may_dial) and self._backoff.is_due(now_ms):
+        elif (self._intent is SessionIntent.DISCARD or may_dial) and self._backoff.is_due(now_ms):
             self._dial()
         if (client := self.client) is not None:
             if now_ms > self._opened_ms + RECONNECT_MS_MAX:
                 self._backoff.reset()
             self.subscriptions.tick(client, now_ms)
             self.destination.watch(client, now_ms)
-            if not self._in_step_at and self.destination.is_in_step:
-                self._in_step_at = self._broker_key(client.uri)
-        if client is None or client.intake.is_reading or not self._other_session.destination.needs_releases:
-            self._had_room_ms = now_ms
-        elif self.client is not None and now_ms > self._had_room_ms + NO_ROOM_MS:
-            self._reconnect_for_less(client)
+            if not self._ids_synced_with and self.destination.are_ids_in_sync:
+                self._ids_synced_with = self._broker_key(client.uri)
+        if (
+            client is None
+            or client.intake.is_reading
+            or not self._other_session.destination.awaits_source_pubrel
+        ):
+            self._last_unstalled_ms = now_ms
+        elif self.client is not None and now_ms > self._last_unstalled_ms + MEMORY_STALL_MS_MAX:
+            self._reconnect_smaller_window(client)
 
     def advance(self) -> bool:
         """Returns whether a link was told anything, so that either session may have more to do."""
@@ -150,22 +154,27 @@ class Session:
         awaits_answers = (
             self.destination.awaits_answers
             or self.subscriptions.is_busy
-            or self._other_session.destination.needs_releases
+            or self._other_session.destination.awaits_source_pubrel
         )
-        client.intake.want(is_reading=awaits_answers or not self.source.inbox, needs_answers=awaits_answers)
+        client.intake.request_reading(
+            is_reading=awaits_answers or not self.source.inbox, needs_answers=awaits_answers
+        )
         if self.source.needs_reconnect and self.destination.is_idle:
-            self._reconnect_for_less(client)
+            self._reconnect_smaller_window(client)
 
     def leave(self, *, is_deleted: bool) -> None:
         """It needs ticks until it `has_left`. It may be called again."""
-        if self._goal is not Goal.STAY:
+        if self._intent is not SessionIntent.STAY:
             return
         if is_deleted:
             self.close()
-            self._goal, self._connect = Goal.DISCARD, replace(self._connect, expiry_s=0)
+            self._intent, self._connect_packet = (
+                SessionIntent.DISCARD,
+                replace(self._connect_packet, expiry_s=0),
+            )
             self._backoff.reset()
         elif (client := self.client) is not None:
-            self._goal = Goal.LEAVE
+            self._intent = SessionIntent.LEAVE
             client.log_out()
         else:
             self.close()
@@ -173,18 +182,20 @@ class Session:
     def close(self) -> None:
         if self._client is not None:
             self._client.close()
-        self._goal, self._client = Goal.LEAVE, None
+        self._intent, self._client = SessionIntent.LEAVE, None
         self.source.close()
 
-    def fall_out_of_step(self) -> None:
-        self._in_step_at, self.destination.inherits = "", False
+    def mark_ids_unsynced(self) -> None:
+        self._ids_synced_with, self.destination.inherits_packet_ids = "", False
 
     def _broker_key(self, uri: Uri) -> str:
         """Two URIs may lead to brokers that each have a session of this client id."""
-        return f"{self._connect.client_id} at {uri}"
+        return f"{self._connect_packet.client_id} at {uri}"
 
-    def _reconnect_for_less(self, client: MqttClient) -> None:
-        self._connect = replace(self._connect, receive_max=self._connect.receive_max // 4 or 1)
+    def _reconnect_smaller_window(self, client: MqttClient) -> None:
+        self._connect_packet = replace(
+            self._connect_packet, receive_max=self._connect_packet.receive_max // 4 or 1
+        )
         client.log_out()
 
     def _dial(self) -> None:
@@ -198,7 +209,7 @@ class Session:
             )
         elif uri.vhost is not None:
             user = f"{uri.vhost}:{user}"
-        connect = replace(self._connect, user=user, password=password)
+        connect = replace(self._connect_packet, user=user, password=password)
         self._client = MqttClient(self._context, uri, connect, self)
 
     # -- ClientEvents
@@ -209,8 +220,8 @@ class Session:
     def on_answer(self, answer: Answer) -> None:
         client = self._client
         assert client is not None
-        if self._goal is Goal.DISCARD:
-            self._goal = Goal.LEAVE
+        if self._intent is SessionIntent.DISCARD:
+            self._intent = SessionIntent.LEAVE
             client.log_out()
         elif answer.kind is PacketType.CONNACK:
             self._on_connack(client, answer)
@@ -235,7 +246,7 @@ class Session:
     def _on_connack(self, client: MqttClient, connack: Answer) -> None:
         wanted, is_present = self._options.limits, connack.is_present
         limits = wanted.within(connack)
-        is_lost = self._was_opened and self._connect.expiry_s > 0 and not is_present
+        is_lost = self._was_opened and self._connect_packet.expiry_s > 0 and not is_present
         remarks = {
             "has lost the bridge's session, with any messages that waited there": is_lost,
             f"takes at most QoS {limits.qos_max}": limits.qos_max < wanted.qos_max,
@@ -245,9 +256,9 @@ class Session:
             self._notices.add(f"{client.uri} {', and '.join(texts)}")
         self.error, self._opened_ms = "", self._context.now_ms()
         self._was_opened, self.is_lost = True, self.is_lost or is_lost
-        if not is_present or self._in_step_at != self._broker_key(client.uri):
-            self.fall_out_of_step()
-            self._other_session.fall_out_of_step()
+        if not is_present or self._ids_synced_with != self._broker_key(client.uri):
+            self.mark_ids_unsynced()
+            self._other_session.mark_ids_unsynced()
         self.source.connected(is_present=is_present)
         self.destination.connected(limits, connack)
         self.subscriptions.connected(client, connack)

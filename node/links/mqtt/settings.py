@@ -19,7 +19,7 @@ from node.protocols.mqtt.wire.packets import PACKET_BYTES_MAX
 from node.protocols.mqtt.wire.reasons import PacketError
 
 TOPICS_MAX: Final = 100
-IN_FLIGHT: Final = {V5: 500, V3_1_1: 20}
+DEFAULT_IN_FLIGHT: Final = {V5: 500, V3_1_1: 20}
 """A broker of 3.1.1 cannot name its limit, so that of Mosquitto is assumed."""
 SESSION_EXPIRY_S: Final = 7 * 86_400
 KEEP_ALIVE_S: Final = 30
@@ -54,20 +54,20 @@ class BridgeSettings:
         ]
         return replace(self, local=local, remote=remote)
 
-    def comes_back(self, outward: Rule) -> bool:
+    def would_echo(self, outward: Rule) -> bool:
         """Whether the bridge also subscribes to topics that this rule publishes."""
         return any(overlap(outward.destination_filter, each.source_filter) for each in self.inward)
 
 
 def parse_bridge(vhost: str, value: Any) -> BridgeSettings:
     values = Values(value, _KEYS)
-    uris, connect = _uris(values, vhost), _connect(values)
+    uris, connect = _uris(values, vhost), _parse_connect(values)
     inward, outward = _rules(values.given.get("topics"))
     drops_refused = values.choice("on-refusal", ("wait", "drop")) == "drop"
     local = SessionOptions(
         (Uri("mqtt", "", PORTS["mqtt"], vhost),),
         Connect("", V5, NEVER_EXPIRES_S, 0, connect.receive_max),
-        Limits(IN_FLIGHT[V5], qos_max=_highest_qos(inward)),
+        Limits(DEFAULT_IN_FLIGHT[V5], qos_max=_highest_qos(inward)),
         {each.source_filter: each.qos for each in outward},
         LOCAL_RECONNECT_MS,
         drops_refused,
@@ -81,7 +81,7 @@ def parse_bridge(vhost: str, value: Any) -> BridgeSettings:
     filters = {each.source_filter: each.qos for each in inward}
     remote = SessionOptions(uris, connect, limits, filters, values.reconnect_ms(), drops_refused)
     settings = BridgeSettings(local, remote, inward, outward)
-    if connect.version != V5 and not connect.is_private and any(map(settings.comes_back, outward)):
+    if connect.version != V5 and not connect.is_private and any(map(settings.would_echo, outward)):
         raise ValueError(
             "in 3.1.1 without try-private, a remote topic that goes both ways would echo: use different topics"
         )
@@ -100,7 +100,7 @@ def _uris(values: Values, vhost: str) -> Sequence[Uri]:
     return uris
 
 
-def _connect(values: Values) -> Connect:
+def _parse_connect(values: Values) -> Connect:
     version = _VERSIONS.get(str(values.given.get("protocol-version", "5")))
     if version is None:
         raise ValueError('protocol-version must be "5" or "3.1.1"')
@@ -109,7 +109,7 @@ def _connect(values: Values) -> Connect:
         version,
         values.number("session-expiry", SESSION_EXPIRY_S, most=NEVER_EXPIRES_S),
         values.number("keep-alive", KEEP_ALIVE_S, least=1, most=0xFFFF),
-        values.number("max-in-flight", IN_FLIGHT[version], least=1, most=MQTT_RECEIVE_MAX),
+        values.number("max-in-flight", DEFAULT_IN_FLIGHT[version], least=1, most=MQTT_RECEIVE_MAX),
         values.flag("try-private", default=True),
     )
 

@@ -14,11 +14,11 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, cast
 
-from node.links.budget import BEGUN_BYTES, Budget
+from node.links.budget import FIRST_READ_BYTES, Budget
 from node.links.ends import Message, SourceEvents
-from node.links.link import HELD_BYTES_MAX, MESSAGE_BYTES
+from node.links.link import HELD_BYTES_MAX, MESSAGE_OVERHEAD_BYTES
 from node.links.mqtt.client import MqttClient
-from node.links.mqtt.message import MqttMessage, Receipt
+from node.links.mqtt.message import DeliveryProgress, MqttMessage
 from node.links.mqtt.notices import Notices
 from node.protocols.mqtt.wire.packets import PacketType, acks
 
@@ -49,14 +49,14 @@ class MqttSource:
         self._link: SourceEvents | None = None
         self._inbox_bytes = 0
         self._has_room = True
-        self._is_finished = self._has_ignored = False
-        self._receipts: dict[int, Receipt] = {}  # by packet id, until PUBACK or PUBCOMP
-        self._unanswered: OrderedDict[int, Receipt] = OrderedDict()  # on this connection
+        self._is_finished = self._has_overflowed = False
+        self._receipts: dict[int, DeliveryProgress] = {}  # by packet id, until PUBACK or PUBCOMP
+        self._unanswered: OrderedDict[int, DeliveryProgress] = OrderedDict()  # on this connection
         self._pubrecs_due: list[int] = []  # their PUBREC is due
-        self._awaiting_resend: dict[int, Receipt] = {}  # of earlier connections
+        self._awaiting_resend: dict[int, DeliveryProgress] = {}  # of earlier connections
         self.ended: dict[int, None] = {}
-        self.releases: OrderedDict[int, Receipt | None] = OrderedDict()
-        self.orphans: set[Receipt] = set()
+        self.releases: OrderedDict[int, DeliveryProgress | None] = OrderedDict()
+        self.orphans: set[DeliveryProgress] = set()
 
     # -- for its link
 
@@ -102,17 +102,17 @@ class MqttSource:
 
     # -- for its destination
 
-    def taken(self, packet_id: int, receipt: Receipt) -> None:
+    def taken(self, packet_id: int, receipt: DeliveryProgress) -> None:
         """Send PUBREC now, also ahead of a refused message, which the link repeats only when this one has arrived.
 
         Only this cluster is the source then, and it takes answers in any order.
         """
-        receipt.is_taken = True
+        receipt.has_pubrec = True
         if self._unanswered.get(packet_id) is receipt:
             del self._unanswered[packet_id]
             self._pubrecs_due.append(packet_id)
 
-    def withholds(self, packet_ids: Iterable[int]) -> bool:
+    def withholds_pubrecs(self, packet_ids: Iterable[int]) -> bool:
         """Whether PUBREC for each of them waits behind a message that the link has yet to forward."""
         oldest = next(iter(self._unanswered.values()), None)
         if oldest is None or oldest.is_forwarded:
@@ -123,29 +123,29 @@ class MqttSource:
 
     @property
     def needs_reconnect(self) -> bool:
-        return self._has_ignored and self.is_consuming and not self._unanswered
+        return self._has_overflowed and self.is_consuming and not self._unanswered
 
     def connected(self, *, is_present: bool) -> None:
         self._unanswered.clear()
         self._pubrecs_due.clear()
         self.releases.clear()
-        self._has_ignored, self._awaiting_resend = False, dict(self._receipts)
+        self._has_overflowed, self._awaiting_resend = False, dict(self._receipts)
         if not is_present:
-            self._end_unrepeated()
+            self._mark_unresent_lost()
             self._receipts.clear()
 
     def receive(self, message: MqttMessage) -> None:
         qos, packet_id = message.head.qos, message.tag
         if not qos:
-            if self._is_over(INBOX_BYTES_MAX // 2):
+            if self._is_inbox_above(INBOX_BYTES_MAX // 2):
                 self._notices.drop(message, "it has QoS 0, and the destination is too slow")
             else:
-                self._keep(message)
+                self._add_to_inbox(message)
             return
-        if self._has_ignored:
+        if self._has_overflowed:
             return
         if self._awaiting_resend and not message.is_redelivered:
-            self._end_unrepeated()
+            self._mark_unresent_lost()
         checksum = zlib.crc32(message.body, zlib.crc32(message.head.topic.encode()))
         receipt = self._receipts.get(packet_id)
         if (
@@ -154,15 +154,15 @@ class MqttSource:
             or (receipt.qos, receipt.checksum) != (qos, checksum)
         ):
             if receipt is not None:
-                self._lose(packet_id, self._receipts.pop(packet_id))
-            if self._is_over(INBOX_BYTES_MAX):
-                self._has_ignored = True
+                self._mark_lost(packet_id, self._receipts.pop(packet_id))
+            if self._is_inbox_above(INBOX_BYTES_MAX):
+                self._has_overflowed = True
                 return
-            receipt = message.receipt = self._receipts[packet_id] = Receipt(qos, checksum)
-            self._keep(message)
+            receipt = message.receipt = self._receipts[packet_id] = DeliveryProgress(qos, checksum)
+            self._add_to_inbox(message)
         self._awaiting_resend.pop(packet_id, None)
         self._unanswered[packet_id] = receipt
-        if receipt.is_taken:
+        if receipt.has_pubrec:
             self.taken(packet_id, receipt)
 
     def release(self, client: MqttClient, packet_id: int) -> None:
@@ -206,22 +206,22 @@ class MqttSource:
             return False
         return True
 
-    def _end_unrepeated(self) -> None:
+    def _mark_unresent_lost(self) -> None:
         """A broker repeats its open exchanges before it begins new ones (4.4, 4.6)."""
         unrepeated, self._awaiting_resend = self._awaiting_resend, {}
         for packet_id, receipt in unrepeated.items():
-            self._lose(packet_id, receipt)
+            self._mark_lost(packet_id, receipt)
 
-    def _lose(self, packet_id: int, receipt: Receipt) -> None:
+    def _mark_lost(self, packet_id: int, receipt: DeliveryProgress) -> None:
         receipt.is_lost, self.ended[packet_id] = True, None
         if not receipt.is_forwarded:
             self.orphans.add(receipt)
 
-    def _is_over(self, bytes_max: int) -> bool:
-        return self._inbox_bytes > (min(bytes_max, BEGUN_BYTES) if self._budget.is_full else bytes_max)
+    def _is_inbox_above(self, bytes_max: int) -> bool:
+        return self._inbox_bytes > (min(bytes_max, FIRST_READ_BYTES) if self._budget.is_full else bytes_max)
 
-    def _keep(self, message: Message) -> None:
-        size_bytes = MESSAGE_BYTES + len(message.header) + len(message.body)
+    def _add_to_inbox(self, message: Message) -> None:
+        size_bytes = MESSAGE_OVERHEAD_BYTES + len(message.header) + len(message.body)
         self.inbox.append(message)
         self._inbox_bytes += size_bytes
         self._budget.held_bytes += size_bytes

@@ -8,9 +8,9 @@ from itertools import cycle
 from typing import Final
 
 from node.links.mqtt import packets
-from node.links.mqtt.client import REQUEST_MS, MqttClient
+from node.links.mqtt.client import REQUEST_TIMEOUT_MS, MqttClient
 from node.links.mqtt.notices import Notices
-from node.links.mqtt.overlaps import FilterPrecedence, covers_of, overlap
+from node.links.mqtt.overlaps import FilterPrecedence, covering_filters, overlap
 from node.protocols.mqtt.wire.properties import SUBSCRIPTION_ID_AVAILABLE
 
 RETRY_MS: Final = 10_000
@@ -37,10 +37,10 @@ class Subscriptions:
         notices: Notices,
         is_upgraded: Callable[[], bool],
     ) -> None:
-        self.ranking = FilterPrecedence(wanted)
+        self.precedence = FilterPrecedence(wanted)
         self._wanted = self._planned = wanted
-        self._covers = covers_of(wanted)
-        self._tries = dict.fromkeys(self._covers, 0)  # since each was last granted
+        self._covering_filters = covering_filters(wanted)
+        self._failures_by_filter = dict.fromkeys(self._covering_filters, 0)  # since each was last granted
         self._known_filters = dict.fromkeys(former)
         self._notices = notices
         self._is_upgraded = is_upgraded
@@ -85,7 +85,7 @@ class Subscriptions:
     def fetch_retained(self, client: MqttClient, filters: Sequence[str]) -> None:
         present = [each for each in filters if each in self._granted_filters]
         for each in filters:
-            self._subscribe(client, each, self._identify(each, present), wants_retained=True)
+            self._subscribe(client, each, self._subscription_id(each, present), wants_retained=True)
 
     def answered(self, client: MqttClient, answer: packets.Answer) -> None:
         """Take SUBACK or UNSUBACK."""
@@ -104,7 +104,7 @@ class Subscriptions:
             self._refusals[topic_filter] = f"{client.uri} refuses the filter {topic_filter!r}: {answer.text}"
             self._count_failure(client, topic_filter, COVER_TRIES_MAX)
         else:
-            self._granted_filters[topic_filter], self._tries[topic_filter] = identifier, 0
+            self._granted_filters[topic_filter], self._failures_by_filter[topic_filter] = identifier, 0
             self._refusals.pop(topic_filter, None)
             if answer.reason < self._planned[topic_filter]:
                 self._notices.add(f"{client.uri} grants only QoS {answer.reason} for {topic_filter!r}")
@@ -117,8 +117,8 @@ class Subscriptions:
             self._send_next_changes(client)
 
     def tick(self, client: MqttClient, now_ms: int) -> None:
-        if self._requests and now_ms > self._asked_ms + REQUEST_MS:
-            client.end(f"a subscription has had no answer for {REQUEST_MS // 1000} s")
+        if self._requests and now_ms > self._asked_ms + REQUEST_TIMEOUT_MS:
+            client.end(f"a subscription has had no answer for {REQUEST_TIMEOUT_MS // 1000} s")
         elif not self._requests and now_ms > self._asked_ms + RETRY_MS:
             self._asked_ms = now_ms
             self._declined_filters.difference_update(self._planned)
@@ -137,9 +137,9 @@ class Subscriptions:
         unanswered = planned.keys() - granted.keys() - self._declined_filters
         for each in planned:
             if each not in self._declined_filters and unanswered.isdisjoint(
-                self.ranking.superiors.get(each, ())
+                self.precedence.outranking_filters.get(each, ())
             ):
-                identifier = self._identify(each, granted)
+                identifier = self._subscription_id(each, granted)
                 if granted.get(each) != identifier:
                     self._subscribe(client, each, identifier)
         for each in () if self._requests else self._known_filters:
@@ -150,23 +150,25 @@ class Subscriptions:
         if self._has_identifiers or not self._is_upgraded():
             return self._wanted
         planned: dict[str, int] = {}
-        for cover, members in self._covers.items():
+        for cover, members in self._covering_filters.items():
             own = {each: self._wanted[each] for each in members}
-            planned |= {cover: max(own.values())} if self._tries[cover] < COVER_TRIES_MAX else own
+            planned |= (
+                {cover: max(own.values())} if self._failures_by_filter[cover] < COVER_TRIES_MAX else own
+            )
         return planned
 
     def _count_failure(self, client: MqttClient, cover: str, tries: int) -> None:
-        if not self._has_identifiers and len(self._covers.get(cover, ())) > 1:
-            self._tries[cover] += tries
-            if self._tries[cover] >= COVER_TRIES_MAX and cover not in self._wanted:
+        if not self._has_identifiers and len(self._covering_filters.get(cover, ())) > 1:
+            self._failures_by_filter[cover] += tries
+            if self._failures_by_filter[cover] >= COVER_TRIES_MAX and cover not in self._wanted:
                 self._notices.add(
                     f"{client.uri} refuses {cover!r} in place of the filters that overlap, "
                     "so their messages can arrive twice: permit it there, and restart the bridge"
                 )
 
-    def _identify(self, topic_filter: str, present: Iterable[str]) -> int:
+    def _subscription_id(self, topic_filter: str, present: Iterable[str]) -> int:
         return (
-            self.ranking.identify(topic_filter, present)
+            self.precedence.identify(topic_filter, present)
             if self._has_identifiers and self._is_upgraded()
             else 0
         )

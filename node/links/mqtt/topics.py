@@ -41,23 +41,23 @@ class TopicMapper:
     def __init__(
         self, rules: Sequence[Rule], source: Subscriptions, notices: Notices, *, drops_refused: bool
     ) -> None:
-        self._source = source
+        self._subscriptions = source
         self._drops_refused = drops_refused
         self._rules = rules
         self._notices = notices
-        self._positions: FilterTrie[int, int] = FilterTrie()
+        self._rule_index_trie: FilterTrie[int, int] = FilterTrie()
         for position, rule in enumerate(rules):
-            self._positions.add(rule.source_filter, 0, position)
+            self._rule_index_trie.add(rule.source_filter, 0, position)
 
     def __call__(self, message: Message) -> bool:
         assert isinstance(message, MqttMessage)
         old = message.head.topic
-        positions = [matched[0] for matched in self._positions.matching(old)]
+        positions = [matched[0] for matched in self._rule_index_trie.matching(old)]
         if not positions:
-            if not self._source.covers(old):
+            if not self._subscriptions.covers(old):
                 self._notices.drop(message, "the bridge no longer has a filter for it")
             return False
-        if message.identifiers and self._source.ranking.is_copy(old, message.identifiers):
+        if message.identifiers and self._subscriptions.precedence.is_duplicate(old, message.identifiers):
             return False
         if message.head.qos > self._rules[positions[0]].qos:
             qos = max([self._rules[each].qos for each in positions])

@@ -5,8 +5,8 @@ from collections.abc import Iterator
 from node.errors import AmqpError, FrameError
 from node.limits import STREAM_SUB_ENTRY_BYTES_MAX
 from node.links.amqp.stream_tail import StreamError
-from node.protocols.stream.wire.entries import batch_of, check_claims, read_entries
-from node.sizes import TEXT_BYTES
+from node.protocols.stream.wire.entries import check_entry_header, decompress_batch, read_entries
+from node.sizes import STRING_OVERHEAD_BYTES
 
 
 def read_chunk(
@@ -18,12 +18,14 @@ def read_chunk(
     try:
         for entry in read_entries(entries, 1, pos=0, id_bytes=0):
             if offset + entry.messages > wanted and entry.messages:
-                check_claims(entry, bytes_max)
-                batch_bytes = 0 if entry.is_plain else entry.batch_bytes + TEXT_BYTES * entry.messages
+                check_entry_header(entry, bytes_max)
+                batch_bytes = (
+                    0 if entry.is_plain else entry.batch_bytes + STRING_OVERHEAD_BYTES * entry.messages
+                )
                 if len(entries) + batch_bytes > room_bytes:
                     room_bytes = len(entries) + batch_bytes
                     yield room_bytes
-                numbered = enumerate(_split(batch_of(entry), entry.messages), offset)
+                numbered = enumerate(_split(decompress_batch(entry), entry.messages), offset)
                 yield from (each for each in numbered if each[0] >= wanted)
             offset += entry.messages
     except AmqpError as error:

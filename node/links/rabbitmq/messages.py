@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from node.errors import SoftError
 from node.limits import NAME_BYTES_MAX
-from node.links.amqp.stream_tail import OFFSET
+from node.links.amqp.stream_tail import OFFSET_KEY
 from node.links.ends import Message
 from node.message.content_header import ORIGINAL, header_fields, with_header_fields
 from node.message.field_types import encode_longstr
@@ -22,12 +22,12 @@ from node.protocols.amqp10.wire.field_values import table_of, to_field, to_field
 from node.protocols.amqp10.wire.reference import TRANSFER_HEAD_BYTES
 from node.protocols.amqp10.wire.to_record import checked_sections, to_record
 
-_BY_BROKER: Final = re.compile(
+_BROKER_ANNOTATIONS: Final = re.compile(
     rb"x-(exchange|routing-key|stream-offset|delivery-count|acquired-count|death|opt-deaths)\Z"
     rb"|x-(basic|first-death|last-death|opt-rabbitmq)-"
 )
 """These annotations are no part of what was published."""
-_OLD_PROPERTIES: Final = {
+_LEGACY_PROPERTY_ANNOTATIONS: Final = {
     b"x-basic-delivery-mode": "delivery_mode",
     b"x-basic-priority": "priority",
     b"x-basic-expiration": "expiration",
@@ -36,13 +36,13 @@ _OLD_PROPERTIES: Final = {
 """RabbitMQ before 3.13 has stored these properties as annotations."""
 _TEXT_BYTES_MAX: Final = 4_096
 """RabbitMQ makes a binary of a longer header."""
-_UNCONVERTED_TYPES: Final = b"\x00\x73\x98"
+_UNCONVERTIBLE_TYPES: Final = b"\x00\x73\x98"
 """A described value, a char and a uuid."""
-_PROPERTIES: Final = 13
+_PROPERTY_FIELD_COUNT: Final = 13
 _INTEGERS: Final = encoded.UINTS, encoded.ULONGS, b"\x54\x71", b"\x55\x81"
 
 
-class Encoded:
+class EncodedMessage:
     """Raises DecodeError for bytes that are no message. `annotations` has encoded values."""
 
     def __init__(self, data: bytes) -> None:
@@ -63,7 +63,7 @@ class Encoded:
         application = encoded.pairs(
             layout.value_of(self._data, self._sections, layout.APPLICATION_PROPERTIES)
         )
-        return any(map(_is_unconverted, [*self.annotations.values(), *[value for _, value in application]]))
+        return any(map(_is_unconvertible, [*self.annotations.values(), *[value for _, value in application]]))
 
     def to_message(self, queue: bytes) -> Message:
         """Without a tag. Raises SoftError or ValueError if it does not fit a record."""
@@ -76,7 +76,7 @@ class Encoded:
         if received[0] == encoded.TIMESTAMP:
             fields.pop(b"x-opt-rabbitmq-received-time", None)
             fields[b"timestamp_in_ms"] = b"l" + received[1:]
-        if not self.annotations.keys().isdisjoint(_OLD_PROPERTIES):
+        if not self.annotations.keys().isdisjoint(_LEGACY_PROPERTY_ANNOTATIONS):
             header = self._with_old_properties(header)
         message = Message(*self.route(queue), with_header_fields(header, list(fields.items())), self.body, 0)
         keep_original(message, self.original)
@@ -102,7 +102,7 @@ class Encoded:
 
     def _with_old_properties(self, header: bytes) -> bytes:
         size_bytes, properties = decode_header(header)
-        for name, field in _OLD_PROPERTIES.items():
+        for name, field in _LEGACY_PROPERTY_ANNOTATIONS.items():
             if field in ("delivery_mode", "priority"):
                 if (value := self.annotations.get(name, encoded.NULL))[0] == encoded.UBYTE:
                     setattr(properties, field, value[1])
@@ -114,11 +114,11 @@ class Encoded:
 def stream_message(data: bytes, stream: bytes, offset: int) -> Message:
     """With the header x-stream-offset. Bytes that are no message are an opaque body, as on Warren's stream port."""
     try:
-        message = Encoded(data).to_message(stream)
+        message = EncodedMessage(data).to_message(stream)
     except (SoftError, ValueError):
         header = encode_header(len(data), BasicProperties())
         message = Message(b"", stream, with_header_fields(header, [(ORIGINAL, b"x" + bytes(4))]), data, 0)
-    fields = dict(header_fields(message.header)) | {OFFSET.encode(): b"l" + offset.to_bytes(8)}
+    fields = dict(header_fields(message.header)) | {OFFSET_KEY.encode(): b"l" + offset.to_bytes(8)}
     message.header = with_header_fields(message.header, list(fields.items()))
     return message
 
@@ -137,7 +137,10 @@ def keep_original(message: Message, original: bytes) -> None:
     converted = transfer_frames(record, 0, 1, 0, 0, 0, is_settled, is_redelivered, 0, 0xFFFFFFFF)[0][
         TRANSFER_HEAD_BYTES:
     ]
-    ours, theirs = _contents(converted, find_sections(converted)), _contents(whole, sections)
+    ours, theirs = (
+        _sections_by_content(converted, find_sections(converted)),
+        _sections_by_content(whole, sections),
+    )
     our_rest = [each for key, each in ours.items() if key not in theirs]
     their_rest = [each for key, each in theirs.items() if key not in ours]
     if _canonical_form(converted, our_rest) != _canonical_form(whole, their_rest):
@@ -145,7 +148,7 @@ def keep_original(message: Message, original: bytes) -> None:
         message.header = with_header_fields(message.header, fields)
 
 
-def _contents(data: bytes, sections: layout.Sections) -> dict[object, tuple[int, int, int, int]]:
+def _sections_by_content(data: bytes, sections: layout.Sections) -> dict[object, tuple[int, int, int, int]]:
     """Each section with a key. Those with equal keys are equal, and need not be decoded."""
     keyed = {}
     for section in sections:
@@ -157,11 +160,11 @@ def _contents(data: bytes, sections: layout.Sections) -> dict[object, tuple[int,
     return keyed
 
 
-def _is_unconverted(value: bytes) -> bool:
+def _is_unconvertible(value: bytes) -> bool:
     if value[0] < 0xC0:
-        return value[0] in _UNCONVERTED_TYPES
+        return value[0] in _UNCONVERTIBLE_TYPES
     unlisted = b"" if value[0] in encoded.MAPS else encoded.ULONGS + encoded.ARRAYS
-    return any(each[0] in unlisted or _is_unconverted(each) for each in encoded.elements(value))
+    return any(each[0] in unlisted or _is_unconvertible(each) for each in encoded.elements(value))
 
 
 def _canonical_form(data: bytes, sections: layout.Sections) -> list[tuple[int, object]]:
@@ -173,28 +176,30 @@ def _canonical_form(data: bytes, sections: layout.Sections) -> list[tuple[int, o
         elif code in (layout.SEQUENCE, layout.VALUE):
             return [*found, (code, None)]  # the rest is the body
         elif code == layout.PROPERTIES:
-            fields = enumerate(encoded.fields(data[value_at:end], _PROPERTIES))
-            found += [(at, _value(each)) for at, each in fields if each != encoded.NULL]
+            fields = enumerate(encoded.fields(data[value_at:end], _PROPERTY_FIELD_COUNT))
+            found += [(at, _canonical_value(each)) for at, each in fields if each != encoded.NULL]
         elif code >= layout.ANNOTATIONS:
             entries = {
-                _value(key): _value(value)
+                _canonical_value(key): _canonical_value(value)
                 for key, value in encoded.pairs(data[value_at:end])
-                if code != layout.ANNOTATIONS or not _BY_BROKER.match(encoded.text_of(key) or b"")
+                if code != layout.ANNOTATIONS or not _BROKER_ANNOTATIONS.match(encoded.text_of(key) or b"")
             }
             found += [(code, entries)] if entries else []
     return found
 
 
-def _value(value: bytes) -> Any:
+def _canonical_value(value: bytes) -> Any:
     """Its type and content, whichever of the type's encodings it has."""
     code = value[0]
-    if code in encoded.TEXTS or code in encoded.BINARIES:
+    if code in encoded.TEXT_CODES or code in encoded.BINARIES:
         content = encoded.content(value)
         return code & 0xEF if len(content) <= _TEXT_BYTES_MAX else encoded.BINARY, content
     if code in encoded.LISTS:
-        return tuple(map(_value, encoded.elements(value)))
+        return tuple(map(_canonical_value, encoded.elements(value)))
     if code in encoded.MAPS:
-        return frozenset([(_value(key), _value(each)) for key, each in encoded.pairs(value)])
+        return frozenset(
+            [(_canonical_value(key), _canonical_value(each)) for key, each in encoded.pairs(value)]
+        )
     for codes in _INTEGERS:
         if code in codes:
             return codes, int.from_bytes(value[1:], signed=codes in _INTEGERS[2:])
@@ -211,7 +216,7 @@ def _lenient_sections(data: bytes) -> layout.Sections:
         while data[at : at + 2] == b"\x00\x53" and data[at + 2] < layout.DATA:
             pos, at = at + 4 + 2 * encoded.WIDTHS[data[at + 3]], encoded.value_end(data, at)
             while pos < at:
-                if data[pos] in encoded.TEXTS:
+                if data[pos] in encoded.TEXT_CODES:
                     mended[pos] &= 0xF0
                 pos = encoded.value_end(data, pos)
     return find_sections(bytes(mended))

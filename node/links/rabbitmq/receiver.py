@@ -6,12 +6,12 @@ from typing import Any, Final
 from urllib.parse import quote
 
 from node.errors import SoftError
-from node.links.amqp.stream_tail import OFFSET, StreamError
+from node.links.amqp.stream_tail import OFFSET_KEY, StreamError
 from node.links.amqp10.client import HANDLE, OUTCOMES, Terminus
 from node.links.amqp10.transfers import TransferReader
 from node.links.ends import Message
 from node.links.interfaces import LinkContext
-from node.links.rabbitmq.messages import Encoded
+from node.links.rabbitmq.messages import EncodedMessage
 from node.links.uri import Uri
 from node.message.field_types import Table, Timestamp
 from node.protocols.amqp10.connection.serial import MASK, unwrap
@@ -54,7 +54,7 @@ class Receiver(TransferReader):
             self.name,
             HANDLE,
             p.RECEIVER,
-            p.SEND_SETTLED if OFFSET in arguments else p.SEND_UNSETTLED,
+            p.SEND_SETTLED if OFFSET_KEY in arguments else p.SEND_UNSETTLED,
             source=p.Source(
                 f"/queues/{quote(stream, safe='')}", filter=_filters(arguments), outcomes=OUTCOMES
             ),
@@ -67,7 +67,7 @@ class Receiver(TransferReader):
     def unsubscribe(self) -> None:
         self._is_detaching = True
         self.deliveries.clear()
-        self._pace()
+        self._pause_or_resume()
         if self.is_attached:
             self.session.send(p.Detach(HANDLE, closed=True))
 
@@ -86,7 +86,7 @@ class Receiver(TransferReader):
 
     def take(self) -> tuple[int, bytes] | None:
         if not self.deliveries:
-            self._pace()
+            self._pause_or_resume()
             if self.credit < STREAM_CREDIT // 2:
                 self.grant(STREAM_CREDIT)
             return None
@@ -102,8 +102,8 @@ class Receiver(TransferReader):
                 drain=self._is_draining,
             )
 
-    def _pace(self) -> None:
-        self.intake.want(
+    def _pause_or_resume(self) -> None:
+        self.intake.request_reading(
             is_reading=not self.deliveries, needs_answers=self._is_detaching or self._is_draining
         )
 
@@ -159,7 +159,7 @@ class Receiver(TransferReader):
     def on_read(self) -> None:
         if not self.condition:
             self._on_event()
-            self._pace()
+            self._pause_or_resume()
 
     def on_failure(self, reason: str) -> None:
         self.failure = f"over AMQP 1.0{reason.removeprefix(str(self.uri))}"
@@ -169,13 +169,13 @@ class Receiver(TransferReader):
 def offset_in(delivery: Message) -> int:
     """Raises StreamError."""
     try:
-        return encoded.unsigned(Encoded(delivery.body).annotations[OFFSET.encode()])
+        return encoded.unsigned(EncodedMessage(delivery.body).annotations[OFFSET_KEY.encode()])
     except (SoftError, KeyError):
         raise StreamError(delivery.fault or "the next message is malformed, or has no offset") from None
 
 
 def _filters(arguments: Table) -> dict[str, Any] | None:
-    start: Any = arguments.get(OFFSET)
+    start: Any = arguments.get(OFFSET_KEY)
     if start is None:
         return None
     if isinstance(start, int):

@@ -9,24 +9,24 @@ from collections import deque
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
-from node.links.amqp.stream_tail import EMPTY_WAIT_MS, OFFSET, WAIT_MS, Tail
+from node.links.amqp.stream_tail import EMPTY_WAIT_MS, OFFSET_KEY, WAIT_MS, Tail
 from node.links.budget import Intake
 from node.links.connection import LinkConnection
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.message.field_types import Table, Timestamp
 from node.protocols.stream.wire import frames
-from node.protocols.stream.wire.codes import RESPONSE, Code, Key
+from node.protocols.stream.wire.codes import RESPONSE_BIT, Code, Key
 from node.protocols.stream.wire.requests import OffsetKind
 
-STREAM_PORT: Final = "stream_port"
+STREAM_PORT_OPTION: Final = "stream_port"
 """An option of the URI."""
 PORTS: Final = {"amqp": 5552, "amqps": 5551}
 CREDIT_CHUNKS: Final = 100
 FRAME_BYTES_MAX: Final = 256 << 20
 """RabbitMQ sends a chunk in one frame, whatever size was agreed."""
 HEARTBEAT_S: Final = 30
-_MESSAGES, _TAIL = 0, 1
+_MESSAGE_SUBSCRIPTION, _TAIL_SUBSCRIPTION = 0, 1
 """The ids of the two subscriptions, and the correlation ids of their requests."""
 _CHUNK_AT: Final = frames.HEAD.size + 1
 _ENTRIES_AT: Final = frames.DELIVER_HEAD_BYTES[1]
@@ -39,10 +39,10 @@ Before it needs more memory, it yields how many bytes in all."""
 
 def stream_port_of(uri: Uri) -> int:
     """0: there is none."""
-    return int(uri.options.get(STREAM_PORT, PORTS[uri.scheme]))
+    return int(uri.options.get(STREAM_PORT_OPTION, PORTS[uri.scheme]))
 
 
-class StreamPort(LinkConnection):
+class StreamPortClient(LinkConnection):
     """A `Feed`. `server` is how the broker has described itself over AMQP. It calls `on_event` after each change.
 
     Attributes:
@@ -65,27 +65,29 @@ class StreamPort(LinkConnection):
         super().__init__(context, uri)
         self._read_chunk = read_chunk
         self._on_event = on_event
-        self._cluster = server.get("cluster_name")
+        self._cluster_name = server.get("cluster_name")
         self.failure = ""
-        self.is_open = self.is_subscribed = self._is_wanted = False
+        self.is_open = self.is_subscribed = self._wants_messages = False
         self._buffer = bytearray()
         self._chunks: deque[Iterator[tuple[int, bytes] | int]] = deque()
         self.chunk_intake = Intake(context.budget, lambda: None)
-        self._first = 0  # a chunk may begin before the offset that was asked for
+        self._first_wanted_offset = 0  # a chunk may begin before the offset that was asked for
         self._tail: Tail | None = None
         self._tail_wait_ms: int | None = None  # only while it waits for the last chunk
-        self._ask(Key.PEER_PROPERTIES, _map({"product": "Warren", "connection_name": self.context.title}))
+        self._ask(
+            Key.PEER_PROPERTIES, _encode_map({"product": "Warren", "connection_name": self.context.title})
+        )
 
     @property
-    def is_searching(self) -> bool:
+    def is_searching_tail(self) -> bool:
         return self._tail_wait_ms is not None
 
     def subscribe(self, stream: str, arguments: Table) -> None:
         """`arguments` are those of a consumer of AMQP 0-9-1, from `StreamCursor.resume`."""
-        start, values = arguments[OFFSET], arguments.get("x-stream-filter", [])
+        start, values = arguments[OFFSET_KEY], arguments.get("x-stream-filter", [])
         assert isinstance(start, int)
-        self.is_subscribed = self._is_wanted = True
-        self._first = 0 if isinstance(start, Timestamp) else start
+        self.is_subscribed = self._wants_messages = True
+        self._first_wanted_offset = 0 if isinstance(start, Timestamp) else start
         place = (
             (OffsetKind.TIMESTAMP, start * 1000)
             if isinstance(start, Timestamp)
@@ -95,14 +97,16 @@ class StreamPort(LinkConnection):
         filters = {f"filter.{at}": str(value) for at, value in enumerate(listed)}
         if filters and arguments.get("x-stream-match-unfiltered"):
             filters["match-unfiltered"] = "true"
-        self._subscribe(_MESSAGES, stream, struct.pack(">HQH", *place, CREDIT_CHUNKS) + _map(filters))
+        self._subscribe(
+            _MESSAGE_SUBSCRIPTION, stream, struct.pack(">HQH", *place, CREDIT_CHUNKS) + _encode_map(filters)
+        )
 
     def unsubscribe(self) -> None:
-        self._is_wanted = False
+        self._wants_messages = False
         self._chunks.clear()
-        self._reserve(0)
-        self._ask(Key.UNSUBSCRIBE, _MESSAGES.to_bytes())
-        self._pace()
+        self._reserve_memory(0)
+        self._ask(Key.UNSUBSCRIBE, _MESSAGE_SUBSCRIPTION.to_bytes())
+        self._pause_or_resume()
 
     def take(self) -> tuple[int, bytes] | None:
         """The next message with its offset. Raises StreamError if it is damaged or too large."""
@@ -110,17 +114,17 @@ class StreamPort(LinkConnection):
             taken = next(self._chunks[0], 0)
             if isinstance(taken, tuple):
                 return taken
-            self._reserve(taken)
+            self._reserve_memory(taken)
             if not taken:
                 self._chunks.popleft()
-                self.write(frames.frame(Key.CREDIT, struct.pack(">BH", _MESSAGES, 1)))
-        self._pace()
+                self.write(frames.frame(Key.CREDIT, struct.pack(">BH", _MESSAGE_SUBSCRIPTION, 1)))
+        self._pause_or_resume()
         return None
 
     def search_tail(self, stream: str, count: int | None) -> Tail:
         """One at a time. The result `is_done` at a later event."""
         self._tail = Tail(count, self.context.now_ms())
-        self._subscribe(_TAIL, stream, struct.pack(">HH", OffsetKind.LAST, 1) + _map({}))
+        self._subscribe(_TAIL_SUBSCRIPTION, stream, struct.pack(">HH", OffsetKind.LAST, 1) + _encode_map({}))
         return self._tail
 
     # -- LinkConnection
@@ -173,7 +177,7 @@ class StreamPort(LinkConnection):
                     self.fail("the broker breaks the protocol: a malformed frame")
         if not self.is_closed:
             self._on_event()
-            self._pace()
+            self._pause_or_resume()
             self.intake.after_read()
 
     # -- frames
@@ -184,32 +188,32 @@ class StreamPort(LinkConnection):
         elif key == Key.TUNE:
             heartbeat_s = 0 if self.uri.options.get("heartbeat") == "0" else HEARTBEAT_S
             self._write_idle_ms, self._read_idle_ms = 500 * heartbeat_s, 2_000 * heartbeat_s
-            self.write(frames.frame(Key.TUNE | RESPONSE, frame[8:12], heartbeat_s.to_bytes(4)))
+            self.write(frames.frame(Key.TUNE | RESPONSE_BIT, frame[8:12], heartbeat_s.to_bytes(4)))
             self._ask(Key.OPEN, frames.string(self.uri.vhost or "/"))
         elif key == Key.METADATA_UPDATE:
             self.fail("the stream was deleted, or has left this node")
         elif key == Key.CLOSE:
             self.fail(f"the broker has closed the connection: {frame[16:].decode(errors='replace')}")
-        elif key & RESPONSE and key != Key.CREDIT | RESPONSE:
+        elif key & RESPONSE_BIT and key != Key.CREDIT | RESPONSE_BIT:
             subscription, code = struct.unpack_from(">IH", frame, frames.HEAD.size)
             if code == Code.OK:
-                self._on_response(key ^ RESPONSE, subscription, frame)
+                self._on_response(key ^ RESPONSE_BIT, subscription, frame)
             else:
-                self.fail(f"{Key(key ^ RESPONSE).name} was refused with {Code(code).name}")
+                self.fail(f"{Key(key ^ RESPONSE_BIT).name} was refused with {Code(code).name}")
 
     def _on_response(self, key: int, subscription: int, frame: bytes) -> None:
         if key == Key.PEER_PROPERTIES:
             # Behind a port mapping it may be another broker, which must not get the password.
-            if frames.string("cluster_name") + frames.string(str(self._cluster)) not in frame:
-                self.fail(f"it is not the cluster {self._cluster!r}")
+            if frames.string("cluster_name") + frames.string(str(self._cluster_name)) not in frame:
+                self.fail(f"it is not the cluster {self._cluster_name!r}")
             self._ask(Key.SASL_HANDSHAKE)
         elif key == Key.SASL_HANDSHAKE:
             self._log_in()
         elif key == Key.OPEN:
             self.is_open = self._is_logged_in = True
-        elif key == Key.UNSUBSCRIBE and subscription == _MESSAGES:
+        elif key == Key.UNSUBSCRIBE and subscription == _MESSAGE_SUBSCRIPTION:
             self.is_subscribed = False
-        elif subscription == _TAIL and self._tail is not None:
+        elif subscription == _TAIL_SUBSCRIPTION and self._tail is not None:
             self._tail.is_done = key == Key.UNSUBSCRIBE
             if key == Key.SUBSCRIBE:
                 self._tail_wait_ms = EMPTY_WAIT_MS if self._tail.count == 0 else WAIT_MS
@@ -226,34 +230,34 @@ class StreamPort(LinkConnection):
         entries = frame[_ENTRIES_AT : _ENTRIES_AT + size_bytes]
         if kind or zlib.crc32(entries) != crc:
             self.fail(f"the chunk at offset {first} is damaged")
-        elif frame[_CHUNK_AT - 1] == _MESSAGES:
-            if self._is_wanted:
+        elif frame[_CHUNK_AT - 1] == _MESSAGE_SUBSCRIPTION:
+            if self._wants_messages:
                 assert self._read_chunk is not None
-                self._chunks.append(self._read_chunk(entries, first, self._first))
+                self._chunks.append(self._read_chunk(entries, first, self._first_wanted_offset))
         elif self._tail is not None and self._tail_wait_ms is not None:
             self._tail.end = first + count
             self._end_search()
 
     def _end_search(self) -> None:
         self._tail_wait_ms = None
-        self._ask(Key.UNSUBSCRIBE, _TAIL.to_bytes(), subscription=_TAIL)
+        self._ask(Key.UNSUBSCRIBE, _TAIL_SUBSCRIPTION.to_bytes(), subscription=_TAIL_SUBSCRIPTION)
 
     def _subscribe(self, subscription: int, stream: str, rest: bytes) -> None:
         self._ask(
             Key.SUBSCRIBE, subscription.to_bytes(), frames.string(stream), rest, subscription=subscription
         )
 
-    def _ask(self, key: Key, *content: bytes, subscription: int = _MESSAGES) -> None:
+    def _ask(self, key: Key, *content: bytes, subscription: int = _MESSAGE_SUBSCRIPTION) -> None:
         self.write(frames.frame(key, subscription.to_bytes(4), *content))
 
-    def _reserve(self, size_bytes: int) -> None:
+    def _reserve_memory(self, size_bytes: int) -> None:
         self.chunk_intake.expect(size_bytes)
         self.chunk_intake.after_read()
 
-    def _pace(self) -> None:
-        self.intake.want(is_reading=not self._chunks, needs_answers=not self._is_wanted)
+    def _pause_or_resume(self) -> None:
+        self.intake.request_reading(is_reading=not self._chunks, needs_answers=not self._wants_messages)
 
 
-def _map(entries: Mapping[str, str]) -> bytes:
+def _encode_map(entries: Mapping[str, str]) -> bytes:
     pairs = [frames.string(name) + frames.string(value) for name, value in entries.items()]
     return len(pairs).to_bytes(4) + b"".join(pairs)

@@ -15,28 +15,29 @@ from typing import Final, Protocol
 
 from node.links.amqp.client import Script
 from node.links.amqp.source import AmqpSource, SourceOptions
-from node.links.amqp.stream_cursor import REPLACED, StreamCursor
+from node.links.amqp.stream_cursor import STREAM_REPLACED_TEXT, StreamCursor
 from node.links.amqp.stream_tail import StreamError, Tail, offset_of
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
 from node.links.rabbitmq.chunks import read_chunk
 from node.links.rabbitmq.messages import stream_message
-from node.links.rabbitmq.options import SKIP_GAPS
-from node.links.rabbitmq.stream_port import STREAM_PORT, StreamPort, stream_port_of
+from node.links.rabbitmq.options import SKIP_GAPS_OPTION
+from node.links.rabbitmq.stream_port import STREAM_PORT_OPTION, StreamPortClient, stream_port_of
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 
 STEP_MESSAGES: Final = 100
 STEP_BYTES: Final = 256 << 10
 """So much is converted in one turn."""
-ADVICE: Final = (
-    f"only the stream protocol reads compressed batches, so open its port and name it by {STREAM_PORT}=PORT in the "
-    f"URI; if no publisher compresses, {SKIP_GAPS}=true will do"
+STREAM_PORT_ADVICE: Final = (
+    "only the stream protocol reads compressed batches, so open its port and name it "
+    f"by {STREAM_PORT_OPTION}=PORT in the "
+    f"URI; if no publisher compresses, {SKIP_GAPS_OPTION}=true will do"
 )
 
 
 class Feed(Protocol):
-    """A second connection, which reads a stream's messages in the format of AMQP 1.0. See `StreamPort`."""
+    """A second connection, which reads a stream's messages in the format of AMQP 1.0. See `StreamPortClient`."""
 
     @property
     def is_subscribed(self) -> bool: ...
@@ -54,15 +55,15 @@ class StreamSource(AmqpSource):
     def __init__(
         self, context: LinkContext, options: SourceOptions, link: SourceEvents, attempt: int
     ) -> None:
-        self._port: StreamPort | None = None
+        self._port: StreamPortClient | None = None
         self._port_failure = ""
         self._port_tail: Tail | None = None
-        self._doubt = ""  # why it cannot go on without the port
+        self._port_needed_reason = ""  # why it cannot go on without the port
         self._feed: Feed | None = None  # of the last consumer. None: AMQP 0-9-1
-        self._deferred: tuple[int, Table] | None = None  # a consumer that waits for the port
-        self._feed_room = 0  # for messages of the feed
-        self._is_read = True
-        self._is_waking = self._is_leaving_amqp = False
+        self._deferred_consumer: tuple[int, Table] | None = None  # a consumer that waits for the port
+        self._feed_credit = 0  # for messages of the feed
+        self._is_reading = True
+        self._is_wakeup_pending = self._is_leaving_amqp = False
         super().__init__(context, options, link, attempt)
 
     def tick(self) -> None:
@@ -79,13 +80,13 @@ class StreamSource(AmqpSource):
 
     # -- the choice of the protocol
 
-    def _turns_to_port(self, doubt: str) -> bool:
+    def _try_stream_port(self, doubt: str) -> bool:
         """False: it goes on over AMQP."""
         if not stream_port_of(self.uri):
             self._port_failure = "there is no stream port"
-        self._doubt, checkpointer = doubt, self._options.checkpointer
+        self._port_needed_reason, checkpointer = doubt, self._options.checkpointer
         if self._port_failure and doubt:
-            text = f"{doubt} ({self._port_failure}): {ADVICE}"
+            text = f"{doubt} ({self._port_failure}): {STREAM_PORT_ADVICE}"
             if checkpointer and checkpointer.place and not checkpointer.place.stops_at_gaps:
                 checkpointer.note_loss(text, self.context.now_ms())
                 return False
@@ -93,21 +94,21 @@ class StreamSource(AmqpSource):
         elif self._port is None and not self._port_failure:
             uri = replace(self.uri, port=stream_port_of(self.uri))
             reader = partial(read_chunk, self.context.message_bytes_max)
-            self._port = StreamPort(self.context, uri, self.server, self._on_port, reader)
+            self._port = StreamPortClient(self.context, uri, self.server, self._on_port_event, reader)
         return bool(doubt) or not self._port_failure
 
     @property
-    def _minds_gaps(self) -> bool:
-        return self.is_rabbitmq and self.uri.options.get(SKIP_GAPS) != "true"
+    def _checks_offset_gaps(self) -> bool:
+        return self.is_rabbitmq and self.uri.options.get(SKIP_GAPS_OPTION) != "true"
 
-    def _on_port(self) -> None:
+    def _on_port_event(self) -> None:
         port = self._port
         assert port is not None
         if port.failure and port.is_open:
             self.fail(port.failure)
         elif port.failure:
             self._port, self._port_failure = None, port.failure
-            self._turns_to_port(self._doubt)
+            self._try_stream_port(self._port_needed_reason)
         if self.is_closed or not (port.is_open or port.failure):
             return
         if (tail := self._port_tail) is not None and tail.is_done:
@@ -115,16 +116,16 @@ class StreamSource(AmqpSource):
             super()._use_tail(tail)
         elif tail is None and self._cursor is not None and not self._cursor.has_tail:
             self.run(self._search_tail())
-        if (deferred := self._deferred) is not None:
-            self._deferred = None
+        if (deferred := self._deferred_consumer) is not None:
+            self._deferred_consumer = None
             self._start_consumer(*deferred)
         self._on_feed()
 
     # -- the tail
 
     def _search_tail(self) -> Script:
-        if self.is_rabbitmq and STREAM_PORT in self.uri.options and self._port is None:
-            self._turns_to_port("")
+        if self.is_rabbitmq and STREAM_PORT_OPTION in self.uri.options and self._port is None:
+            self._try_stream_port("")
         if self._port is None:
             yield from self._search_without_port()
         elif self._port.is_open and self._port_tail is None:
@@ -138,9 +139,9 @@ class StreamSource(AmqpSource):
         doubt = ""
         if tail.end is None and tail.count:
             doubt = "AMQP gets no message from the end of the stream"
-        elif self._cursor.is_beyond(tail):
-            doubt = f"{REPLACED}; unless it ends with a compressed batch"
-        if doubt and self._minds_gaps and self._turns_to_port(doubt):
+        elif self._cursor.is_beyond_tail(tail):
+            doubt = f"{STREAM_REPLACED_TEXT}; unless it ends with a compressed batch"
+        if doubt and self._checks_offset_gaps and self._try_stream_port(doubt):
             self._leave_amqp()
         else:
             super()._use_tail(tail)
@@ -150,9 +151,9 @@ class StreamSource(AmqpSource):
     def _start_consumer(self, prefetch: int, arguments: Table) -> None:
         self._is_leaving_amqp = False
         if self._port is not None and not self._port.is_open:
-            self._deferred, self._feed = (prefetch, arguments), None
+            self._deferred_consumer, self._feed = (prefetch, arguments), None
             return
-        self._feed, self._feed_room = self._choose_feed(), prefetch
+        self._feed, self._feed_credit = self._choose_feed(), prefetch
         if self._feed is None:
             super()._start_consumer(prefetch, arguments)
         else:
@@ -162,8 +163,8 @@ class StreamSource(AmqpSource):
         return self._port
 
     def cancel(self) -> None:
-        if self._deferred is not None:
-            self._deferred, self.is_consuming = None, False
+        if self._deferred_consumer is not None:
+            self._deferred_consumer, self.is_consuming = None, False
         elif self._feed is None:
             super().cancel()
         elif not self._is_cancelled:
@@ -177,25 +178,25 @@ class StreamSource(AmqpSource):
             self.cancel()
 
     def set_reading(self, *, is_reading: bool) -> None:
-        self._is_read = is_reading
+        self._is_reading = is_reading
         super().set_reading(is_reading=is_reading)
 
     def _send_acks(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         if self._feed is None:
             super()._send_acks(messages, is_oldest=is_oldest)
         else:
-            self._feed_room += len(messages)
+            self._feed_credit += len(messages)
             self._wake()
 
     def _wake(self) -> None:
         """An end reports only from its events. The answer to this request is one, and comes long before a tick."""
-        if not self._is_waking:
-            self._is_waking = True
+        if not self._is_wakeup_pending:
+            self._is_wakeup_pending = True
             self.send_method(methods.BasicQos(prefetch_count=1))
 
     def on_method(self, method: methods.Method) -> None:
         if isinstance(method, methods.BasicQosOk):
-            self._is_waking = False
+            self._is_wakeup_pending = False
             self._on_feed()
         super().on_method(method)
 
@@ -206,7 +207,7 @@ class StreamSource(AmqpSource):
         if not feed.is_subscribed:
             self.is_consuming = False
             self._link.changed()
-        elif self._is_read and self._has_room:
+        elif self._is_reading and self._has_room:
             try:
                 self._take_from(feed)
             except StreamError as error:
@@ -223,9 +224,9 @@ class StreamSource(AmqpSource):
     def _take_from(self, feed: Feed) -> None:
         size_bytes, stream = 0, self._options.queue.encode()
         for _ in range(STEP_MESSAGES):
-            if self._feed_room <= 0 or self.is_closed or (taken := feed.take()) is None:
+            if self._feed_credit <= 0 or self.is_closed or (taken := feed.take()) is None:
                 return
-            self._feed_room -= 1
+            self._feed_credit -= 1
             message = stream_message(taken[1], stream, taken[0])
             if len(message.body) > self.context.message_bytes_max:
                 message.fault = (
@@ -237,13 +238,13 @@ class StreamSource(AmqpSource):
         self._wake()
 
     def _on_stream_messages(self, cursor: StreamCursor, messages: list[Message]) -> None:
-        if not self._minds_gaps or isinstance(self._feed, StreamPort):
+        if not self._checks_offset_gaps or isinstance(self._feed, StreamPortClient):
             super()._on_stream_messages(cursor, messages)
             return
         for message in messages:
             if not self._is_leaving_amqp and (gap := cursor.gap_before(offset_of(message) or 0)):
                 doubt = f"AMQP gets no message for the offsets {gap[0]} to {gap[-1]}"
-                if self._turns_to_port("" if cursor.explains(gap) else doubt):
+                if self._try_stream_port("" if cursor.is_gap_expected(gap) else doubt):
                     self._leave_amqp()
             if self._is_leaving_amqp:
                 self.ack([message], is_oldest=False)

@@ -3,7 +3,7 @@
 from collections.abc import Callable
 
 from node.links.amqp.client import PREFETCH_MAX
-from node.links.amqp.stream_tail import OFFSET, StreamError, Tail
+from node.links.amqp.stream_tail import OFFSET_KEY, StreamError, Tail
 from node.links.interfaces import LinkContext
 from node.links.rabbitmq.messages import stream_message
 from node.links.rabbitmq.receiver import Receiver, offset_in
@@ -22,7 +22,7 @@ class TailReceiver(Receiver):
         on_found: Callable[[Tail], None],
         on_failed: Callable[[str], None],
     ) -> None:
-        super().__init__(context, uri, self._follow)
+        super().__init__(context, uri, self._advance_search)
         self._on_found, self._on_failed = on_found, on_failed
         self._tail: Tail | None = None
 
@@ -30,14 +30,14 @@ class TailReceiver(Receiver):
         """Unless a search is under way."""
         if self._tail is None:
             self._tail = Tail(count, self.context.now_ms())
-            self.subscribe(stream, {OFFSET: "last"}, PREFETCH_MAX)
+            self.subscribe(stream, {OFFSET_KEY: "last"}, PREFETCH_MAX)
             self.drain()
 
     @property
     def _awaits_answer(self) -> bool:
         return self._tail is not None
 
-    def _follow(self) -> None:
+    def _advance_search(self) -> None:
         if self.failure:
             self._on_failed(self.failure)
         elif (tail := self._tail) is not None:

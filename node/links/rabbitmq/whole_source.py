@@ -26,29 +26,35 @@ from typing import Final
 from node.errors import SoftError
 from node.links.amqp.client import PREFETCH_MAX, Script
 from node.links.amqp.source import SourceOptions
-from node.links.amqp.stream_tail import OFFSET
+from node.links.amqp.stream_tail import OFFSET_KEY
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
-from node.links.rabbitmq.messages import Encoded
-from node.links.rabbitmq.options import DELIVERY_LIMIT, KEEP_AMQP10, NEAR_LIMIT, NO_PREVIEW, OVERTAKEN
-from node.links.rabbitmq.previews import COUNTS, Previews
+from node.links.rabbitmq.messages import EncodedMessage
+from node.links.rabbitmq.options import (
+    DELIVERY_LIMIT_OPTION,
+    KEEP_AMQP10_OPTION,
+    NEAR_LIMIT_WARNING,
+    NO_PREVIEW_WARNING,
+    REORDERED_WARNING,
+)
+from node.links.rabbitmq.previews import DELIVERY_COUNT_HEADERS, Previews
 from node.links.rabbitmq.receiver import Receiver
 from node.links.rabbitmq.stream_source import Feed, StreamSource
 from node.links.rabbitmq.tail import TailReceiver
-from node.message.content_header import without_original
+from node.message.content_header import without_amqp10_original
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp10.wire import encoded
 from node.protocols.amqp10.wire.performatives import ACCEPTED, RELEASED
 
-RETURNS_MIN: Final = 3
+SPARE_REDELIVERIES_MIN: Final = 3
 """A message is released only if it may come back so often: after its preview, as an unsure twin, and in a failure."""
 PREVIEWS_BYTES_MAX: Final = 16 << 20
 WAITING_BYTES_MAX: Final = 1 << 20
 """So much of a window waits for the rest, which shows whether a twin is missing."""
-SMALL_COUNT: Final = 10
+SMALL_QUEUE_MESSAGES: Final = 10
 """A queue with fewer messages needs no slot."""
-MISSING_MS: Final = 3_000
+MISSING_MESSAGE_TIMEOUT_MS: Final = 3_000
 """Messages of a window that do not come for so long have expired, or have gone to another consumer."""
 
 
@@ -61,7 +67,7 @@ class _Phase(Enum):
 
 
 @dataclass(slots=True)
-class _Window:
+class _PreviewWindow:
     """The messages of one `consume`.
 
     Attributes:
@@ -84,11 +90,11 @@ class _Window:
     fresh: list[int] = field(default_factory=list)
     acks: list[Message] = field(default_factory=list)
     heard_ms: int = 0
-    ends_with_return: bool = False
+    ends_with_redelivery: bool = False
     has_preview_failed: bool = False
 
 
-class WholeSource(StreamSource):
+class LosslessSource(StreamSource):
     """`is_amqp10_stream`: it takes over from an `Amqp10Source`, so its URI need not ask."""
 
     def __init__(
@@ -103,11 +109,11 @@ class WholeSource(StreamSource):
         self._receiver: Receiver | None = None
         self._tail_receiver: TailReceiver | None = None
         self._is_amqp10_stream = is_amqp10_stream
-        self._window: _Window | None = None
-        self._was_unsure = self._is_ending = False
+        self._window: _PreviewWindow | None = None
+        self._was_window_ambiguous = self._is_ending = False
         super().__init__(context, options, link, attempt)
-        self._is_asked = is_amqp10_stream or self.uri.options.get(KEEP_AMQP10) == "true"
-        self._is_stream = is_amqp10_stream or OFFSET in options.arguments
+        self._keeps_amqp10 = is_amqp10_stream or self.uri.options.get(KEEP_AMQP10_OPTION) == "true"
+        self._is_stream = is_amqp10_stream or OFFSET_KEY in options.arguments
 
     def tick(self) -> None:
         super().tick()
@@ -119,7 +125,7 @@ class WholeSource(StreamSource):
         elif window is not None and window.phase is _Phase.MOVING:
             if not self.intake.is_reading or self.intake.expected_bytes:
                 window.heard_ms = self.context.now_ms()
-            elif self.context.now_ms() >= window.heard_ms + MISSING_MS:
+            elif self.context.now_ms() >= window.heard_ms + MISSING_MESSAGE_TIMEOUT_MS:
                 super().cancel()
 
     def close(self) -> None:
@@ -143,7 +149,7 @@ class WholeSource(StreamSource):
         return self._receiver
 
     def _choose_feed(self) -> Feed | None:
-        if self._port is None and self._cursor is not None and self._is_asked and self.is_rabbitmq:
+        if self._port is None and self._cursor is not None and self._keeps_amqp10 and self.is_rabbitmq:
             return self._open_receiver()
         return super()._choose_feed()
 
@@ -152,14 +158,14 @@ class WholeSource(StreamSource):
         priority = self._options.arguments.get("x-priority")
         is_yielding = isinstance(priority, int) and priority < 0
         is_successor = self._lock is not None and self._lock.was_contended
-        return self._is_asked and not self._is_stream and (is_yielding or is_successor)
+        return self._keeps_amqp10 and not self._is_stream and (is_yielding or is_successor)
 
     def _start_consumer(self, prefetch: int, arguments: Table) -> None:
         slots = self.context.budget.slots  # the last window has arrived
         slots.release(self)
         slots.serve(self.context.now_ms())
-        if self._is_asked and self.is_rabbitmq and not self._is_stream:
-            self._window, self._is_ending = _Window(prefetch, arguments), False
+        if self._keeps_amqp10 and self.is_rabbitmq and not self._is_stream:
+            self._window, self._is_ending = _PreviewWindow(prefetch, arguments), False
             self.run(self._begin_preview(self._window))
         else:
             super()._start_consumer(prefetch, arguments)
@@ -183,17 +189,17 @@ class WholeSource(StreamSource):
 
     # -- the preview
 
-    def _begin_preview(self, window: _Window) -> Script:
+    def _begin_preview(self, window: _PreviewWindow) -> Script:
         yield from self._poll()  # the acks of the last window go first
         if self._is_ending:
-            self._move(window, 0)
-        elif (self._count or 0) < SMALL_COUNT:
+            self._consume_window(window, 0)
+        elif (self._count or 0) < SMALL_QUEUE_MESSAGES:
             self._subscribe(window)
         else:
             window.phase = _Phase.QUEUED
             self.context.budget.slots.request(self, partial(self._subscribe, window), self.context.now_ms())
 
-    def _subscribe(self, window: _Window) -> None:
+    def _subscribe(self, window: _PreviewWindow) -> None:
         window.phase = _Phase.PREVIEWING
         self._open_receiver().subscribe(self._options.queue, window.arguments, window.prefetch)
 
@@ -204,8 +210,10 @@ class WholeSource(StreamSource):
                 self._preview(window, receiver.deliveries.popleft())
             if receiver.has_crashed and not window.kept:  # as it does for a header with a decimal
                 self._receiver, window.has_preview_failed = None, True
-                self._note_loss(NO_PREVIEW)  # now, because the link may be stopping when the window ends
-                self._move(window, len(window.ids) + receiver.credit)
+                self._note_loss(
+                    NO_PREVIEW_WARNING
+                )  # now, because the link may be stopping when the window ends
+                self._consume_window(window, len(window.ids) + receiver.credit)
                 return
         if receiver.failure:
             self.fail(receiver.failure)
@@ -215,39 +223,45 @@ class WholeSource(StreamSource):
             self._continue_preview(window, receiver)
             self.on_read()
         elif window.phase is _Phase.RELEASING and not receiver.is_subscribed:
-            self._move(window, len(window.ids))
+            self._consume_window(window, len(window.ids))
 
-    def _preview(self, window: _Window, delivery: Message) -> None:
+    def _preview(self, window: _PreviewWindow, delivery: Message) -> None:
         with suppress(SoftError, ValueError):  # `_forward` reports it
-            seen = Encoded(delivery.body)
-            window.ends_with_return = not seen.annotations.keys().isdisjoint(COUNTS)
-            if (is_native := seen.crashes_amqp091) or self._is_near_limit(seen):
+            seen = EncodedMessage(delivery.body)
+            window.ends_with_redelivery = not seen.annotations.keys().isdisjoint(DELIVERY_COUNT_HEADERS)
+            if (is_native := seen.crashes_amqp091) or self._is_near_delivery_limit(seen):
                 message = seen.to_message(self._options.queue.encode())
-                message.tag, message.is_redelivered = delivery.tag, not encoded.FLAGS.get(seen.header[3])
+                message.tag, message.is_redelivered = (
+                    delivery.tag,
+                    not encoded.NULLABLE_BOOLEANS.get(seen.header[3]),
+                )
                 window.kept += 1
                 if window.ids or not is_native:
-                    self._note_loss(OVERTAKEN if is_native else NEAR_LIMIT)
+                    self._note_loss(REORDERED_WARNING if is_native else NEAR_LIMIT_WARNING)
                 self._take_in([message])
                 return
             window.previews.add(seen)
         window.ids.append(delivery.tag)
 
-    def _is_near_limit(self, seen: Encoded) -> bool:
+    def _is_near_delivery_limit(self, seen: EncodedMessage) -> bool:
         """A count on a first delivery is the publisher's. That in the header section may be of an earlier queue."""
-        limit, count = self.uri.options.get(DELIVERY_LIMIT), seen.annotations.get(COUNTS[0], encoded.NULL)
-        returns = 0 if encoded.FLAGS.get(seen.header[3]) else encoded.unsigned(count)
-        return limit is not None and returns + RETURNS_MIN > int(limit)
+        limit, count = (
+            self.uri.options.get(DELIVERY_LIMIT_OPTION),
+            seen.annotations.get(DELIVERY_COUNT_HEADERS[0], encoded.NULL),
+        )
+        returns = 0 if encoded.NULLABLE_BOOLEANS.get(seen.header[3]) else encoded.unsigned(count)
+        return limit is not None and returns + SPARE_REDELIVERIES_MIN > int(limit)
 
-    def _continue_preview(self, window: _Window, receiver: Receiver) -> None:
+    def _continue_preview(self, window: _PreviewWindow, receiver: Receiver) -> None:
         if receiver.credit:
-            if window.ids or window.kept or window.ends_with_return or self._is_ending:
+            if window.ids or window.kept or window.ends_with_redelivery or self._is_ending:
                 receiver.drain()
             return
         if window.kept:
             return
         room = PREFETCH_MAX - len(window.ids) if window.previews.size_bytes < PREVIEWS_BYTES_MAX else 0
-        if window.ids and window.ends_with_return and room:
-            window.ends_with_return = False
+        if window.ids and window.ends_with_redelivery and room:
+            window.ends_with_redelivery = False
             receiver.grant(min(window.prefetch, room))
             receiver.drain()
         else:
@@ -257,7 +271,7 @@ class WholeSource(StreamSource):
 
     # -- the move
 
-    def _move(self, window: _Window, count: int) -> None:
+    def _consume_window(self, window: _PreviewWindow, count: int) -> None:
         window.phase, window.due, window.heard_ms = _Phase.MOVING, count, self.context.now_ms()
         if count:
             super()._start_consumer(count, window.arguments)
@@ -270,7 +284,7 @@ class WholeSource(StreamSource):
             super().on_messages(messages)
             return
         for message in messages:
-            message.header = without_original(message.header)
+            message.header = without_amqp10_original(message.header)
             if message.is_redelivered or window.has_preview_failed:
                 window.waiting.append(message)
             else:  # it has overtaken the window, or has taken the place of a missing one
@@ -287,11 +301,13 @@ class WholeSource(StreamSource):
             self._end_window(window)
         super().on_method(method)
 
-    def _end_window(self, window: _Window) -> None:
+    def _end_window(self, window: _PreviewWindow) -> None:
         """Unsure twins get a second preview, but no third, so that the link advances."""
         self._window, returned = None, window.fresh
-        self._was_unsure = window.previews.forget_unsure(window.waiting) and not self._was_unsure
-        if self._was_unsure:
+        self._was_window_ambiguous = (
+            window.previews.forget_ambiguous(window.waiting) and not self._was_window_ambiguous
+        )
+        if self._was_window_ambiguous:
             returned += [each.tag for each in window.waiting]
         else:
             self._forward(window)
@@ -300,11 +316,11 @@ class WholeSource(StreamSource):
         if window.acks:
             self._send_acks(window.acks, is_oldest=False)
 
-    def _forward(self, window: _Window) -> None:
+    def _forward(self, window: _PreviewWindow) -> None:
         messages, window.waiting = window.waiting, []
         for message in messages:
             if not (message.fault or window.previews.complete(message)):
-                self._note_loss(NO_PREVIEW)
+                self._note_loss(NO_PREVIEW_WARNING)
         self._take_in(messages)
 
     def _send_acks(self, messages: Sequence[Message], *, is_oldest: bool) -> None:

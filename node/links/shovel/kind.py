@@ -14,25 +14,25 @@ from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import SourceOptions
 from node.links.amqp10.client import Terminus
 from node.links.amqp10.destination import Amqp10Destination
-from node.links.amqp10.management import queue_in
-from node.links.amqp10.messages import TIMESTAMP, annotate
+from node.links.amqp10.management import queue_of_address
+from node.links.amqp10.messages import TIMESTAMP_ANNOTATION, annotate
 from node.links.amqp10.source import Amqp10Source, ReceiverOptions
 from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, OpenDestination, OpenSource, Rewrite
 from node.links.interfaces import LinkContext
 from node.links.link import Link, LinkOptions
-from node.links.rabbitmq.whole_source import WholeSource
+from node.links.rabbitmq.whole_source import LosslessSource
 from node.links.shovel.settings import AMQP10, QUEUE_LENGTH, ShovelEnd, ShovelSettings, parse_shovel
 from node.links.spec import LinkKind, LinkParameter, LinkSpec, LinkStart
 from node.message.field_types import Long, Table
-from node.message.properties import ORIGINAL_HEADER, decode_header, encode_header
+from node.message.properties import AMQP10_ORIGINAL_HEADER, decode_header, encode_header
 from node.protocols.amqp091.wire import methods
 
 Shovel = LinkParameter[ShovelSettings]
 
-TAP_NAME_CHARS_MAX: Final = 50
+NAME_IN_QUEUE_CHARS_MAX: Final = 50
 """Of the shovel's name, in that of its queue."""
-_OUTSIDE_ORIGINAL: Final = frozenset(("delivery_mode", "priority", "expiration"))
+_AMQP10_HEADER_PROPERTIES: Final = frozenset(("delivery_mode", "priority", "expiration"))
 """The properties that a consumer of AMQP 1.0 gets from the record, even if that has an original."""
 
 
@@ -77,19 +77,19 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
 def _source(shovel: Shovel, start: LinkStart, checkpointer: Checkpointer) -> OpenSource:
     settings, end, queue = shovel.settings, shovel.settings.source, _source_queue(shovel)
     is_tap = end.exchange is not None
-    setup = partial(_declare_tap, end, queue) if is_tap else _declaration(end)
+    setup = partial(_declare_bound_queue, end, queue) if is_tap else _declaration(end)
     options = SourceOptions(
         end.uris,
         queue,
         setup=declare_nothing if start.is_cleanup else setup,
-        cleanup=partial(_delete_tap, queue) if is_tap else declare_nothing,
+        cleanup=partial(_delete_bound_queue, queue) if is_tap else declare_nothing,
         prefetch=settings.prefetch,
         consumer_tag=settings.consumer_tag or "shovel",
         arguments=settings.consumer_arguments,
         checkpointer=checkpointer,
         keeps_offsets=settings.is_verbatim,
     )
-    open_queue = partial(WholeSource, start.context, options, is_amqp10_stream=end.speaks_amqp10)
+    open_queue = partial(LosslessSource, start.context, options, is_amqp10_stream=end.speaks_amqp10)
     if not end.speaks_amqp10:
         return open_queue
     terminus = Terminus(end.uris, end.address or "", declares=not (end.is_predeclared or start.is_cleanup))
@@ -117,8 +117,8 @@ def _destination(settings: ShovelSettings, context: LinkContext) -> OpenDestinat
 def _source_queue(shovel: Shovel) -> str:
     end = shovel.settings.source
     if end.speaks_amqp10 and end.address:
-        return queue_in(end.address) or end.address
-    name = "".join(filter(str.isprintable, shovel.name[:TAP_NAME_CHARS_MAX]))
+        return queue_of_address(end.address) or end.address
+    name = "".join(filter(str.isprintable, shovel.name[:NAME_IN_QUEUE_CHARS_MAX]))
     return end.queue or f"shovel.{name}.{shovel.key_for(end.exchange or '', end.exchange_key or ''):016x}"
 
 
@@ -128,12 +128,12 @@ def _declaration(end: ShovelEnd) -> Setup:
     return lambda _client: ensure_queue(queue, end.queue_arguments)
 
 
-def _declare_tap(end: ShovelEnd, queue: str, _client: AmqpClient) -> Script:
+def _declare_bound_queue(end: ShovelEnd, queue: str, _client: AmqpClient) -> Script:
     yield from ensure_queue(queue, end.queue_arguments)
     yield methods.QueueBind(queue=queue, exchange=end.exchange or "", routing_key=end.exchange_key or "")
 
 
-def _delete_tap(queue: str, _client: AmqpClient) -> Script:
+def _delete_bound_queue(queue: str, _client: AmqpClient) -> Script:
     yield methods.QueueDelete(queue=queue)
 
 
@@ -155,7 +155,7 @@ def _rewrite_of(shovel: Shovel, context: LinkContext) -> Rewrite | None:
 
 def _annotate(settings: ShovelSettings, hop: Table, now_ms: Callable[[], int], message: Message) -> bool:
     names = ("shovelled-by", "shovel-type", "shovel-name") if settings.has_forward_headers else ()
-    time = {TIMESTAMP: now_ms()} if settings.has_timestamp_header else {}
+    time = {TIMESTAMP_ANNOTATION: now_ms()} if settings.has_timestamp_header else {}
     annotate(message, {f"x-opt-{name}": hop[name] for name in names} | time)
     return True
 
@@ -165,10 +165,10 @@ def _rewrite(settings: ShovelSettings, hop: Table, now_ms: Callable[[], int], me
     for name, value in settings.properties.items():
         setattr(properties, name, value)
     headers = properties.headers or {}
-    if ORIGINAL_HEADER in headers and not _OUTSIDE_ORIGINAL.issuperset(settings.properties):
-        del headers[ORIGINAL_HEADER]  # it would show the old values
+    if AMQP10_ORIGINAL_HEADER in headers and not _AMQP10_HEADER_PROPERTIES.issuperset(settings.properties):
+        del headers[AMQP10_ORIGINAL_HEADER]  # it would show the old values
         if properties.priority is None:
-            headers[ORIGINAL_HEADER] = True
+            headers[AMQP10_ORIGINAL_HEADER] = True
     if settings.has_forward_headers:
         earlier = headers.get("x-shovelled", [])
         headers["x-shovelled"] = [hop, *earlier] if isinstance(earlier, list) else [hop, earlier]
@@ -183,17 +183,19 @@ def _ends(settings: ShovelSettings) -> dict[str, str]:
     return {
         f"{side}-{key}": value
         for side, end in (("src", settings.source), ("dest", settings.destination))
-        for key, value in ({"uri": str(end.uris[0])} | _names(end)).items()
+        for key, value in ({"uri": str(end.uris[0])} | _address_fields(end)).items()
     }
 
 
 def _describe_end(end: ShovelEnd) -> str:
-    names = [f"{key.removeprefix('exchange-')} {name or repr(name)}" for key, name in _names(end).items()]
+    names = [
+        f"{key.removeprefix('exchange-')} {name or repr(name)}" for key, name in _address_fields(end).items()
+    ]
     over = " over AMQP 1.0" if end.speaks_amqp10 else ""
     return f"{' '.join(names) or 'their own exchanges'} at {', '.join(map(str, end.uris))}{over}"
 
 
-def _names(end: ShovelEnd) -> dict[str, str]:
+def _address_fields(end: ShovelEnd) -> dict[str, str]:
     if end.address is not None:
         return {"address": end.address}
     names = (

@@ -3,11 +3,11 @@
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from node.broker.argument_tables import check_unframed
+from node.broker.argument_tables import check_fits_frame
 from node.broker.queue_arguments import EXPIRY_MS_MAX
 from node.errors import AmqpError
 from node.links.amqp10 import login
-from node.links.amqp10.management import queue_in
+from node.links.amqp10.management import queue_of_address
 from node.links.spec import Unsupported
 from node.links.uri import Uri
 from node.links.values import ACK_MODES, NUMBER_MAX, Values
@@ -19,7 +19,7 @@ from node.protocols.amqp10.session.filters import STREAM_ARGUMENTS
 AMQP10: Final = "amqp10"
 ADDRESS_CHARS_MAX: Final = 2_048
 QUEUE_LENGTH: Final = "queue-length"
-_OLD_KEYS: Final = {
+_LEGACY_KEY_ALIASES: Final = {
     "prefetch-count": "src-prefetch-count",
     "delete-after": "src-delete-after",
     "add-forward-headers": "dest-add-forward-headers",
@@ -28,24 +28,24 @@ _OLD_KEYS: Final = {
 }
 _AMQP091_KEYS: Final = ("queue", "queue-args", "exchange", "exchange-key")
 _END_KEYS: Final = ("uri", "protocol", "address", "predeclared", *_AMQP091_KEYS)
-_SECTION_KEYS: Final = ("dest-properties", "dest-application-properties", "dest-message-annotations")
+_AMQP10_SECTION_KEYS: Final = ("dest-properties", "dest-application-properties", "dest-message-annotations")
 """RabbitMQ takes these, and has ignored them since 4.2."""
-OWN_KEYS: Final = ("dest-verbatim", "dest-mandatory")
+WARREN_ONLY_KEYS: Final = ("dest-verbatim", "dest-mandatory")
 """RabbitMQ does not know these."""
-NEWER_KEYS: Final = ("src-consumer-name", "src-delete-after-duration")
+RABBITMQ_4_3_KEYS: Final = ("src-consumer-name", "src-delete-after-duration")
 """RabbitMQ knows these from 4.3."""
 KEYS: Final = (
     *[f"{side}-{key}" for side in ("src", "dest") for key in _END_KEYS],
-    *_OLD_KEYS.values(),
-    *_OLD_KEYS,
-    *OWN_KEYS,
-    *_SECTION_KEYS,
-    *NEWER_KEYS,
+    *_LEGACY_KEY_ALIASES.values(),
+    *_LEGACY_KEY_ALIASES,
+    *WARREN_ONLY_KEYS,
+    *_AMQP10_SECTION_KEYS,
+    *RABBITMQ_4_3_KEYS,
     *("src-consumer-args", "ack-mode", "reconnect-delay", "internal", "internal_owner"),
 )
 LIFETIME_S_MIN: Final = 60
 """As in RabbitMQ, a shorter `src-delete-after-duration` counts as this one."""
-_NUMBERS_MAX: Final = {"delivery_mode": 255, "priority": 255, "timestamp": NUMBER_MAX}
+_NUMERIC_PROPERTY_MAX: Final = {"delivery_mode": 255, "priority": 255, "timestamp": NUMBER_MAX}
 """The properties that are numbers."""
 
 
@@ -112,7 +112,7 @@ class ShovelSettings:
 def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
     """As in RabbitMQ, a URI without a vhost means `/`, whichever vhost has the parameter."""
     values = Values(value, KEYS)
-    for old, new in _OLD_KEYS.items():
+    for old, new in _LEGACY_KEY_ALIASES.items():
         if old in values.given:
             values.given.setdefault(new, values.given[old])
     values.choice("ack-mode", ACK_MODES)
@@ -141,7 +141,7 @@ def parse_shovel(_vhost: str, value: Any) -> ShovelSettings:
         raise ValueError("dest-verbatim needs dest-queue")
     if settings.delete_after is None and _feeds_itself(settings):
         raise ValueError("its messages would return to its source for ever: choose another destination")
-    for key in filter(values.given.get, _SECTION_KEYS):
+    for key in filter(values.given.get, _AMQP10_SECTION_KEYS):
         raise Unsupported(f"a shovel passes AMQP 1.0 messages on unchanged, as in RabbitMQ 4.2: remove {key}")
     return settings
 
@@ -175,7 +175,7 @@ def _with_address(end: ShovelEnd, values: Values, side: str) -> ShovelEnd:
     if not (isinstance(address, str) and 0 < len(address) <= ADDRESS_CHARS_MAX and address.isprintable()):
         raise ValueError(f"{side}-address is required: a line of at most {ADDRESS_CHARS_MAX} characters")
     try:
-        uris = tuple(map(login.checked, end.uris))
+        uris = tuple(map(login.validated_uri, end.uris))
     except ValueError as error:
         raise ValueError(f"{side}-uri: {error}") from None
     if len({uri.is_local for uri in uris}) > 1:
@@ -203,7 +203,7 @@ def _table(values: Values, key: str) -> Table:
     if not isinstance(table, dict):
         raise ValueError(f"{key} must be an object")  # noqa: TRY004 - a mistake in the input
     try:
-        check_unframed(table)
+        check_fits_frame(table)
     except AmqpError:
         raise ValueError(f"{key} does not fit a table of AMQP: check its names, numbers and depth") from None
     return table
@@ -230,7 +230,9 @@ def _properties(values: Values) -> dict[str, Any]:
     known = [name for name in BasicProperties.__dataclass_fields__ if name != "headers"]
     inner = Values(values.given.get(key) or {}, known, key)
     return {
-        name: inner.number(name, 0, most=_NUMBERS_MAX[name]) if name in _NUMBERS_MAX else inner.name(name)
+        name: inner.number(name, 0, most=_NUMERIC_PROPERTY_MAX[name])
+        if name in _NUMERIC_PROPERTY_MAX
+        else inner.name(name)
         for name in inner.given
     }
 
@@ -250,4 +252,4 @@ def _feeds_itself(settings: ShovelSettings) -> bool:
 
 
 def _name_at_broker(end: ShovelEnd) -> str | None:
-    return end.queue if end.address is None else queue_in(end.address) or end.address
+    return end.queue if end.address is None else queue_of_address(end.address) or end.address

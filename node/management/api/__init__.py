@@ -7,7 +7,8 @@ A resource is a subclass of `Resource` in resources/; resources/topology/pause.p
   `Administration.record` for a change without a command. Each of them leaves an audit record, so add a step to
   tests/management/api/test_audited_routes.py.
 - `request.client` opens an internal client with the caller's permissions, for queues, exchanges and messages.
-- The node may have no replica of a queue. So use `read_queues`, `count_shards` or `search_in`, and never read a shard.
+- The node may have no replica of a queue. So use `read_queues`, `read_shard_totals` or `search_in`, and never read a
+shard.
 - A queue may move at any `await`. Get it by `open_queue` or `find_settled`, and call `check_place` after reading.
 - Return a JSON value, `Created` or None. A `Listing` adds paging, sorting, filters and columns.
 - Raise an error of errors.py. What the node's parts raise gets its status from `REFUSALS`.

@@ -32,8 +32,8 @@ def properties_key(routing_key: str, arguments: Arguments, style: KeyStyle) -> s
     if not arguments:
         return key or _EMPTY
     if style == "rabbitmq" and _is_small(arguments):
-        return f"{key}~{_text(hash_table(arguments, widens_integers=True))}"
-    return f"{key}~{_text(crc32(encode_table(arguments)))}"
+        return f"{key}~{_digest_text(hash_table(arguments, widens_integers=True))}"
+    return f"{key}~{_digest_text(crc32(encode_table(arguments)))}"
 
 
 async def find_binding(bindings: Sequence[BindingRecord], segment: str) -> BindingRecord | None:
@@ -72,10 +72,10 @@ def _digests(arguments: Arguments) -> Iterator[str]:
     if not arguments:
         yield ""
         return
-    yield _text(crc32(encode_table(arguments)))
+    yield _digest_text(crc32(encode_table(arguments)))
     if _is_small(arguments):
-        yield _text(hash_table(arguments, widens_integers=True))
-        yield _text(hash_table(arguments, widens_integers=False))
+        yield _digest_text(hash_table(arguments, widens_integers=True))
+        yield _digest_text(hash_table(arguments, widens_integers=False))
 
 
 def _is_small(arguments: Arguments) -> bool:
@@ -84,5 +84,5 @@ def _is_small(arguments: Arguments) -> bool:
     )
 
 
-def _text(digest: int) -> str:
+def _digest_text(digest: int) -> str:
     return urlsafe_b64encode(digest.to_bytes(4, "big")).decode().rstrip("=")

@@ -20,10 +20,10 @@ from node.errors import AmqpError, ConnectionForced, InternalError
 from node.net.internal_transport import InternalTransport
 from node.session.interfaces import HTTP_API
 
-BELL: Final = b"\0"
+WAKEUP_BYTE: Final = b"\0"
 
 
-class Wireless(ProtocolConnection[Any]):
+class InProcessConnection(ProtocolConnection[Any]):
     """The node's end. Its first request is the login.
 
     Attributes:
@@ -45,7 +45,7 @@ class Wireless(ProtocolConnection[Any]):
     def answer(self, reply: object) -> None:
         if self.state is not CLOSED:
             self.replies.append(reply)
-            self._chunks.append(BELL)
+            self._chunks.append(WAKEUP_BYTE)
 
     def _parse_handshake(self, data: bytes, offset: int, events: EventsOf[Any]) -> int:
         self._enter(LOGGING_IN)
@@ -77,7 +77,7 @@ class Wireless(ProtocolConnection[Any]):
 class InternalClient(InternalTransport):
     """The API's end. `peer` is the listener's side of a connection whose session has `core`."""
 
-    def __init__(self, peer: asyncio.Protocol, host: str, core: Wireless) -> None:
+    def __init__(self, peer: asyncio.Protocol, host: str, core: InProcessConnection) -> None:
         self._core = core
         self._replies: asyncio.Queue[object] = asyncio.Queue()
         super().__init__(peer, host, HTTP_API)
@@ -86,7 +86,7 @@ class InternalClient(InternalTransport):
         """Give the session events, of which one gets an answer, and return that. Raises AmqpError."""
         if not (self._is_closed or self._core.closing):
             self._core.requests += events
-            self._send(BELL)
+            self._send(WAKEUP_BYTE)
         if isinstance(reply := await self._replies.get(), AmqpError):
             raise type(reply)(reply.text)  # `reply` itself would form a cycle with this frame
         return reply

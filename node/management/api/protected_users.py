@@ -22,10 +22,10 @@ def is_protected(request: ApiRequest, name: str) -> bool:
     user = request.metadata.accounts.user(name)
     if user is None or TAG not in user.tags:
         return False
-    return not (request.params(ForceParams).force == "true" and _is_from_operator(request))
+    return not (request.params(ForceParams).force == "true" and _is_local_operator(request))
 
 
-def _is_from_operator(request: ApiRequest) -> bool:
+def _is_local_operator(request: ApiRequest) -> bool:
     """The tools of the image have proved by their secret that they are no proxy: see `LocalLogin`."""
     if request.caller.name == USER and request.caller.grant is not None:
         return is_loopback(request.host) or any(port.host == request.host for port in request.node.ports)

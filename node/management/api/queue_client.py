@@ -14,7 +14,7 @@ from node.broker.metadata.changes import strip_name
 from node.broker.metadata.records import BindingRecord
 from node.connection.lifecycle import ConnectionClosing, Login
 from node.errors import PreconditionFailed
-from node.management.api.internal_client import InternalClient, Wireless
+from node.management.api.internal_client import InProcessConnection, InternalClient
 from node.message import codec
 from node.message.channel_events import Disposition, Publish, Request, Settle
 from node.message.field_types import Reader, encode_shortstr
@@ -33,7 +33,7 @@ from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
 from node.session.topology import declare
 
-METHOD_BYTES: Final = 7
+METHOD_OVERHEAD_BYTES: Final = 7
 """What the frame of a declaration has beside its names and its table."""
 FRAME_BYTES_MAX: Final = 1 << 20
 """In place of the setting, if that allows frames of any size."""
@@ -53,12 +53,12 @@ class FetchedMessage(NamedTuple):
 class QueueClient(InternalClient):
     """Its methods raise AmqpError. `accept` is `Listener.accept`, and `options` has the bounds of sizes."""
 
-    _core: "_Core"
+    _core: "_Connection"
 
     def __init__(
         self, accept: Callable[..., asyncio.Protocol], host: str, options: AmqpOptions, now_ms: int
     ) -> None:
-        core = _Core(now_ms)
+        core = _Connection(now_ms)
         self._frame_max = options.frame_max or FRAME_BYTES_MAX
         self._body_bytes_max = options.message_size_bytes_max
         super().__init__(accept(partial(_Session, core=core)), host, core)
@@ -81,7 +81,7 @@ class QueueClient(InternalClient):
             ]
         except ValueError as error:
             raise PreconditionFailed(f"invalid arguments: {error}") from None
-        if METHOD_BYTES + sum(map(len, parts)) > self._frame_max:
+        if METHOD_OVERHEAD_BYTES + sum(map(len, parts)) > self._frame_max:
             raise PreconditionFailed(f"invalid arguments: larger than a frame of {self._frame_max} bytes")
         return [
             Reader(part).shortstr()
@@ -158,7 +158,7 @@ class _Call(NamedTuple):
     start: AnyScript
 
 
-class _Core(Wireless):
+class _Connection(InProcessConnection):
     """It is also the `ChannelHandle` of its only channel."""
 
     number = 1
@@ -170,7 +170,7 @@ class _Core(Wireless):
 
 
 class _Channel(ClientChannel):
-    wire: _Core
+    wire: _Connection
 
     def start(self, call: _Call) -> None:
         self.run(self._execute(call))
@@ -190,14 +190,14 @@ class _Channel(ClientChannel):
 
 
 class _Session(SessionWithChannels[_Channel, Login]):
-    core: _Core
+    core: _Connection
     protocol = "HTTP API"
     handshake = Handshake(protocol, "PLAIN", {}, timeout_s=0)
 
     def _control(self, event: Login) -> None:
-        self.log_in(partial(self._check, credentials=event), self._open)
+        self.log_in(partial(self._authenticate, credentials=event), self._open)
 
-    def _check(self, task: Task, credentials: Login) -> Script:
+    def _authenticate(self, task: Task, credentials: Login) -> Script:
         """An authentication backend is asked as at the login to the API, without a vhost."""
         yield from login.authenticate(task, self, credentials._replace(vhost=""), charges.LOGIN)
         yield from self.enter(task, credentials.vhost)

@@ -12,19 +12,23 @@ from typing import Any, Final
 
 from node.management.api import errors
 from node.management.api.request import ApiRequest
-from node.management.stats.cluster import Changes
-from node.management.stats.message_stats import DELIVERIES
+from node.management.stats.cluster import SeriesDeltas
+from node.management.stats.message_stats import DELIVERY_COUNTERS
 from node.management.stats.queue_reader import Lengths
-from node.management.stats.time_series import LENGTHS, SAMPLE_S, Key
+from node.management.stats.time_series import LENGTH_COLUMNS, SAMPLE_S, Key
 
 INTERVALS_MAX: Final = 500
 """Age divided by increment. RabbitMQ refuses more."""
 SAMPLES_MAX: Final = 50_000
 """Rows of an answer, times the samples of a range. Beyond either bound, a multiple of the increment is used."""
-LAG_S: Final = 1
+SAMPLING_LAG_S: Final = 1
 """A range ends at least this long ago, because a sampling round takes a moment."""
 
-_PARTS: Final = {"messages": LENGTHS, "deliver_get": DELIVERIES, "publish_in": ("publish",)}
+_SOURCE_SERIES: Final = {
+    "messages": LENGTH_COLUMNS,
+    "deliver_get": DELIVERY_COUNTERS,
+    "publish_in": ("publish",),
+}
 """Numbers that are not sampled under their own names."""
 _INTEGER: Final = re.compile(r"[-+]?[0-9]{1,18}")
 
@@ -54,9 +58,9 @@ class SampleRange:
     def __init__(self, request: ApiRequest, prefix: str, *, ends_ahead: bool = False) -> None:
         self._stats = request.node.stats
         self._times_s: Sequence[int] = ()
-        self._is_ahead = ends_ahead
+        self._ends_with_live_value = ends_ahead
         self._age_s = self._step_s = 0
-        self._changes: Changes = {}
+        self._series_deltas: SeriesDeltas = {}
         age, increment = request.query.get(f"{prefix}_age", ""), request.query.get(f"{prefix}_incr", "")
         if not (_INTEGER.fullmatch(age) and _INTEGER.fullmatch(increment)):
             return  # RabbitMQ, too, ignores an incomplete range
@@ -75,24 +79,26 @@ class SampleRange:
             return
         samples_max = max(1, min(INTERVALS_MAX + 1, SAMPLES_MAX // max(1, rows)))
         step_s = self._step_s * (self._age_s // (self._step_s * samples_max) + 1)
-        last_s = (int(time.time()) - LAG_S) // step_s * step_s + (step_s if self._is_ahead else 0)
+        last_s = (int(time.time()) - SAMPLING_LAG_S) // step_s * step_s + (
+            step_s if self._ends_with_live_value else 0
+        )
         age_s = self._age_s if step_s == self._step_s else self._age_s // step_s * step_s
         self._times_s = range(last_s - age_s, last_s + 1, step_s)
-        self._changes = await self._stats.samples(list(keys), self._times_s)
+        self._series_deltas = await self._stats.samples(list(keys), self._times_s)
 
     def add_to(self, shown: dict[str, Any], keys: Iterable[Key]) -> dict[str, Any]:
         """Put the sum of these series into all details of `shown`, and return it."""
         if not self._times_s:
             return shown
-        parts = [self._changes[key] for key in keys if key in self._changes]
+        parts = [self._series_deltas[key] for key in keys if key in self._series_deltas]
         for name in [name for name in shown if f"{name}_details" in shown]:
             steps = [0] * len(self._times_s)
             for part in parts:
-                for column in _PARTS.get(name, (name,)):
+                for column in _SOURCE_SERIES.get(name, (name,)):
                     for index, change in part.get(column, ()):
                         steps[index] += change
             values = list(accumulate(steps))
-            if self._is_ahead:
+            if self._ends_with_live_value:
                 values[-1] = shown[name]
             shown[f"{name}_details"] = shown[f"{name}_details"] | self._details(values)
         return shown
@@ -112,7 +118,7 @@ class SampleRange:
             details["avg"] = sum(values) / len(values)
             details["avg_rate"] = (values[-1] - values[0]) / (times_s[-1] - times_s[0])
         # An increment that has only begun says too little about a rate, and one between two samples nothing.
-        past = values[:-1] if self._is_ahead else values
+        past = values[:-1] if self._ends_with_live_value else values
         if len(past) > 1 and times_s[1] - times_s[0] >= SAMPLE_S:
             details["rate"] = round((past[-1] - past[-2]) / (times_s[1] - times_s[0]), 2)
         return details

@@ -26,7 +26,7 @@ from node.management.api.binding_keys import KeyStyle
 from node.management.api.internal_client import InternalClient
 from node.management.api.parsing.models import Model
 from node.management.api.queue_client import QueueClient
-from node.management.awaiting import NO_QUORUM
+from node.management.awaiting import NO_QUORUM_TEXT
 from node.management.backups import Backups
 from node.management.interfaces import Caller, Command, StatusSource, UnansweredError
 from node.management.queries import Queries
@@ -39,9 +39,9 @@ from node.session.access.token_scopes import Identity
 M = TypeVar("M", bound=Model)
 T = TypeVar("T")
 NO_JSON = object()
-CLIENT_S_MAX = 1.5 * REQUEST_TIMEOUT_MS / 1000
+CLIENT_TIMEOUT_S = 1.5 * REQUEST_TIMEOUT_MS / 1000
 """For all work of an internal client. It is longer than the node's own timeout for a request to a group."""
-OPEN_S_MAX = 9.0
+LOGIN_TIMEOUT_S = 9.0
 """For its login. The node would let it wait for minutes."""
 
 
@@ -176,7 +176,7 @@ class ApiRequest:
             return self.caller.grant.may_enter(vhost)
         return self.node.core.metadata.accounts.permission(self.caller.name, vhost) is not None
 
-    def open_vhosts(self) -> list[str]:
+    def accessible_vhosts(self) -> list[str]:
         """The vhosts that the caller can access."""
         return [vhost for vhost in self.node.core.metadata.vhosts.names() if self.may_enter(vhost)]
 
@@ -190,11 +190,11 @@ class ApiRequest:
         except Unavailable:
             raise errors.auth_unavailable() from None
 
-    async def decide_vhosts(self) -> None:
+    async def load_vhost_access(self) -> None:
         """Let `may_enter` answer for the vhost of the path, or for all if it names none."""
         if isinstance(self.caller.grant, RemoteGrant):
             vhost = self.path.get("vhost")
-            await self.decided(self.open_vhosts if vhost is None else partial(self.may_enter, vhost))
+            await self.decided(self.accessible_vhosts if vhost is None else partial(self.may_enter, vhost))
 
     async def require_access(self, action: str, kind: str, name: str, *, as_subscriber: bool = False) -> None:
         """Raise AccessRefused or NotAllowed unless the caller may do that in the vhost of the path."""
@@ -229,7 +229,7 @@ class ApiRequest:
     async def client(self) -> AsyncIterator[QueueClient]:
         """An internal client in the vhost of the path, with the caller's permissions. It raises as `logged_in`."""
         node, login = self.node, Login("PLAIN", self.caller.name, self.password, self.vhost)
-        node.changes.check_service(self.caller._replace(needs_service=True))
+        node.changes.check_not_retired(self.caller._replace(is_refused_if_retired=True))
         client = QueueClient(node.accept, self.host, node.amqp_options, node.core.now_ms())
         async with logged_in(client, login):
             yield client
@@ -247,11 +247,11 @@ class ApiRequest:
 async def logged_in(client: InternalClient, login: object) -> AsyncIterator[None]:
     """Abort an internal client after its work. Raises AmqpError, or UnansweredError if that takes too long."""
     try:
-        async with asyncio.timeout(CLIENT_S_MAX):
-            async with asyncio.timeout(OPEN_S_MAX):
+        async with asyncio.timeout(CLIENT_TIMEOUT_S):
+            async with asyncio.timeout(LOGIN_TIMEOUT_S):
                 await client.ask(login)
             yield
     except TimeoutError:
-        raise UnansweredError(NO_QUORUM) from None
+        raise UnansweredError(NO_QUORUM_TEXT) from None
     finally:
         client.abort()

@@ -9,7 +9,7 @@ from node.config.textfile import TextError, decode
 from node.errors import ResourceError, drop_traceback
 from node.management.api import errors
 from node.management.api.parsing.json_reader import (
-    SHORT_BYTES,
+    ONE_SHOT_BYTES_MAX,
     VALUES_MAX,
     VALUES_OF_ADMINISTRATOR_MAX,
     TooDeep,
@@ -26,12 +26,12 @@ from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 BULK_BYTES_PER_VALUE: Final = 50
 """An import takes some 200 bytes of memory for each value. Its body may have a tenth of the node's memory, so with one
 value for each 50 bytes of that it stays below half."""
-NOT_JSON: Final = "failed_to_parse_json"
+NOT_JSON_REASON: Final = "failed_to_parse_json"
 """RabbitMQ's reason for unparsable definitions. The cause goes into the field `file`."""
-IN_PARTS: Final = "; `warren definitions import` sends definitions of any size, in parts"
-CHECKS_MAX: Final = 8
+IMPORT_IN_PARTS_HINT: Final = "; `warren definitions import` sends definitions of any size, in parts"
+STALL_CHECKS_MAX: Final = 8
 """While others wait for its memory, a body must arrive within so many checks."""
-WIDEST: Final = (b"\xf0", b"\xf1", b"\xf2", b"\xf3", b"\xf4", rb"\ud", rb"\uD")
+FOUR_BYTE_CHAR_PREFIXES: Final = (b"\xf0", b"\xf1", b"\xf2", b"\xf3", b"\xf4", rb"\ud", rb"\uD")
 """How the characters that take four bytes begin. All characters of a text take as many as its widest."""
 
 
@@ -57,7 +57,7 @@ class Bodies:
 
     async def _await_room(self, size_bytes: int) -> None:
         budget = self._budget
-        due = {each: each.total_bytes + budget.held_by(each) // CHECKS_MAX for each in budget.holders}
+        due = {each: each.total_bytes + budget.held_by(each) // STALL_CHECKS_MAX for each in budget.holders}
         try:
             async with asyncio.timeout(STALL_TIMEOUT_MS / 1000):
                 while not self._fits(size_bytes):
@@ -71,7 +71,7 @@ class Bodies:
     def weigh(self, body: StreamReader, user: Tenant, raw: bytearray, free_bytes: int) -> None:
         """Count a body at the size of its text. Raises 503 unless the texts and their values fit."""
         is_ascii = raw.isascii() and rb"\u" not in raw
-        width_bytes = 1 if is_ascii else 4 if any(start in raw for start in WIDEST) else 2
+        width_bytes = 1 if is_ascii else 4 if any(start in raw for start in FOUR_BYTE_CHAR_PREFIXES) else 2
         self._budget.set(body, user, len(raw) * width_bytes)
         self._freed.set()
         if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_within_share(user):
@@ -99,7 +99,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         share_bytes = context.options.budget_bytes_max
         bytes_max = max(bytes_max, share_bytes)
         values_max = max(values_max, share_bytes // BULK_BYTES_PER_VALUE)
-        advice = IN_PARTS
+        advice = IMPORT_IN_PARTS_HINT
     # An import may take minutes, for which the others cannot wait. Only administrators send one.
     user = None if resource.is_bulk else Tenant("", request.caller.name)
     raw = await _read(http, bytes_max, bodies, user)
@@ -107,7 +107,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         raise errors.ApiError(413, "bad_request", f"the body has more than {bytes_max} bytes{advice}")
     if user is None:
         raw = uploaded_file(http.headers.get("Content-Type", ""), raw)
-    elif len(raw) > SHORT_BYTES:
+    elif len(raw) > ONE_SHOT_BYTES_MAX:
         bodies.weigh(http.content, user, raw, context.memory.own_room.free_bytes)
     repeated: list[str] = []
     try:
@@ -120,7 +120,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
         raise errors.bad_request(str(error)) from None
     except ValueError as error:
         if resource.is_bulk:
-            raise errors.bad_request(NOT_JSON, {"file": _cause(raw, error)}) from None
+            raise errors.bad_request(NOT_JSON_REASON, {"file": _parse_error_text(raw, error)}) from None
         return NO_JSON
     except TooManyValues as error:
         raise errors.ApiError(413, "bad_request", f"{error}{advice}") from None
@@ -128,7 +128,7 @@ async def read_content(http: web.Request, resource: Resource, request: ApiReques
     return content
 
 
-def _cause(raw: bytearray, error: ValueError) -> str:
+def _parse_error_text(raw: bytearray, error: ValueError) -> str:
     """Why a file is not JSON. The parser itself handles byte order marks, UTF-16 and UTF-32."""
     if isinstance(error, UnicodeDecodeError):
         try:
@@ -145,7 +145,7 @@ async def _read(http: web.Request, bytes_max: int, bodies: Bodies, user: Tenant 
     raw = bytearray()
     try:
         async for chunk in http.content.iter_any():
-            if user is not None and len(raw) <= SHORT_BYTES < len(raw) + len(chunk):
+            if user is not None and len(raw) <= ONE_SHOT_BYTES_MAX < len(raw) + len(chunk):
                 await bodies.reserve(http.content, user, http.content_length or bytes_max)
             raw += chunk
             if len(raw) > bytes_max:

@@ -113,7 +113,7 @@ class Resource:
         insort(Resource.registered, cls(), key=lambda each: [part.startswith("{") for part in each.parts])
 
     @property
-    def is_probe(self) -> bool:
+    def is_health_check(self) -> bool:
         """A health check, which must not wait for an election: its caller may allow it only a second."""
         return self.parts[0] in ("health", "healthchecks")
 

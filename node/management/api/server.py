@@ -17,7 +17,7 @@ from cluster.backup.manager import BackupBusy
 from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import ChangeRefused
 from node.auth.failed_logins import FailedLoginLog
-from node.auth.http_login import address_of, is_encrypted, is_from_other_site, parse_login
+from node.auth.http_login import address_of, is_cross_site, is_encrypted, parse_login
 from node.errors import (
     AccessRefused,
     AmqpError,
@@ -28,7 +28,7 @@ from node.errors import (
     ResourceError,
 )
 from node.management.api import errors
-from node.management.api.parsing.json_reader import SHORT_BYTES
+from node.management.api.parsing.json_reader import ONE_SHOT_BYTES_MAX
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.request_body import Bodies, read_content
 from node.management.api.resource import (
@@ -43,25 +43,25 @@ from node.management.api.resource import (
 )
 from node.management.api.responses.byte_stream import ByteStream, write_stream
 from node.management.api.responses.csv_export import stream_csv
-from node.management.api.responses.json_writer import encode_json, gather, stream_batches, stream_json
-from node.management.api.responses.pagination import Listing, columns_of, is_whole
+from node.management.api.responses.json_writer import buffer_body, encode_json, stream_batches, stream_json
+from node.management.api.responses.pagination import Listing, is_unpaginated, select_columns
 from node.management.api.responses.server_sent_events import stream_events
 from node.management.definitions.section import InvalidDefinitions
 from node.management.interfaces import QueueMovedError, RetiredError, UnansweredError
-from node.session.access.remote_grant import UNANSWERED
+from node.session.access.remote_grant import UNANSWERED_SUFFIX
 from node.session.access.token_scopes import TryLater
 from node.session.faults import REQUEST
 from node.session.interfaces import NOT_LOOPBACK
 
-REALM: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
-NO_TIME_LIMIT: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
+CHALLENGE_HEADERS: Final = {"WWW-Authenticate": 'Basic realm="RabbitMQ Management"'}
+LIFT_TIME_LIMIT_KEY: Final = web.AppKey[Callable[[web.Request], None]]("untimed")
 """Lets a client send and read at any pace: an administrator's definitions or backup may cross a slow link."""
-NEEDS_TLS: Final = (
+NEEDS_TLS_TEXT: Final = (
     "a standby reads all messages and password hashes, so from another machine this request needs TLS: "
     "use the port of the setting https, or a proxy that sends X-Forwarded-Proto: https"
 )
 
-REFUSALS: Final[dict[type[Exception], tuple[int, str]]] = {
+STATUS_BY_EXCEPTION: Final[dict[type[Exception], tuple[int, str]]] = {
     InternalError: (500, "internal_error"),
     NotFound: (404, "not_found"),
     BackupBusy: (409, "conflict"),
@@ -70,8 +70,8 @@ REFUSALS: Final[dict[type[Exception], tuple[int, str]]] = {
     **dict.fromkeys((AmqpError, ChangeRefused, InvalidDefinitions), (400, "bad_request")),
 }
 """The status and the `error` for what the node's parts raise. The first class that fits counts."""
-_CAUGHT: Final[tuple[type[Exception], ...]] = (errors.ApiError, *REFUSALS)
-_OF_THE_CONNECTION: Final = (web.HTTPException, HttpProcessingError, web.RequestPayloadError, ConnectionError)
+_HANDLED_ERRORS: Final[tuple[type[Exception], ...]] = (errors.ApiError, *STATUS_BY_EXCEPTION)
+_CONNECTION_ERRORS: Final = (web.HTTPException, HttpProcessingError, web.RequestPayloadError, ConnectionError)
 """The client has gone, or has broken the rules of HTTP. The server deals with these."""
 
 
@@ -81,23 +81,23 @@ class Api:
     def __init__(self, managed: ManagedNode, failed_logins: FailedLoginLog) -> None:
         self._node = managed
         self._failed_logins = failed_logins
-        self._locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
+        self._user_locks: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()  # by user
         self._bodies = Bodies(managed.core.frontend.context.options.budget_bytes_max)
 
     async def answer(self, http: web.Request) -> web.StreamResponse:
         try:
-            return _finalize(await self._authorize(http))
-        except _CAUGHT as error:
+            return _add_common_headers(await self._authorize_and_dispatch(http))
+        except _HANDLED_ERRORS as error:
             return _refuse(http, error)
-        except _OF_THE_CONNECTION:
+        except _CONNECTION_ERRORS:
             raise
         except Exception as error:  # noqa: BLE001 - the root of a request
             return _refuse(http, self._node.core.frontend.context.faults.report(REQUEST, error))
         finally:
             self._bodies.remove(http.content)
 
-    async def _authorize(self, http: web.Request) -> web.StreamResponse:
-        route = find(_segments(http.rel_url.raw_path, http.query))
+    async def _authorize_and_dispatch(self, http: web.Request) -> web.StreamResponse:
+        route = find(_path_segments(http.rel_url.raw_path, http.query))
         if route is None:
             raise errors.not_found()
         resource, names = route
@@ -106,14 +106,14 @@ class Api:
             return web.Response(status=405, headers={"Allow": ", ".join(resource.allowed)})
         if method == "OPTIONS":
             return web.Response(headers={"Allow": ", ".join(resource.allowed)})
-        if method != "GET" and is_from_other_site(http):
+        if method != "GET" and is_cross_site(http):
             raise errors.not_allowed("a page of another site may not change anything here")
         login = parse_login(http.headers.get("Authorization", ""))
         if login is None:
-            return web.Response(status=401, headers=REALM)
+            return web.Response(status=401, headers=CHALLENGE_HEADERS)
         # Read-your-writes: the caller may just have made a change through another node, even to its own login.
         changes = self._node.changes
-        await (changes.await_metadata() if resource.is_probe else changes.read_barrier())
+        await (changes.await_metadata() if resource.is_health_check else changes.read_barrier())
         address = address_of(http)
         identity = await self._node.status.identify(*login, address)
         if isinstance(identity, str):
@@ -123,14 +123,16 @@ class Api:
             if isinstance(identity, TryLater):
                 raise errors.auth_unavailable()
             raise errors.ApiError(401, "not_authorized", "Login failed")
-        needs_service = method != "GET" and not resource.serves_retired
-        caller = changes.caller(identity)._replace(address=address, needs_service=needs_service)
+        is_refused_if_retired = method != "GET" and not resource.serves_retired
+        caller = changes.caller(identity)._replace(
+            address=address, is_refused_if_retired=is_refused_if_retired
+        )
         request = ApiRequest(self._node, method, caller, login[1], address, names, http.query, http.headers)
         _require_tags(http, request, resource.read_tag if method == "GET" else resource.write_tag)
-        changes.check_service(caller)
+        changes.check_not_retired(caller)
         # The body is read only after authorization.
         if resource.is_bulk:
-            http.app.get(NO_TIME_LIMIT, lambda _request: None)(http)
+            http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
         return await self._dispatch(http, resource, request)
 
     async def _dispatch(
@@ -138,7 +140,7 @@ class Api:
     ) -> web.StreamResponse:
         """Run the handler. Each user's large requests and responses are serialized, to bound their memory."""
         is_large = resource.is_long or _has_long_body(http)
-        lock = self._locks.setdefault(request.caller.name, asyncio.Lock()) if is_large else nullcontext()
+        lock = self._user_locks.setdefault(request.caller.name, asyncio.Lock()) if is_large else nullcontext()
         async with lock:
             request = replace(request, content=await read_content(http, resource, request, self._bodies))
             result = await _call_handler(resource, request)
@@ -146,9 +148,9 @@ class Api:
                 poll = partial(self._poll, http, request, result.paths)
                 return await stream_events(http, poll, self._health)
             if isinstance(result, ByteStream):
-                http.app.get(NO_TIME_LIMIT, lambda _request: None)(http)
+                http.app.get(LIFT_TIME_LIMIT_KEY, lambda _request: None)(http)
                 return await write_stream(http, result)
-            if isinstance(result, Listing) and is_whole(http.query):
+            if isinstance(result, Listing) and is_unpaginated(http.query):
                 response = await _list_response(result, http.query)
                 if http.method == "HEAD" and not isinstance(response.body, bytes):
                     response.body = None  # aiohttp would send the end of a compressed stream
@@ -159,7 +161,7 @@ class Api:
                 # Write under the lock, so that a slow reader pins one such response, not one per request.
                 # And `answer` must see a failure in a body that is made as it is sent.
                 with suppress(ConnectionError):
-                    await _finalize(response).prepare(http)
+                    await _add_common_headers(response).prepare(http)
                     await response.write_eof()
         return response
 
@@ -184,7 +186,7 @@ class Api:
 def _refuse(http: web.Request, error: Exception) -> web.StreamResponse:
     if http.writer.output_size:  # the client must see that the answer is cut off
         raise ConnectionAbortedError from None
-    return _finalize(_error_response(error))
+    return _add_common_headers(_error_response(error))
 
 
 def _require_tags(http: web.Request, request: ApiRequest, tag: Tag) -> None:
@@ -194,14 +196,14 @@ def _require_tags(http: web.Request, request: ApiRequest, tag: Tag) -> None:
     request.require_tag(tag)
     is_exempt = request.method == "GET" and request.has_tag(Tag.ADMINISTRATOR)
     if tag is Tag.STANDBY and not (is_exempt or is_encrypted(http)):
-        raise errors.not_allowed(NEEDS_TLS)
+        raise errors.not_allowed(NEEDS_TLS_TEXT)
 
 
 async def _get_watched(request: ApiRequest, target: str) -> web.Response:
     """The response for one watched path, as if the caller had requested it directly."""
     path, _, query_string = target.partition("?")
     query = dict(parse_qsl(query_string, keep_blank_values=True))
-    route = find(_segments(f"/api/{path}", query))
+    route = find(_path_segments(f"/api/{path}", query))
     try:
         if route is None:
             raise errors.not_found()
@@ -214,16 +216,16 @@ async def _get_watched(request: ApiRequest, target: str) -> web.Response:
         if isinstance(result, EventStream):
             raise errors.bad_request("this is a stream itself")
         return await _to_response(result, query)
-    except _CAUGHT as error:
+    except _HANDLED_ERRORS as error:
         return _error_response(error)
 
 
 def _has_long_body(http: web.Request) -> bool:
     size_bytes = http.content_length
-    return http.can_read_body and (size_bytes is None or size_bytes > SHORT_BYTES)
+    return http.can_read_body and (size_bytes is None or size_bytes > ONE_SHOT_BYTES_MAX)
 
 
-def _finalize(response: web.StreamResponse) -> web.StreamResponse:
+def _add_common_headers(response: web.StreamResponse) -> web.StreamResponse:
     """Add the common headers. Every response closes its connection (see node/management/http/server.py)."""
     if not response.prepared:
         response.force_close()
@@ -234,7 +236,7 @@ def _finalize(response: web.StreamResponse) -> web.StreamResponse:
     return response
 
 
-def _segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
+def _path_segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
     """The decoded path segments below `/api`; one may contain a slash. A trailing slash is ignored.
 
     Browsers and some libraries drop the segments `.` and `..`, even encoded. `encoded=twice` lets them send such
@@ -247,7 +249,7 @@ def _segments(raw_path: str, query: Mapping[str, str]) -> list[str]:
 
 
 async def _call_handler(resource: Resource, request: ApiRequest) -> Result:
-    await request.decide_vhosts()
+    await request.load_vhost_access()
     handler: Callable[[ApiRequest], Awaitable[Result]] = getattr(resource, request.method.lower())
     with suppress(QueueMovedError):
         return await handler(request)
@@ -259,7 +261,7 @@ async def _list_response(listing: Listing[Any], query: Mapping[str, str]) -> web
         pieces, kind = stream_csv(listing.batches(query), query.get("columns", "")), "text/csv; charset=utf-8"
     else:
         pieces, kind = stream_batches(listing.batches(query)), "application/json"
-    body, size_bytes = await gather(pieces)
+    body, size_bytes = await buffer_body(pieces)
     return web.Response(body=body, headers={"Content-Type": kind, "Content-Length": str(size_bytes)})
 
 
@@ -279,22 +281,22 @@ async def _to_response(result: Result, query: Mapping[str, str]) -> web.Response
     if isinstance(result, Listing):
         value = await result.answer(query)
     elif isinstance(result, dict):
-        value = columns_of(result, query.get("columns", ""))
+        value = select_columns(result, query.get("columns", ""))
     return web.Response(body=await encode_json(value), content_type="application/json")
 
 
 def _api_error(error: Exception) -> errors.ApiError:
     if isinstance(error, AccessRefused | NotAllowed):
-        is_undecided = error.text.endswith(UNANSWERED)  # of an internal client
+        is_undecided = error.text.endswith(UNANSWERED_SUFFIX)  # of an internal client
         return errors.auth_unavailable() if is_undecided else errors.not_allowed("Access refused.")
-    status, name = next(answer for kind, answer in REFUSALS.items() if isinstance(error, kind))
+    status, name = next(answer for kind, answer in STATUS_BY_EXCEPTION.items() if isinstance(error, kind))
     return errors.ApiError(status, name, error.text if isinstance(error, AmqpError) else str(error))
 
 
 def _error_response(raised: Exception) -> web.Response:
     error = raised if isinstance(raised, errors.ApiError) else _api_error(raised)
     # Challenge only a failed login: a browser would prompt an unauthorized user in vain.
-    headers = REALM if error.error == "not_authorized" else {}
+    headers = CHALLENGE_HEADERS if error.error == "not_authorized" else {}
     body: dict[str, Any] = {"error": error.error, "reason": error.reason}
     if error.fields:
         body["fields"] = error.fields

@@ -5,14 +5,14 @@ from typing import Any, ClassVar
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import LIMIT_NAMES
-from node.broker.metadata.accounts.passwords import import_hash, version_of
+from node.broker.metadata.accounts.passwords import import_hash, required_version
 from node.broker.metadata.accounts.permissions import needs_new_syntax
 from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Permission, Scope, TopicPermission, VhostMetadata
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
-from node.management.definitions.passwords import hash_of, portable
+from node.management.definitions.passwords import hash_fields, with_portable_hash
 from node.management.definitions.section import (
     Entity,
     EntityKey,
@@ -27,7 +27,7 @@ from node.management.interfaces import Command
 
 PermissionRow = tuple[str, str, Permission] | tuple[str, str, str, TopicPermission]
 """A user, a vhost, for a topic permission also an exchange, and the patterns."""
-_FLAGS = (True, False, "true", "false")
+_BOOLEAN_VALUES = (True, False, "true", "false")
 
 
 class VhostSection(Section):
@@ -50,8 +50,8 @@ class VhostSection(Section):
         if "description" in info:
             vhost["description"] = get_string(info, "description", "")
         if "tags" in info:
-            vhost["tags"] = _tags(info)
-        if raw.get("tracing") in _FLAGS:
+            vhost["tags"] = _parse_tags(info)
+        if raw.get("tracing") in _BOOLEAN_VALUES:
             vhost["tracing"] = raw["tracing"] in (True, "true")
         return vhost
 
@@ -66,7 +66,7 @@ class VhostSection(Section):
         kind = (get_object(raw, "metadata") | raw).get("default_queue_type")
         if kind not in (None, "", "classic", "undefined"):
             yield "default_queue_type has no effect: a queue without x-queue-type counts as classic"
-        if raw.get("tracing") and raw["tracing"] not in _FLAGS:
+        if raw.get("tracing") and raw["tracing"] not in _BOOLEAN_VALUES:
             yield "tracing has no effect: it must be true or false"
 
     def commands(self, entity: Entity) -> list[Command]:
@@ -94,10 +94,10 @@ class UserSection(Section):
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         for user in metadata.accounts.users():
             limits = metadata.limits.of(Scope.USER, user.name)
-            yield {"name": user.name, **hash_of(user), "tags": list(user.tags), "limits": dict(limits)}
+            yield {"name": user.name, **hash_fields(user), "tags": list(user.tags), "limits": dict(limits)}
 
     def to_json(self, entity: Entity) -> Entity:
-        return portable(entity)
+        return with_portable_hash(entity)
 
     def is_same(self, before: Entity, entity: Entity) -> bool:
         """The order of the tags means nothing."""
@@ -105,7 +105,7 @@ class UserSection(Section):
 
     def parse(self, raw: Entity) -> Entity:
         """A field that the file omits keeps its current value."""
-        user: Entity = {"name": get_string(raw, "name"), "tags": sorted(_tags(raw))}
+        user: Entity = {"name": get_string(raw, "name"), "tags": sorted(_parse_tags(raw))}
         if "password" in raw:
             raise InvalidDefinitions(
                 f"password must be a string, without a password_hash, in {describe(raw)}"
@@ -134,7 +134,7 @@ class UserSection(Section):
         return commands
 
     def min_version(self, entity: Entity) -> Behaviour:
-        return version_of(entity.get("hashing_algorithm", ""))
+        return required_version(entity.get("hashing_algorithm", ""))
 
 
 class PermissionSection(Section):
@@ -207,7 +207,7 @@ def _hash_error(raw: Entity) -> str:
     return ""
 
 
-def _tags(raw: Entity) -> list[str]:
+def _parse_tags(raw: Entity) -> list[str]:
     """Tags come as a list, or as a comma-separated string."""
     tags: Any = raw.get("tags") or []
     parts = [tags] if isinstance(tags, str) else tags

@@ -12,10 +12,10 @@ from node.management.definitions.accounts import (
     VhostSection,
 )
 from node.management.definitions.export_notes import ignored_by_rabbitmq, refused_by_rabbitmq
-from node.management.definitions.passwords import WARREN_HASH, with_hashes
+from node.management.definitions.passwords import WARREN_HASH_FIELD, with_hashes
 from node.management.definitions.plan import ImportPlan, make_plan
 from node.management.definitions.policies import (
-    LIMITS,
+    LIMITS_COMPONENT,
     GlobalParameterSection,
     ParameterSection,
     PolicySection,
@@ -29,8 +29,10 @@ from node.management.links import LinkChanges
 from node.management.stats.cluster import ClusterStats
 from node.system.cooperative import map_cooperatively
 
-FOR_RABBITMQ = "RabbitMQ cannot check passwords that were set in Warren. After an import there, set those of"
-PROTECTION = "protected_from_deletion"
+FOREIGN_HASHES_TEXT = (
+    "RabbitMQ cannot check passwords that were set in Warren. After an import there, set those of"
+)
+DELETE_PROTECTION_KEY = "protected_from_deletion"
 """In the metadata of a vhost. Warren keeps it as a global parameter, so that definitions include it."""
 
 
@@ -72,9 +74,11 @@ class Definitions:
             users = exported[UserSection.name] = await map_cooperatively(
                 lambda user: user, exported[UserSection.name]
             )
-            unportable = [user["name"] for user in users if WARREN_HASH in user and not user["password_hash"]]
+            unportable = [
+                user["name"] for user in users if WARREN_HASH_FIELD in user and not user["password_hash"]
+            ]
             if unportable:
-                notes.append(f"{FOR_RABBITMQ} {', '.join(unportable)}")
+                notes.append(f"{FOREIGN_HASHES_TEXT} {', '.join(unportable)}")
         return exported | {"notes": notes} if notes else exported
 
     def _entities(self, section: Section, vhost: str | None) -> Iterator[Entity | None]:
@@ -101,7 +105,7 @@ class Definitions:
         metadata, definitions = self._core.metadata, unnest(definitions, vhost)
         if vhost is None:
             if owner is not None and definitions.get("product_name") != PRODUCT:
-                definitions = with_owner(definitions, owner, set(metadata.vhosts.names()))
+                definitions = with_owner_permissions(definitions, owner, set(metadata.vhosts.names()))
             definitions = {
                 **definitions,
                 UserSection.name: await with_hashes(metadata, definitions.get(UserSection.name)),
@@ -119,7 +123,9 @@ def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:
     """
     result = dict(definitions)
     limited = [
-        each.get("vhost") for each in _entities(result, "parameters") if each.get("component") == LIMITS
+        each.get("vhost")
+        for each in _entities(result, "parameters")
+        if each.get("component") == LIMITS_COMPONENT
     ]
     if vhost is not None:
         if limited:
@@ -136,19 +142,21 @@ def unnest(definitions: Mapping[str, Any], vhost: str | None) -> dict[str, Any]:
         name, metadata = each.get("name"), each.get("metadata")
         if isinstance(name, str) and name in with_limits:
             each.pop("limits", None)
-        if isinstance(metadata, dict) and metadata.get(PROTECTION) is True:
-            protections.append({"name": protection_of(name), "value": True})
+        if isinstance(metadata, dict) and metadata.get(DELETE_PROTECTION_KEY) is True:
+            protections.append({"name": protection_parameter_name(name), "value": True})
     _prepend(result, "permissions", permissions)
     _prepend(result, "global_parameters", protections)
     return result
 
 
-def protection_of(vhost: object) -> str:
+def protection_parameter_name(vhost: object) -> str:
     """The name of the global parameter that protects a vhost."""
-    return f"{PROTECTION}:{vhost}"
+    return f"{DELETE_PROTECTION_KEY}:{vhost}"
 
 
-def with_owner(definitions: Mapping[str, Any], user: str, vhosts: Collection[str]) -> dict[str, Any]:
+def with_owner_permissions(
+    definitions: Mapping[str, Any], user: str, vhosts: Collection[str]
+) -> dict[str, Any]:
     """Give the importing user all permissions in each vhost that is not among `vhosts`, unless the file has others."""
     result = dict(definitions)
     given = {str(each.get("vhost")) for each in _entities(result, "permissions") if each.get("user") == user}

@@ -12,10 +12,10 @@ from typing import Any
 from node.broker.argument_tables import Arguments, decode_table, encode_table
 from node.errors import AmqpError
 from node.management.definitions.section import (
-    EXACT_KEYS,
+    ENCODED_TABLE_KEYS,
     Entity,
     InvalidDefinitions,
-    canonical,
+    canonical_json,
     describe,
     get_object,
     get_string,
@@ -29,26 +29,30 @@ def write_table(key: str, stored: Arguments) -> Entity:
     plain, encoded = _as_json(dict(stored)), encode_table(stored)
     if _encode_or_none(plain) == encoded:
         return {key: plain}
-    return {key: plain, EXACT_KEYS[key]: b64encode(encoded).decode()}
+    return {key: plain, ENCODED_TABLE_KEYS[key]: b64encode(encoded).decode()}
 
 
 def read_table(raw: Entity, key: str) -> Entity:
     """Parse a table of a file into the fields that `write_table` gives. Raises InvalidDefinitions."""
-    plain, name = get_object(raw, key), EXACT_KEYS[key]
+    plain, name = get_object(raw, key), ENCODED_TABLE_KEYS[key]
     if name not in raw:
         return {key: plain}
     try:
         fields = write_table(key, decode_table(b64decode(get_string(raw, name), validate=True)))
     except (ValueError, AmqpError):
         raise InvalidDefinitions(f"{name} is not a base64 field table in {describe(raw)}") from None
-    if canonical(fields[key]) != canonical(plain):
+    if canonical_json(fields[key]) != canonical_json(plain):
         raise InvalidDefinitions(f"{key} differs from {name}, so remove {name} in {describe(raw)}")
     return fields
 
 
 def exact_table(entity: Entity, key: str) -> Arguments:
     """The table to store, from the fields that `read_table` gives."""
-    return decode_table(b64decode(entity[EXACT_KEYS[key]])) if EXACT_KEYS[key] in entity else entity[key]
+    return (
+        decode_table(b64decode(entity[ENCODED_TABLE_KEYS[key]]))
+        if ENCODED_TABLE_KEYS[key] in entity
+        else entity[key]
+    )
 
 
 def _encode_or_none(plain: Entity) -> bytes | None:

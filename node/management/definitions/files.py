@@ -9,9 +9,9 @@ from node.config.textfile import TextError, decode
 from node.limits import JSON_DEPTH_MAX
 from node.message.nesting import is_deeper
 
-BEFORE_1_1 = "warren_declared_before_1_1"
+BEFORE_1_1_FIELD = "warren_declared_before_1_1"
 """True for a queue with dormant arguments, which stay so in an import."""
-ONLINE_ARGUMENTS = "warren_changed_arguments"
+ONLINE_ARGUMENTS_FIELD = "warren_changed_arguments"
 """The arguments of a queue that were changed while it ran. Clients keep declaring it with `arguments`."""
 
 REPEATED_KEYS_FIELD = "warren_repeated_keys"
@@ -28,7 +28,7 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
         raise TextError(f"{name} is empty")
     repeated: list[str] = []
     try:
-        definitions = json.loads(text, object_pairs_hook=partial(make_object, repeated.append))
+        definitions = json.loads(text, object_pairs_hook=partial(dict_from_pairs, repeated.append))
     except ValueError as error:
         raise TextError(f"{name} is not JSON: {error}") from None
     except RecursionError:
@@ -41,7 +41,7 @@ def parse_definitions(raw: bytes, name: str) -> dict[str, Any]:
     return definitions
 
 
-def make_object(on_repeated: OnRepeatedKey, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def dict_from_pairs(on_repeated: OnRepeatedKey, pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """With `on_repeated`, the first value of a duplicate key wins, as in RabbitMQ. Without it, the last one."""
     result = dict(pairs)
     if on_repeated is None or len(result) == len(pairs):

@@ -11,7 +11,7 @@ from node.system.cooperative import drain, map_cooperatively, yield_if_due
 ChangeAll = Callable[
     [Iterator[ImportCommand[ImportStep]], int], Awaitable[list[tuple[ImportStep, AmqpError]]]
 ]
-"""See `Administration.change_all`."""
+"""See `Administration.commit_imports`."""
 
 logger = logging.getLogger(__name__)
 

@@ -14,7 +14,7 @@ from node.broker.metadata.accounts.passwords import (
     ARGON2ID,
     GUEST_HASH,
     GUEST_SALT,
-    RABBITMQ_DEFAULT,
+    RABBITMQ_DEFAULT_ALGORITHM,
     SALT_SIZE_BYTES,
     algorithm_of,
     export_hash,
@@ -25,9 +25,9 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import UserRecord
 from node.management.definitions.section import Entity, InvalidDefinitions
 
-WARREN_HASH = "warren_password_hash"
+WARREN_HASH_FIELD = "warren_password_hash"
 """The key of Warren's own hash: its algorithm, a colon, and the hash in base64."""
-_RABBITMQ = "rabbit_"
+_RABBITMQ_PREFIX = "rabbit_"
 
 _DEFAULT_GUEST_HASH = b64encode(GUEST_SALT + GUEST_HASH).decode()
 _RABBITMQ_GUEST_HASH = b64encode(GUEST_SALT[:4] + hashlib.sha256(GUEST_SALT[:4] + b"guest").digest()).decode()
@@ -35,19 +35,19 @@ _RABBITMQ_GUEST_HASH = b64encode(GUEST_SALT[:4] + hashlib.sha256(GUEST_SALT[:4] 
 """
 
 
-def hash_of(user: UserRecord) -> Entity:
+def hash_fields(user: UserRecord) -> Entity:
     exported, algorithm = export_hash(user)
     return {"password_hash": exported, "hashing_algorithm": algorithm}
 
 
-def portable(user: Entity) -> Entity:
+def with_portable_hash(user: Entity) -> Entity:
     """The user as both brokers can read it."""
     algorithm, exported = user["hashing_algorithm"], user["password_hash"]
-    if algorithm.startswith(_RABBITMQ):
+    if algorithm.startswith(_RABBITMQ_PREFIX):
         return user
     rabbitmq_hash = _RABBITMQ_GUEST_HASH if exported == _DEFAULT_GUEST_HASH else ""
-    own = {WARREN_HASH: f"{algorithm}:{exported}"} if exported else {}
-    return user | {"password_hash": rabbitmq_hash, "hashing_algorithm": RABBITMQ_DEFAULT} | own
+    own = {WARREN_HASH_FIELD: f"{algorithm}:{exported}"} if exported else {}
+    return user | {"password_hash": rabbitmq_hash, "hashing_algorithm": RABBITMQ_DEFAULT_ALGORITHM} | own
 
 
 async def with_hashes(metadata: MetadataMachine, users: Any) -> Any:
@@ -62,7 +62,7 @@ async def with_hashes(metadata: MetadataMachine, users: Any) -> Any:
 
 async def _with_hash(metadata: MetadataMachine, raw: Entity) -> Entity:
     user = dict(raw)
-    own = user.pop(WARREN_HASH, None)
+    own = user.pop(WARREN_HASH_FIELD, None)
     if isinstance(own, str):
         user["hashing_algorithm"], _, user["password_hash"] = own.partition(":")
     password = user.get("password")
@@ -87,6 +87,6 @@ def _hash(record: UserRecord | None, password: str) -> Entity:
     except UnicodeEncodeError:
         raise InvalidDefinitions("a password is not valid Unicode") from None
     if record is not None and verify_password(record, password):
-        return hash_of(record)
+        return hash_fields(record)
     salt = secrets.token_bytes(SALT_SIZE_BYTES)
-    return hash_of(UserRecord(0, "", salt, hash_password(password, salt), ()))
+    return hash_fields(UserRecord(0, "", salt, hash_password(password, salt), ()))

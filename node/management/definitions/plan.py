@@ -24,12 +24,12 @@ from node.management.definitions.section import (
     describe,
     is_comment,
     is_empty,
-    without_exact,
+    without_encoded_tables,
 )
 from node.management.interfaces import Command
 from node.system.cooperative import drain, is_yield_due, map_cooperatively, yield_to_loop
 
-HEADER = frozenset(
+HEADER_FIELDS = frozenset(
     {
         "rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
         "original_cluster_name", "original_vhost_name", "explanation", "metadata", "notes",
@@ -55,7 +55,7 @@ class Remark(NamedTuple):
 
     @classmethod
     def on(cls, section: Section, entity: Entity, reason: str) -> "Remark":
-        return cls(_identify(section, entity), reason)
+        return cls(_identity_fields(section, entity), reason)
 
     @property
     def subject(self) -> str:
@@ -94,7 +94,7 @@ class ImportPlan:
             "changes": (
                 {
                     "action": "add" if step.before is None else "change",
-                    **_identify(step.section, step.entity),
+                    **_identity_fields(step.section, step.entity),
                     "before": step.before,
                     "after": step.entity,
                 }
@@ -110,7 +110,7 @@ class ImportPlan:
         return {**remarks, "warnings": show_consequences(self.warnings)} if self.warnings else remarks
 
 
-def _identify(section: Section, entity: Entity) -> Entity:
+def _identity_fields(section: Section, entity: Entity) -> Entity:
     return {"kind": section.title, **{key: entity[key] for key in section.identity}}
 
 
@@ -139,7 +139,7 @@ def _skipped_parts(
 ) -> Iterator[Remark]:
     by_name = {section.name: section for section in sections}
     for name, value in definitions.items():
-        if name in HEADER or is_empty(value) or is_comment(name):
+        if name in HEADER_FIELDS or is_empty(value) or is_comment(name):
             continue
         if name == REPEATED_KEYS_FIELD and isinstance(value, list):
             for key in [str(key)[:NAME_BYTES_MAX] for key in value if not is_comment(str(key))]:
@@ -173,14 +173,14 @@ class _Planner:
         self._sections = {section.name: section for section in sections}
         self._metadata = metadata
         self._entities: dict[EntityKey, Entity] = {}  # the metadata as it is after the steps so far
-        self._missing: set[EntityKey] = set()  # what the file has, and the cluster cannot have
+        self._skipped_keys: set[EntityKey] = set()  # what the file has, and the cluster cannot have
 
     async def add_section(self, section: Section, raw: list[Any], vhost: str | None) -> None:
         for existing in section.comparable(self._metadata, raw, vhost):
             if existing is not None:
                 self._entities[section.key_of(existing)] = existing
                 # A file without exact types means this binding too. A second one would outlive the client's unbind.
-                plain = without_exact(existing)
+                plain = without_encoded_tables(existing)
                 if len(plain) < len(existing):
                     self._entities.setdefault(section.key_of(plain), plain)
             if is_yield_due():
@@ -209,7 +209,7 @@ class _Planner:
             if repr(before) == repr(entity) or section.is_same(before, entity):
                 self.plan.same[section.title] += 1
                 return True
-            entity = without_exact(before) | entity
+            entity = without_encoded_tables(before) | entity
         entity = section.without_defaults(before, entity)
         reason = self._missing_dependency(section, entity)
         if before is not None and not section.is_updatable:
@@ -226,7 +226,7 @@ class _Planner:
         if reason:
             self.plan.left_out.append(Remark.on(section, entity, reason))
             if before is None:
-                self._missing.add(name)
+                self._skipped_keys.add(name)
             return False
         self._entities[name] = entity
         self.plan.steps.append(ImportStep(section, entity, before, commands))
@@ -241,7 +241,7 @@ class _Planner:
             if self._find(dependency) is not None:
                 continue
             title = f"{dependency.section[:-1]} {dependency.key[-1]!r}"
-            if dependency.section in ("vhosts", "users") and dependency not in self._missing:
+            if dependency.section in ("vhosts", "users") and dependency not in self._skipped_keys:
                 raise InvalidDefinitions(f"there is no {title}, which is in {describe(entity)}")
             return f"there is no {title}"
         return ""

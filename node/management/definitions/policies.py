@@ -7,15 +7,15 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.limits import LIMIT_NAMES
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import version_of_definition
-from node.broker.metadata.policies.parameter import JsonText, Names
+from node.broker.metadata.policies.parameter import JsonText, ParameterKey
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import Scope
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
-from node.links.kinds import COMPANIONS, KINDS
+from node.links.kinds import COMPANION_PARSERS, KINDS
 from node.management.definitions.field_tables import exact_table, read_table, write_table
 from node.management.definitions.section import (
-    EXACT_KEYS,
+    ENCODED_TABLE_KEYS,
     Entity,
     InvalidDefinitions,
     Section,
@@ -25,13 +25,13 @@ from node.management.definitions.section import (
 )
 from node.management.definitions.unsupported import ignored_policy_keys, unsupported_reason
 from node.management.interfaces import Command
-from node.management.links import LinkChanges, check_value
+from node.management.links import LinkChanges, check_link_parameter
 
 OPERATOR_POLICY = "operator_policy"
-LIMITS = "vhost-limits"
+LIMITS_COMPONENT = "vhost-limits"
 LOADED_CHECKSUM_PARAMETER = "warren_definitions_loaded"
 """The global parameter with the checksum of the file that a node has imported at its start. No export has it."""
-IS_JSON_TEXT = "warren_value_is_json"
+IS_JSON_FIELD = "warren_value_is_json"
 """True: `value` is a string with the JSON of the real value, which nests too deep for the file itself."""
 
 
@@ -39,7 +39,7 @@ class PolicySection(Section):
     name = "policies"
     title = "policy"
     fields = frozenset(
-        {"vhost", "name", "pattern", "apply-to", "priority", "definition", EXACT_KEYS["definition"]}
+        {"vhost", "name", "pattern", "apply-to", "priority", "definition", ENCODED_TABLE_KEYS["definition"]}
     )
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
@@ -64,7 +64,7 @@ class PolicySection(Section):
 class ParameterSection(Section):
     name = "parameters"
     title = "parameter"
-    fields = frozenset({"vhost", "component", "name", "value", IS_JSON_TEXT})
+    fields = frozenset({"vhost", "component", "name", "value", IS_JSON_FIELD})
     identity = ("vhost", "component", "name")
 
     def __init__(self, links: LinkChanges, *, pauses_links: bool) -> None:
@@ -79,14 +79,14 @@ class ParameterSection(Section):
                 yield _parameter(vhost, OPERATOR_POLICY, policy.name, _policy_to_json(policy))
             limits = metadata.limits.of(Scope.VHOST, vhost)
             if limits:
-                yield _parameter(vhost, LIMITS, "limits", dict(limits))
+                yield _parameter(vhost, LIMITS_COMPONENT, "limits", dict(limits))
 
     def parse(self, raw: Entity) -> Entity:
         vhost, component, name = [get_string(raw, key) for key in self.identity]
         value = _read_value(raw)
         if component == OPERATOR_POLICY:
             value = _parse_policy(get_object(raw, "value"))
-        elif component == LIMITS:
+        elif component == LIMITS_COMPONENT:
             value = get_object(raw, "value")
         return _parameter(vhost, component, name, value)
 
@@ -96,21 +96,21 @@ class ParameterSection(Section):
         component = raw["component"]
         if component == OPERATOR_POLICY:
             yield from PolicySection().warnings(get_object(raw, "value"))
-        elif component in KINDS or component in COMPANIONS:
-            if mistake := _mistake((raw["vhost"], component, raw["name"]), _read_value(raw)):
+        elif component in KINDS or component in COMPANION_PARSERS:
+            if mistake := _validation_error((raw["vhost"], component, raw["name"]), _read_value(raw)):
                 yield f"it is only stored: {mistake}"
-        elif component != LIMITS:
+        elif component != LIMITS_COMPONENT:
             yield f"it is only stored: {unsupported_reason(component) or 'Warren has no such component'}"
 
     def commands(self, entity: Entity) -> list[Command]:
         vhost, component, name, value = [entity[key] for key in (*self.identity, "value")]
         if component == OPERATOR_POLICY:
             return [_set_policy_command(vhost, name, value, is_operator=True)]
-        if component == LIMITS:
+        if component == LIMITS_COMPONENT:
             limits = dict.fromkeys(LIMIT_NAMES[Scope.VHOST]) | value
             return [lambda request_id: changes.set_limits(request_id, Scope.VHOST, vhost, limits)]
         names = (vhost, component, name)
-        if not (mistake := _mistake(names, value)):
+        if not (mistake := _validation_error(names, value)):
             return [self._links.set(names, value, is_paused=self._pauses_links)]
         if self._links.has_links(names):
             raise PreconditionFailed(f"it keeps its valid value, because {mistake}")
@@ -125,41 +125,41 @@ class ParameterSection(Section):
 class GlobalParameterSection(Section):
     name = "global_parameters"
     title = "global parameter"
-    fields = frozenset({"name", "value", IS_JSON_TEXT})
+    fields = frozenset({"name", "value", IS_JSON_FIELD})
     identity = ("name",)
     is_in_vhost = False
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         for parameter in metadata.parameters.in_vhost(""):
             if parameter.name != LOADED_CHECKSUM_PARAMETER:
-                yield {"name": parameter.name, **_value(parameter.value)}
+                yield {"name": parameter.name, **_value_fields(parameter.value)}
 
     def parse(self, raw: Entity) -> Entity:
-        return {"name": get_string(raw, "name"), **_value(_read_value(raw))}
+        return {"name": get_string(raw, "name"), **_value_fields(_read_value(raw))}
 
     def commands(self, entity: Entity) -> list[Command]:
         return [lambda request_id: changes.set_parameter(request_id, "", "", entity["name"], entity["value"])]
 
 
-def _mistake(names: Names, value: Any) -> str:
+def _validation_error(names: ParameterKey, value: Any) -> str:
     """Only an administrator imports, and the file may still grant permissions. So just the value is checked."""
     try:
-        check_value(names, value)
+        check_link_parameter(names, value)
     except ValueError as error:
         return str(error)
     return ""
 
 
 def _parameter(vhost: str, component: str, name: str, value: Any) -> Entity:
-    return {"vhost": vhost, "component": component, "name": name, **_value(value)}
+    return {"vhost": vhost, "component": component, "name": name, **_value_fields(value)}
 
 
-def _value(value: Any) -> Entity:
-    return {"value": value, IS_JSON_TEXT: True} if isinstance(value, JsonText) else {"value": value}
+def _value_fields(value: Any) -> Entity:
+    return {"value": value, IS_JSON_FIELD: True} if isinstance(value, JsonText) else {"value": value}
 
 
 def _read_value(raw: Entity) -> Any:
-    return JsonText(get_string(raw, "value")) if raw.get(IS_JSON_TEXT) else raw.get("value")
+    return JsonText(get_string(raw, "value")) if raw.get(IS_JSON_FIELD) else raw.get("value")
 
 
 def _policy_to_json(policy: Policy) -> Entity:

@@ -9,38 +9,38 @@ from collections.abc import Collection
 from typing import Any, Final
 
 from node.broker.metadata.policies.policy import APPLY_TO
-from node.broker.queue_arguments import REFUSED_BY_STREAMS, UNLIMITED_RETURNS, argument_of
+from node.broker.queue_arguments import REFUSED_BY_STREAMS, UNLIMITED_RETURNS, argument_of_policy_key
 
-DELIVERY_LIMIT: Final = 20
+DEFAULT_DELIVERY_LIMIT: Final = 20
 """Of a quorum queue that sets none, from RabbitMQ 4."""
-NACKS_COUNT: Final = (
+NACK_LIMIT_WARNING: Final = (
     "basic.nack counts towards delivery-limit in a queue that a client declares anew, unlike on RabbitMQ 4.3: "
     "set unlimited-returns=true by a policy or an operator policy"
 )
-_QUORUM_RULES: Final[tuple[tuple[tuple[int, int], str, Any], ...]] = (
+_QUORUM_COMPAT_ARGUMENTS: Final[tuple[tuple[tuple[int, int], str, Any], ...]] = (
     ((4, 3), UNLIMITED_RETURNS, True),
     ((4, 3), "x-quorum-priorities", True),
     ((4, 3), "x-consumer-timeout-action", "release"),
 )
 """From which version on RabbitMQ's quorum queues act as Warren's do with an argument, and its value."""
-ONLY: Final = {kinds[0]: apply_to for apply_to, kinds in APPLY_TO.items() if len(kinds) == 1}
+APPLY_TO_BY_KIND: Final = {kinds[0]: apply_to for apply_to, kinds in APPLY_TO.items() if len(kinds) == 1}
 """The value of `apply-to` for one kind alone."""
 
-_OF_CLASSIC: Final = {
+_CLASSIC_KEYS: Final = {
     "max-priority", "queue-mode", "queue-master-locator",
     "ha-mode", "ha-params", "ha-sync-mode", "ha-promote-on-shutdown", "ha-promote-on-failure",
 }  # fmt: skip
-_OF_QUORUM: Final = {
+_QUORUM_KEYS: Final = {
     "delivery-limit", "dead-letter-strategy", "max-in-memory-length", "max-in-memory-bytes", "target-group-size",
 }  # fmt: skip
-_OF_STREAMS: Final = {"max-age", "stream-max-segment-size-bytes", "initial-cluster-size"}
-_OF_QUEUES: Final = {
+_STREAM_KEYS: Final = {"max-age", "stream-max-segment-size-bytes", "initial-cluster-size"}
+_NON_STREAM_KEYS: Final = {
     "expires", "message-ttl", "dead-letter-exchange", "dead-letter-routing-key", "max-length", "overflow",
 }  # fmt: skip
 _UNSUPPORTED_KEYS: Final = {
-    "classic": _OF_QUORUM | _OF_STREAMS,
-    "quorum": _OF_CLASSIC | _OF_STREAMS,
-    "stream": _OF_CLASSIC | _OF_QUORUM | _OF_QUEUES,
+    "classic": _QUORUM_KEYS | _STREAM_KEYS,
+    "quorum": _CLASSIC_KEYS | _STREAM_KEYS,
+    "stream": _CLASSIC_KEYS | _QUORUM_KEYS | _NON_STREAM_KEYS,
 }
 """The policy keys that each type of queue lacks, from RabbitMQ 3.13 to 4.3."""
 
@@ -51,14 +51,14 @@ def major_of(version: object) -> int:
     return int(major) if major.isdecimal() and len(major) < 4 else 4
 
 
-def quorum_rules(version: object) -> dict[str, Any]:
+def quorum_compat_arguments(version: object) -> dict[str, Any]:
     """The live arguments with which a queue acts like a quorum queue of this version of RabbitMQ."""
     found = re.match(r"(\d{1,3})\.(\d{1,3})", str(version))
     release = (int(found[1]), int(found[2])) if found else (0, 0)
-    return {name: value for since, name, value in _QUORUM_RULES if release >= since}
+    return {name: value for since, name, value in _QUORUM_COMPAT_ARGUMENTS if release >= since}
 
 
-def lacked_keys(kind: str, keys: Collection[str], major: int) -> list[str]:
+def unsupported_keys(kind: str, keys: Collection[str], major: int) -> list[str]:
     """Those for which RabbitMQ skips a policy. `kind` is as in `APPLY_TO`."""
     lacked = _UNSUPPORTED_KEYS.get(kind, set())
     if kind == "classic" and major < 4:
@@ -67,15 +67,15 @@ def lacked_keys(kind: str, keys: Collection[str], major: int) -> list[str]:
 
 
 def kinds_on_rabbitmq(apply_to: str, keys: Collection[str], major: int) -> list[str]:
-    return [kind for kind in APPLY_TO.get(apply_to, ()) if not lacked_keys(kind, keys, major)]
+    return [kind for kind in APPLY_TO.get(apply_to, ()) if not unsupported_keys(kind, keys, major)]
 
 
 def kinds_on_warren(apply_to: str, keys: Collection[str]) -> list[str]:
-    skips_streams = any(argument_of(key) in REFUSED_BY_STREAMS for key in keys)
+    skips_streams = any(argument_of_policy_key(key) in REFUSED_BY_STREAMS for key in keys)
     return [kind for kind in APPLY_TO.get(apply_to, ()) if not (skips_streams and kind == "stream")]
 
 
 def skipped_kinds(apply_to: str, keys: Collection[str], major: int) -> dict[str, list[str]]:
     """The types of queues that follow a policy only on Warren, each with the keys that it lacks on RabbitMQ."""
-    lacked = {kind: lacked_keys(kind, keys, major) for kind in kinds_on_warren(apply_to, keys)}
+    lacked = {kind: unsupported_keys(kind, keys, major) for kind in kinds_on_warren(apply_to, keys)}
     return {kind: each for kind, each in lacked.items() if each}

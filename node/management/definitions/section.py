@@ -14,7 +14,7 @@ from node.management.interfaces import Command
 from node.session.flow_control import charges
 
 Entity = dict[str, Any]
-EXACT_KEYS = {"arguments": "warren_arguments", "definition": "warren_definition"}
+ENCODED_TABLE_KEYS = {"arguments": "warren_arguments", "definition": "warren_definition"}
 """For each field that holds a table as JSON, the field that holds its exact encoding; see field_tables.py."""
 
 
@@ -84,7 +84,7 @@ class Section:
 
     def is_same(self, before: Entity, entity: Entity) -> bool:
         """Whether importing `entity` would leave `before` unchanged."""
-        return canonical(before) == canonical(self.without_defaults(before, before | entity))
+        return canonical_json(before) == canonical_json(self.without_defaults(before, before | entity))
 
     def without_defaults(self, before: Entity | None, entity: Entity) -> Entity:  # noqa: ARG002  # most keep all
         """The entity without the fields that `existing` omits, and that the import would not change."""
@@ -113,24 +113,29 @@ class Section:
     def key_of(self, entity: Entity) -> EntityKey:
         return EntityKey(
             self.name,
-            tuple([_hashable(entity, key) if key in EXACT_KEYS else entity[key] for key in self.identity]),
+            tuple(
+                [
+                    _hashable(entity, key) if key in ENCODED_TABLE_KEYS else entity[key]
+                    for key in self.identity
+                ]
+            ),
         )
 
 
-def canonical(value: Any) -> str:
+def canonical_json(value: Any) -> str:
     """A string that is equal for equal JSON. For Python itself, 1, 1.0 and true are equal."""
     return json.dumps(value, sort_keys=True)
 
 
-def without_exact(entity: Entity) -> Entity:
+def without_encoded_tables(entity: Entity) -> Entity:
     """The entity without its exactly encoded tables, as RabbitMQ would export it."""
-    if entity.keys().isdisjoint(EXACT_KEYS.values()):
+    if entity.keys().isdisjoint(ENCODED_TABLE_KEYS.values()):
         return entity
-    return {key: value for key, value in entity.items() if key not in EXACT_KEYS.values()}
+    return {key: value for key, value in entity.items() if key not in ENCODED_TABLE_KEYS.values()}
 
 
 def _hashable(entity: Entity, key: str) -> Any:
-    return (canonical(entity[key]), entity.get(EXACT_KEYS[key])) if entity[key] else ()
+    return (canonical_json(entity[key]), entity.get(ENCODED_TABLE_KEYS[key])) if entity[key] else ()
 
 
 # Fields of an entity

@@ -10,14 +10,19 @@ from functools import partial
 from typing import Any
 
 from node.broker.argument_tables import decode_table, encode_table
-from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, TRACE_EXCHANGE, is_event_exchange
+from node.broker.events import (
+    EXCHANGE_VERSIONS_MIN,
+    NOT_A_DESTINATION_TEXT,
+    TRACE_EXCHANGE,
+    is_event_exchange,
+)
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
 from node.broker.metadata.declare_checks import (
-    NO_TYPE,
+    UNDEFINED_QUEUE_TYPE,
     check_alternate,
     check_queue_arguments,
-    check_stream_lifetime,
+    refuse_temporary_stream,
 )
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import RESERVED_PREFIX, BindingRecord, QueueRecord
@@ -26,16 +31,16 @@ from node.broker.queue_arguments import (
     DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
     implies_unlimited_returns,
-    version_to_set,
+    version_needed_for,
 )
 from node.broker.version import NEWEST, Behaviour
 from node.errors import PreconditionFailed
 from node.limits import NAME_BYTES_MAX
-from node.management.consequences import DORMANT
+from node.management.consequences import DORMANT_ARGUMENT_TEXT
 from node.management.definitions.field_tables import exact_table, read_table, write_table
-from node.management.definitions.files import BEFORE_1_1, ONLINE_ARGUMENTS
+from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.section import (
-    EXACT_KEYS,
+    ENCODED_TABLE_KEYS,
     Entity,
     EntityKey,
     InvalidDefinitions,
@@ -53,17 +58,17 @@ from node.management.definitions.unsupported import (
 from node.management.interfaces import Command
 from node.session.flow_control import charges
 
-TYPE = "x-queue-type"
-_TABLES = ("arguments", EXACT_KEYS["arguments"])
-_DECLARED_FIELDS = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_TABLES})
-_IN_EVERY_VHOST = {
+QUEUE_TYPE_KEY = "x-queue-type"
+_ARGUMENT_FIELDS = ("arguments", ENCODED_TABLE_KEYS["arguments"])
+_DECLARED_FIELDS = frozenset({"name", "vhost", "type", "durable", "auto_delete", *_ARGUMENT_FIELDS})
+_STANDARD_EXCHANGES = {
     "": "direct",
     "amq.match": "headers",
     TRACE_EXCHANGE: "topic",
     **{f"amq.{kind}": kind for kind in ("direct", "fanout", "headers", "topic")},
 }
 """The standard exchanges of AMQP 0-9-1 with their types."""
-_OF_MQTT_SESSION = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+")
+_MQTT_QUEUE_PATTERN = re.compile("mqtt-subscription-.*qos[01]|mqtt-will-.+")
 """RabbitMQ exports these queues without their sessions. They become plain queues, which nobody consumes."""
 
 
@@ -72,12 +77,13 @@ class QueueSection(Section):
 
     name = "queues"
     title = "queue"
-    fields = _DECLARED_FIELDS | {ONLINE_ARGUMENTS, BEFORE_1_1, "exclusive"}
+    fields = _DECLARED_FIELDS | {ONLINE_ARGUMENTS_FIELD, BEFORE_1_1_FIELD, "exclusive"}
     is_updatable = False
 
     def __init__(self, place: Callable[[str, str], int]) -> None:
-        self._place = place
-        self._valid = ""  # the properties that were checked last; the queues of a file are much alike
+        self._choose_shard = place
+        # The properties that were checked last; the queues of a file are much alike.
+        self._last_valid_properties = ""
 
     def exported(self, metadata: MetadataMachine, vhost: str | None) -> Iterable[Entity | None]:
         return map(partial(_queue_entity, metadata), metadata.topology.queues(vhost))
@@ -93,7 +99,7 @@ class QueueSection(Section):
 
     def parse(self, raw: Entity) -> Entity:
         tables = read_table(raw, "arguments")
-        if tables["arguments"] and EXACT_KEYS["arguments"] not in tables:
+        if tables["arguments"] and ENCODED_TABLE_KEYS["arguments"] not in tables:
             tables["arguments"] = _without_invalid_hints(tables["arguments"])
         return {
             "name": get_string(raw, "name"),
@@ -101,31 +107,39 @@ class QueueSection(Section):
             "durable": get_bool(raw, "durable", default=True),
             "auto_delete": get_bool(raw, "auto_delete"),
             **tables,
-            **({ONLINE_ARGUMENTS: get_object(raw, ONLINE_ARGUMENTS)} if raw.get(ONLINE_ARGUMENTS) else {}),
-            **({BEFORE_1_1: True} if BEFORE_1_1 in raw and get_bool(raw, BEFORE_1_1) else {}),
+            **(
+                {ONLINE_ARGUMENTS_FIELD: get_object(raw, ONLINE_ARGUMENTS_FIELD)}
+                if raw.get(ONLINE_ARGUMENTS_FIELD)
+                else {}
+            ),
+            **(
+                {BEFORE_1_1_FIELD: True}
+                if BEFORE_1_1_FIELD in raw and get_bool(raw, BEFORE_1_1_FIELD)
+                else {}
+            ),
         }
 
     def warnings(self, raw: Entity) -> Iterator[str]:
         yield from super().warnings(raw)
         arguments = get_object(raw, "arguments")
         yield from ignored_queue_arguments(arguments)
-        if BEFORE_1_1 in raw and get_bool(raw, BEFORE_1_1):
+        if BEFORE_1_1_FIELD in raw and get_bool(raw, BEFORE_1_1_FIELD):
             for name in sorted(
-                DORMANT_IN_OLD_QUEUES.intersection(arguments) - set(get_object(raw, ONLINE_ARGUMENTS))
+                DORMANT_IN_OLD_QUEUES.intersection(arguments) - set(get_object(raw, ONLINE_ARGUMENTS_FIELD))
             ):
-                yield f"the argument {name!r} is {DORMANT}"
+                yield f"the argument {name!r} is {DORMANT_ARGUMENT_TEXT}"
         yield from _name_warnings(raw)
-        if _OF_MQTT_SESSION.fullmatch(raw["name"]):
+        if _MQTT_QUEUE_PATTERN.fullmatch(raw["name"]):
             yield "it comes without its MQTT session, so no client gets its messages: delete it"
         kind = str(raw.get("type") or "classic").removeprefix("rabbit_").removesuffix("_queue")
-        if kind not in ("classic", arguments.get(TYPE)):
-            yield f"'type' is not read: the argument {TYPE} sets the type"
+        if kind not in ("classic", arguments.get(QUEUE_TYPE_KEY)):
+            yield f"'type' is not read: the argument {QUEUE_TYPE_KEY} sets the type"
         if raw.get("exclusive"):
             yield "'exclusive' is not read: only a connection can declare such a queue"
 
     def is_same(self, before: Entity, entity: Entity) -> bool:
         """RabbitMQ exports a type for every queue, also if it was declared without one."""
-        entity = {key: value for key, value in entity.items() if key != BEFORE_1_1}
+        entity = {key: value for key, value in entity.items() if key != BEFORE_1_1_FIELD}
         return super().is_same(_without_default_type(before), _without_default_type(entity))
 
     def commands(self, entity: Entity) -> list[Command]:
@@ -135,30 +149,32 @@ class QueueSection(Section):
         _check_name(entity, "name")
         # An export may have `amq.gen-` queues.
         is_generated = changes.strip_name(name).startswith(RESERVED_PREFIX)
-        version = Behaviour.RELEASE_1_0 if BEFORE_1_1 in entity else NEWEST
+        version = Behaviour.RELEASE_1_0 if BEFORE_1_1_FIELD in entity else NEWEST
         properties = repr(
             (
                 arguments,
-                entity.get(_TABLES[1]),
+                entity.get(_ARGUMENT_FIELDS[1]),
                 entity["durable"],
                 entity["auto_delete"],
                 is_generated,
                 version,
             )
         )
-        if properties != self._valid:
+        if properties != self._last_valid_properties:
             check_queue_arguments(
                 vhost, name, arguments, durable=entity["durable"], exclusive=False, version=version
             )
-            check_stream_lifetime(
+            refuse_temporary_stream(
                 vhost, name, arguments, auto_delete=entity["auto_delete"], server_named=is_generated
             )
             encode_table(arguments)
-            self._valid = properties
-        commands: list[Command] = [partial(_declare_queue, self._place, entity)]
-        if ONLINE_ARGUMENTS in entity:
+            self._last_valid_properties = properties
+        commands: list[Command] = [partial(_declare_queue, self._choose_shard, entity)]
+        if ONLINE_ARGUMENTS_FIELD in entity:
             commands.append(
-                lambda request_id: changes.change_queue(request_id, vhost, name, entity[ONLINE_ARGUMENTS])
+                lambda request_id: changes.change_queue(
+                    request_id, vhost, name, entity[ONLINE_ARGUMENTS_FIELD]
+                )
             )
         return commands
 
@@ -169,18 +185,20 @@ class QueueSection(Section):
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes refuse streams, and two other values that RabbitMQ exports."""
         arguments = entity["arguments"]
-        if not (arguments or ONLINE_ARGUMENTS in entity):
+        if not (arguments or ONLINE_ARGUMENTS_FIELD in entity):
             return Behaviour.RELEASE_0_3
-        active = [*entity.get(ONLINE_ARGUMENTS, ()), *(() if BEFORE_1_1 in entity else arguments)]
+        active = [*entity.get(ONLINE_ARGUMENTS_FIELD, ()), *(() if BEFORE_1_1_FIELD in entity else arguments)]
         if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
             return Behaviour.RELEASE_1_1
         if arguments.get("x-order-by") == BY_GROUP_ID:
             return Behaviour.RELEASE_1_0
-        if arguments.get(TYPE) == "stream":
+        if arguments.get(QUEUE_TYPE_KEY) == "stream":
             return Behaviour.RELEASE_0_5
-        if (version := version_to_set(entity.get(ONLINE_ARGUMENTS, {}))) > Behaviour.RELEASE_0_4:
+        if (version := version_needed_for(entity.get(ONLINE_ARGUMENTS_FIELD, {}))) > Behaviour.RELEASE_0_4:
             return version
-        is_new = arguments.get(TYPE) == NO_TYPE or arguments.get("x-queue-version") == 1
+        is_new = (
+            arguments.get(QUEUE_TYPE_KEY) == UNDEFINED_QUEUE_TYPE or arguments.get("x-queue-version") == 1
+        )
         return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
 
 
@@ -225,7 +243,7 @@ class ExchangeSection(Section):
         """The default exchange, and those with the reserved prefix."""
         vhost, name = entity_key.key
         record = metadata.topology.exchange(vhost, name) if name.startswith(RESERVED_PREFIX) else None
-        kind = record.type if record is not None else _IN_EVERY_VHOST.get(name)
+        kind = record.type if record is not None else _STANDARD_EXCHANGES.get(name)
         if kind is None:
             return None
         flags = {"durable": True, "auto_delete": False, "internal": is_event_exchange(vhost, name)}
@@ -256,7 +274,15 @@ class BindingSection(Section):
     name = "bindings"
     title = "binding"
     fields = frozenset(
-        {"vhost", "source", "destination", "destination_type", "routing_key", "properties_key", *_TABLES}
+        {
+            "vhost",
+            "source",
+            "destination",
+            "destination_type",
+            "routing_key",
+            "properties_key",
+            *_ARGUMENT_FIELDS,
+        }
     )
     identity = ("vhost", "source", "destination_type", "destination", "routing_key", "arguments")
     charge = charges.BINDING
@@ -310,7 +336,7 @@ class BindingSection(Section):
         if entity["destination_type"] == "exchange" and is_event_exchange(
             entity["vhost"], entity["destination"]
         ):
-            raise PreconditionFailed(NO_DESTINATION.format(entity["destination"]))
+            raise PreconditionFailed(NOT_A_DESTINATION_TEXT.format(entity["destination"]))
         return [partial(_bind, entity)]
 
     def try_encoding(self, entity: Entity, commands: list[Command]) -> None:
@@ -320,7 +346,7 @@ class BindingSection(Section):
 
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes have only the standard exchanges."""
-        return EXCHANGES_SINCE.get(entity["source"], Behaviour.RELEASE_0_3)
+        return EXCHANGE_VERSIONS_MIN.get(entity["source"], Behaviour.RELEASE_0_3)
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         vhost, target = entity["vhost"], f"{entity['destination_type']}s"
@@ -341,13 +367,13 @@ def _queue_entity(metadata: MetadataMachine, record: QueueRecord | None) -> Enti
         "durable": record.durable,
         "auto_delete": record.auto_delete,
         **write_table("arguments", record.arguments),
-        **({ONLINE_ARGUMENTS: dict(changed)} if changed else {}),
-        **({BEFORE_1_1: True} if record.is_before_1_1 and _depends_on_age(record) else {}),
+        **({ONLINE_ARGUMENTS_FIELD: dict(changed)} if changed else {}),
+        **({BEFORE_1_1_FIELD: True} if record.is_before_1_1 and _differs_before_1_1(record) else {}),
     }
 
 
-def _depends_on_age(record: QueueRecord) -> bool:
-    return record.active_table != record.table or implies_unlimited_returns(
+def _differs_before_1_1(record: QueueRecord) -> bool:
+    return record.table_without_dormant != record.table or implies_unlimited_returns(
         decode_table(record.effective_arguments)
     )
 
@@ -379,7 +405,7 @@ def _declare_queue(place: Callable[[str, str], int], entity: Entity, request_id:
         auto_delete=entity["auto_delete"],
         arguments=exact_table(entity, "arguments"),
         group=place(vhost, name),
-        session=changes.SESSION_OF_1_0 if BEFORE_1_1 in entity else 0,
+        session=changes.LEGACY_IMPORT_SESSION if BEFORE_1_1_FIELD in entity else 0,
         server_named=changes.strip_name(name).startswith(RESERVED_PREFIX),
     )
 
@@ -419,6 +445,6 @@ def _without_invalid_hints(arguments: Entity) -> Entity:
 
 def _without_default_type(queue: Entity) -> Entity:
     arguments = queue["arguments"]
-    if arguments.get(TYPE) not in ("classic", NO_TYPE):
+    if arguments.get(QUEUE_TYPE_KEY) not in ("classic", UNDEFINED_QUEUE_TYPE):
         return queue
-    return queue | {"arguments": {key: value for key, value in arguments.items() if key != TYPE}}
+    return queue | {"arguments": {key: value for key, value in arguments.items() if key != QUEUE_TYPE_KEY}}

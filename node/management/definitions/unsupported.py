@@ -4,13 +4,13 @@ from collections.abc import Iterator
 
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
-from node.broker.queue_arguments import COLOCATE, QUEUE_ARGUMENTS, STREAM_SETTINGS, argument_of
+from node.broker.queue_arguments import COLOCATE, QUEUE_ARGUMENTS, STREAM_SETTINGS, argument_of_policy_key
 from node.limits import NAME_BYTES_MAX
 from node.links.federation.upstreams import policy_errors
 from node.management.definitions.section import Entity
 from node.protocols.stream.session import super_streams
 
-_FEATURES = {
+_REASON_BY_PREFIX = {
     "ha-": "every durable queue is replicated without it",
     "stream-max-segment-size-bytes": "a stream has no segments",
     "stream-filter-size-bytes": "filters are exact",
@@ -21,7 +21,7 @@ _FEATURES = {
 
 def unsupported_reason(name: str) -> str | None:
     """Why a parameter, a component or a policy key does nothing, if it belongs to a known feature of RabbitMQ."""
-    return next((reason for prefix, reason in _FEATURES.items() if name.startswith(prefix)), None)
+    return next((reason for prefix, reason in _REASON_BY_PREFIX.items() if name.startswith(prefix)), None)
 
 
 def has_effect(argument: str) -> bool:
@@ -36,7 +36,7 @@ def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
         if has_effect(f"x-{key}"):
             yield f"the argument {key!r} has no effect: write 'x-{key}'"
         elif key.startswith("x-") and not has_effect(key):
-            yield _no_effect("argument", key)
+            yield _no_effect_text("argument", key)
         elif has_effect(key) and arguments.get("x-queue-type") == "stream" and key not in STREAM_SETTINGS:
             yield f"the argument {key!r} has no effect on a stream"
         elif key == COLOCATE and QUEUE_ARGUMENTS[key].check(arguments[key], arguments):
@@ -46,10 +46,12 @@ def ignored_queue_arguments(arguments: Entity) -> Iterator[str]:
 def ignored_exchange_arguments(kind: str, arguments: Entity) -> Iterator[str]:
     exchange_type = ExchangeType.by_name.get(kind)
     effective = (
-        super_streams.ARGUMENT,
+        super_streams.MARKER_ARGUMENT,
         *(exchange_type.fixed_arguments if exchange_type is not None else ()),
     )
-    return (_no_effect("argument", key) for key in arguments if key.startswith("x-") and key not in effective)
+    return (
+        _no_effect_text("argument", key) for key in arguments if key.startswith("x-") and key not in effective
+    )
 
 
 def ignored_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
@@ -57,13 +59,13 @@ def ignored_policy_keys(apply_to: str, definition: Entity) -> Iterator[str]:
     for error in policy_errors(definition).values():
         yield f"it federates nothing: {error}"
     for key in definition:
-        if key not in (ALTERNATE, *FEDERATION_KEYS) and not has_effect(argument_of(key)):
-            yield _no_effect("key", key)
-        elif apply_to == "streams" and argument_of(key) not in STREAM_SETTINGS:
+        if key not in (ALTERNATE, *FEDERATION_KEYS) and not has_effect(argument_of_policy_key(key)):
+            yield _no_effect_text("key", key)
+        elif apply_to == "streams" and argument_of_policy_key(key) not in STREAM_SETTINGS:
             yield f"the key {key!r} has no effect on a stream"
 
 
-def _no_effect(kind: str, key: str) -> str:
+def _no_effect_text(kind: str, key: str) -> str:
     line, reason = (
         f"the {kind} {key[:NAME_BYTES_MAX]!r} has no effect",
         unsupported_reason(key.removeprefix("x-")),

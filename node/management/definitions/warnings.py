@@ -4,11 +4,17 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from node.broker.queue_arguments import UNIQUE, UNLIMITED_RETURNS, parse_boolean
+from node.broker.queue_arguments import DEDUPLICATION_ARGUMENT, UNLIMITED_RETURNS, parse_boolean
 from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM_SET
-from node.management.consequences import Consequence, Effect, Proposal, federation_ends, find_consequences
-from node.management.definitions.files import ONLINE_ARGUMENTS
+from node.management.consequences import (
+    Consequence,
+    Effect,
+    ProposedChanges,
+    federation_end_text,
+    find_consequences,
+)
+from node.management.definitions.files import ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.plan import ImportPlan, ImportStep
 from node.management.definitions.policies import (
     OPERATOR_POLICY,
@@ -17,11 +23,11 @@ from node.management.definitions.policies import (
     policy_arguments,
 )
 from node.management.definitions.rabbitmq_policies import (
-    DELIVERY_LIMIT,
-    NACKS_COUNT,
-    ONLY,
+    APPLY_TO_BY_KIND,
+    DEFAULT_DELIVERY_LIMIT,
+    NACK_LIMIT_WARNING,
     major_of,
-    quorum_rules,
+    quorum_compat_arguments,
     skipped_kinds,
 )
 from node.management.definitions.section import Entity
@@ -35,8 +41,10 @@ async def find_warnings(
 ) -> list[Consequence]:
     """`header`: the fields of the file that describe its source. Without a product, it may be meant for RabbitMQ."""
     product, major = header.get("product_name"), major_of(header.get("rabbitmq_version"))
-    are_nacks_free = product != "Warren" and UNLIMITED_RETURNS in quorum_rules(header.get("rabbitmq_version"))
-    proposal, found, quorum_queues = Proposal(), list[Consequence](), Counter[str]()
+    are_nacks_free = product != "Warren" and UNLIMITED_RETURNS in quorum_compat_arguments(
+        header.get("rabbitmq_version")
+    )
+    proposal, found, quorum_queues = ProposedChanges(), list[Consequence](), Counter[str]()
     for step in plan.steps:
         entity = step.entity
         if (policy := _policy_of(step)) is not None:
@@ -50,17 +58,22 @@ async def find_warnings(
             found += _lost_upstreams(step)
         elif isinstance(step.section, QueueSection) and entity["arguments"].get("x-queue-type") == "quorum":
             quorum_queues[entity["vhost"]] += 1
-            if product not in (None, "Warren") and parse_boolean(entity["arguments"].get(UNIQUE)):
-                text = f"{UNIQUE} has no effect on RabbitMQ's quorum queues, but drops duplicates on Warren"
+            if product not in (None, "Warren") and parse_boolean(
+                entity["arguments"].get(DEDUPLICATION_ARGUMENT)
+            ):
+                text = (
+                    f"{DEDUPLICATION_ARGUMENT} has no effect on RabbitMQ's quorum queues, but drops "
+                    "duplicates on Warren"
+                )
                 found.append(
                     Consequence("queue", entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
                 )
         if are_nacks_free:
-            found += _stricter_limit(step)
+            found += _nack_limit_warnings(step)
         await yield_if_due()
     if product not in (None, "Warren") and major >= 4:
         found += [
-            _other_defaults(vhost, count, are_nacks_free=are_nacks_free)
+            _quorum_defaults_warning(vhost, count, are_nacks_free=are_nacks_free)
             for vhost, count in quorum_queues.items()
         ]
     return await find_consequences(core, stats, proposal) + found
@@ -78,45 +91,47 @@ def _skipped_policy_warnings(
     title = "operator policy" if is_operator else "policy"
     for kind, keys in skipped_kinds(policy["apply-to"], policy["definition"], major).items():
         text = (
-            f"RabbitMQ skips it for {ONLY[kind]}, which lack {', '.join(keys)}, but Warren applies it to them: "
+            f"RabbitMQ skips it for {APPLY_TO_BY_KIND[kind]}, which lack {', '.join(keys)}, "
+            "but Warren applies it to them: "
             "to keep them out, narrow its apply-to"
         )
         yield Consequence(title, entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
 
 
-def _stricter_limit(step: ImportStep) -> Iterator[Consequence]:
+def _nack_limit_warnings(step: ImportStep) -> Iterator[Consequence]:
     entity = step.entity
     if (policy := _policy_of(step)) is not None:
         kind = "policy" if policy is entity else "operator policy"
         settings = {f"x-{key}": value for key, value in policy["definition"].items()}
     elif isinstance(step.section, QueueSection) and entity["arguments"].get("x-queue-type") == "quorum":
-        kind, settings = "queue", entity["arguments"] | entity.get(ONLINE_ARGUMENTS, {})
+        kind, settings = "queue", entity["arguments"] | entity.get(ONLINE_ARGUMENTS_FIELD, {})
     else:
         return
     limit = settings.get("x-delivery-limit")
     if isinstance(limit, int) and limit >= 0 and UNLIMITED_RETURNS not in settings:
         text = (
-            NACKS_COUNT
+            NACK_LIMIT_WARNING
             if policy
             else f"basic.nack counts towards its limit: set {UNLIMITED_RETURNS} after the upgrade"
         )
         yield Consequence(kind, entity["vhost"], entity["name"], Effect.UNLIKE_RABBITMQ, text)
 
 
-def _other_defaults(vhost: str, count: int, *, are_nacks_free: bool) -> Consequence:
+def _quorum_defaults_warning(vhost: str, count: int, *, are_nacks_free: bool) -> Consequence:
     text = (
-        f"on RabbitMQ 4 its quorum queues ({count:,}) have priorities, and by default delivery-limit {DELIVERY_LIMIT}; "
+        f"on RabbitMQ 4 its quorum queues ({count:,}) have priorities, and by default "
+        f"delivery-limit {DEFAULT_DELIVERY_LIMIT}; "
         "on Warren they have neither without quorum-priorities and delivery-limit"
     )
     if are_nacks_free:
-        text += f"; the queues that this import creates get quorum-priorities; {NACKS_COUNT}"
+        text += f"; the queues that this import creates get quorum-priorities; {NACK_LIMIT_WARNING}"
     return Consequence("vhost", vhost, vhost, Effect.UNLIKE_RABBITMQ, text)
 
 
 def _lost_upstreams(step: ImportStep) -> Iterator[Consequence]:
     old, new = [_upstreams(each["value"]) for each in (step.before or step.entity, step.entity)]
     if lost := sorted(old - new):
-        text = federation_ends(lost, has_buffer=True)
+        text = federation_end_text(lost, has_buffer=True)
         yield Consequence(
             "upstream set", step.entity["vhost"], step.entity["name"], Effect.ENDS_FEDERATION, text
         )

@@ -92,7 +92,7 @@ class AccessGuard:
             if request.path == KEYS_PATH:
                 READABLE_UIDS.set(await readable_uids(api_request))
             elif not api_request.has_tag(Tag.ADMINISTRATOR):
-                VISIBLE_VHOSTS.set(frozenset(await api_request.decided(api_request.open_vhosts)))
+                VISIBLE_VHOSTS.set(frozenset(await api_request.decided(api_request.accessible_vhosts)))
         except ApiError:
             return _auth_unavailable()
         return None

@@ -14,7 +14,7 @@ from aiohttp import web
 
 FOLDER: Final = Path(__file__).parent / "page_files"
 INDEX: Final = "index.html"
-TYPES: Final = {
+CONTENT_TYPES: Final = {
     ".html": "text/html; charset=utf-8",
     ".js": "text/javascript; charset=utf-8",
     ".css": "text/css; charset=utf-8",
@@ -32,7 +32,7 @@ SECURITY_HEADERS: Final = {
     # Always revalidate, so that the files are of one version after an upgrade.
     "Cache-Control": "no-cache",
 }
-NOT_BUILT: Final = """Warren runs, but its management page was not built.
+NOT_BUILT_TEXT: Final = """Warren runs, but its management page was not built.
 
 To build it, install npm, run `make page` in the source of Warren, and start the node again.
 Without the page, `warren status` and `warren top` show the cluster, and /api/openapi.json describes the HTTP API.
@@ -64,7 +64,7 @@ class Page:
     async def _serve(self, request: web.Request) -> web.Response:
         file = self._files.get(request.path.removeprefix("/") or INDEX)
         if file is None:
-            return web.Response(status=404, text=NOT_BUILT, headers=SECURITY_HEADERS)
+            return web.Response(status=404, text=NOT_BUILT_TEXT, headers=SECURITY_HEADERS)
         headers = {**SECURITY_HEADERS, "ETag": file.etag, "Vary": "Accept-Encoding"}
         if request.headers.get("If-None-Match") == file.etag:
             return web.Response(status=304, headers=headers)
@@ -79,8 +79,10 @@ def _read(folder: Path) -> Mapping[str, File]:
     """Once for each process: compressing costs far more than all the rest of building an application."""
     files: dict[str, File] = {}
     for path in sorted(folder.glob("*")):
-        if path.suffix in TYPES:
+        if path.suffix in CONTENT_TYPES:
             content = path.read_bytes()
             etag = f'"{sha256(content).hexdigest()[:32]}"'
-            files[path.name] = File(content, gzip.compress(content, mtime=0), TYPES[path.suffix], etag)
+            files[path.name] = File(
+                content, gzip.compress(content, mtime=0), CONTENT_TYPES[path.suffix], etag
+            )
     return files

@@ -18,43 +18,43 @@ from node.errors import drop_traceback
 from node.management.alarm_privacy import with_visible_alarms
 from node.management.api.request import ManagedNode
 from node.management.api.responses.json_writer import encode_json
-from node.management.api.server import NO_TIME_LIMIT, Api
+from node.management.api.server import LIFT_TIME_LIMIT_KEY, Api
 from node.management.http import malformed_requests
 from node.management.http.access import AccessGuard, Handler, reject_cross_site
 from node.management.http.page import Page
 from node.management.interfaces import StatusSource, UnansweredError
 from node.management.memory_holders import without_other_vhosts
-from node.management.metrics.endpoints import VISIBLE_VHOSTS, Scrapes
+from node.management.metrics.endpoints import VISIBLE_VHOSTS, ScrapeHandlers
 from node.management.partial_results import check_shards_reachable
 from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import map_cooperatively, yield_to_loop
 from node.system.file_descriptors import Budget, budget
 
-PROBED: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
-QUEUES_DEFAULT: Final = 1000
-QUEUES_MAX: Final = 10_000
+PROBE_PATHS: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
+STATUS_QUEUES_DEFAULT: Final = 1000
+STATUS_QUEUES_MAX: Final = 10_000
 SHUTDOWN_S: Final = 1.0
 CLIENT_WAIT_S_MAX: Final = 30.0
 """How long a client may keep the node waiting, for its request or to take the answer."""
-PACE_BYTES_MIN: Final = 32 << 10
+BYTES_PER_S_MIN: Final = 32 << 10
 """So many bytes of a body or an answer make up for a second of waiting."""
 SWEEP_S: Final = 1.0
-SHARE: Final = web.AppKey[Callable[[Budget], int]]("share")
+CONNECTION_LIMIT_KEY: Final = web.AppKey[Callable[[Budget], int]]("share")
 """Selects an application's connection limit from the file descriptor budget."""
 BODY_BYTES_MAX: Final = 32 << 20
 """Allows for a message published over HTTP, which base64 enlarges by a third."""
-UNREAD_BYTES: Final = 16 << 10
+READ_BUFFER_BYTES: Final = 16 << 10
 """A socket is not read while twice as much of its body waits. Hundreds of requests can wait for their turn."""
 
 
 class AdminServer:
-    """Serves an application from `build` or `build_metrics` on sockets that are already listening."""
+    """Serves an application from `build` or `build_metrics_app` on sockets that are already listening."""
 
     def __init__(self, app: web.Application, on_input: Callable[[], None] = lambda: None) -> None:
         """`on_input` is called before anything that a client has sent is handled."""
         self._on_input = on_input
-        app[NO_TIME_LIMIT] = self._lift_time_limit
+        app[LIFT_TIME_LIMIT_KEY] = self._lift_time_limit
         app.middlewares.insert(0, self._note_request)
         # Never decompress a body, not even to discard it: a megabyte can inflate to a gigabyte, and stall clients.
         self._runner = web.AppRunner(
@@ -63,10 +63,10 @@ class AdminServer:
             logger=malformed_requests.logger,
             shutdown_timeout=SHUTDOWN_S,
             auto_decompress=False,
-            read_bufsize=UNREAD_BYTES,
+            read_bufsize=READ_BUFFER_BYTES,
         )
         self._servers: list[asyncio.Server] = []
-        self._share = app[SHARE]
+        self._connection_limit = app[CONNECTION_LIMIT_KEY]
         self._connections: dict[_Socket, None] = {}
         self._rejections = RejectionLog("HTTP connections")
         self._sweep_timer: asyncio.TimerHandle | None = None
@@ -106,14 +106,14 @@ class AdminServer:
 
         Requests that the node works on are spared, unless they are the majority.
         """
-        limit = self._share(budget())
+        limit = self._connection_limit(budget())
         while len(self._connections) >= limit:
             waiting = [each for each in self._connections if each.is_awaited]
             oldest = next(iter(waiting if 2 * len(waiting) >= limit else self._connections))
             reason = f"it is the oldest of {limit}, and a new one needs its file descriptor"
             self._rejections.log(f"the HTTP connection of {oldest.peer}", reason)
             oldest.abort()
-        return _Socket(make(), self._connections, self._plan_sweep)
+        return _Socket(make(), self._connections, self._schedule_sweep)
 
     def _make_protocol(self) -> asyncio.Protocol:
         if self._is_closed:
@@ -136,15 +136,15 @@ class AdminServer:
         peer = str(Address(*(request.get_extra_info("peername") or ("", 0))[:2]))
         return [each for each in self._connections if each.peer == peer]
 
-    def _plan_sweep(self) -> None:
+    def _schedule_sweep(self) -> None:
         if self._connections and self._sweep_timer is None:
             self._sweep_timer = asyncio.get_running_loop().call_later(SWEEP_S, self._sweep)
 
     def _sweep(self) -> None:
         self._sweep_timer = None
         for connection in list(self._connections):
-            connection.check_pace()
-        self._plan_sweep()
+            connection.time_out_if_slow()
+        self._schedule_sweep()
 
 
 class _RejectingProtocol(asyncio.Protocol):
@@ -166,7 +166,7 @@ class _Socket(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._request: web.Request | None = None
         self._waited_s = 0.0
-        self._moved_bytes = 0  # of the request's body and its answer, at the last check
+        self._transferred_bytes = 0  # of the request's body and its answer, at the last check
         self.is_timed = True
         self.peer = ""
         self.data_received = inner.data_received  # type: ignore[method-assign]  # it gets these directly
@@ -188,7 +188,7 @@ class _Socket(asyncio.Protocol):
 
     def begin(self, request: web.Request) -> None:
         """Call it in the task of the request, which ends when the answer is written."""
-        self._request, self._moved_bytes = request, 0
+        self._request, self._transferred_bytes = request, 0
         cast("asyncio.Task[object]", asyncio.current_task()).add_done_callback(
             partial(self._end_request, request)
         )
@@ -205,15 +205,17 @@ class _Socket(asyncio.Protocol):
             return True
         return not request.content.is_eof() and transport.is_reading()
 
-    def check_pace(self) -> None:
+    def time_out_if_slow(self) -> None:
         """It counts sweeps and reads no clock, so a node that stalls does not blame its clients."""
         request, transport = self._request, self._transport
         if request is not None and transport is not None:
             moved = (
                 request.content.total_bytes + request.writer.output_size - transport.get_write_buffer_size()
             )
-            self._waited_s = max(0.0, self._waited_s - max(0, moved - self._moved_bytes) / PACE_BYTES_MIN)
-            self._moved_bytes = moved
+            self._waited_s = max(
+                0.0, self._waited_s - max(0, moved - self._transferred_bytes) / BYTES_PER_S_MIN
+            )
+            self._transferred_bytes = moved
         if not (self.is_timed and self.is_awaited):
             return
         self._waited_s += SWEEP_S
@@ -260,13 +262,13 @@ class _Connection(asyncio.Protocol):
         self._handler.connection_lost(None)
 
 
-def build_metrics(
+def build_metrics_app(
     source: StatusSource, managed: ManagedNode | None = None, *, is_per_object: bool = False
 ) -> web.Application:
     """Make the application of the port that serves nothing but metrics."""
     app = web.Application(middlewares=[reject_cross_site])
-    app[SHARE] = lambda shares: shares.metrics
-    Scrapes(source, managed).add_to(app, is_per_object=is_per_object)
+    app[CONNECTION_LIMIT_KEY] = lambda shares: shares.metrics
+    ScrapeHandlers(source, managed).add_to(app, is_per_object=is_per_object)
     return app
 
 
@@ -285,26 +287,28 @@ def build(
     """
     failed_logins = FailedLoginLog()
     page = Page()
-    resources = _Resources(source)
+    resources = _StatusHandlers(source)
     api = standby_api if managed is None else Api(managed, failed_logins).answer
-    guard = AccessGuard(source, failed_logins, PROBED | page.paths, managed, trusts_loopback, api is not None)
+    guard = AccessGuard(
+        source, failed_logins, PROBE_PATHS | page.paths, managed, trusts_loopback, api is not None
+    )
     app = web.Application(middlewares=[_close_after_response, guard.check], client_max_size=BODY_BYTES_MAX)
-    app[SHARE] = lambda shares: shares.http
+    app[CONNECTION_LIMIT_KEY] = lambda shares: shares.http
     app.router.add_get("/status", resources.status)
     app.router.add_get("/health/live", resources.live)
     app.router.add_get("/health/ready", resources.ready)
     app.router.add_get("/health/stoppable", resources.stoppable)
-    Scrapes(source, managed).add_to(app)
+    ScrapeHandlers(source, managed).add_to(app)
     page.add_to(app)
     if managed is not None:
         # The startup probe of RabbitMQ's operator, without a login. A node that has groups knows all members.
-        app.router.add_get("/api/health/checks/reached-target-cluster-size", _is_formed)
+        app.router.add_get("/api/health/checks/reached-target-cluster-size", _cluster_size_probe)
     # A name in the path may contain a line break. The dot of a pattern does not match line breaks.
-    app.router.add_route("*", r"/api/{path:[\s\S]+}", api or resources.too_early)
+    app.router.add_route("*", r"/api/{path:[\s\S]+}", api or resources.api_unavailable)
     return app
 
 
-async def _is_formed(_request: web.Request) -> web.Response:
+async def _cluster_size_probe(_request: web.Request) -> web.Response:
     return web.json_response({"status": "ok"})
 
 
@@ -318,18 +322,20 @@ async def _close_after_response(request: web.Request, handler: Handler) -> web.S
     return response
 
 
-class _Resources:
+class _StatusHandlers:
     def __init__(self, source: StatusSource) -> None:
         self._source = source
 
     async def status(self, request: web.Request) -> web.Response:
         try:
             start = int(request.query.get("start", "0"))
-            count = int(request.query.get("queues", str(QUEUES_DEFAULT)))
+            count = int(request.query.get("queues", str(STATUS_QUEUES_DEFAULT)))
         except ValueError:
             return web.Response(status=400, text="start and queues are numbers\n")
-        if start < 0 or not 0 <= count <= QUEUES_MAX:
-            return web.Response(status=400, text=f"start is not negative, queues is at most {QUEUES_MAX}\n")
+        if start < 0 or not 0 <= count <= STATUS_QUEUES_MAX:
+            return web.Response(
+                status=400, text=f"start is not negative, queues is at most {STATUS_QUEUES_MAX}\n"
+            )
         status, vhosts = await self._source.full_status(), VISIBLE_VHOSTS.get()
         queues, visible_count = await self._source.queues(start, count, vhosts)
         if vhosts is not None:
@@ -360,7 +366,7 @@ class _Resources:
     async def stoppable(self, _request: web.Request) -> web.Response:
         return _probe_response("stoppable", self._source.unstoppable_reason())
 
-    async def too_early(self, _request: web.Request) -> web.Response:
+    async def api_unavailable(self, _request: web.Request) -> web.Response:
         """503 during bootstrap: a 404 would claim that the queue does not exist."""
         reason = f"this node {self._source.unready_reason()}"
         return web.json_response({"error": "unanswered", "reason": reason}, status=503)

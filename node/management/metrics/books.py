@@ -7,19 +7,26 @@ from typing import Final
 
 from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state.books import FROM_OUTBOX, FROM_QUEUE, LOSSES, TO_OUTBOX, Exit, name_of
+from node.broker.queues.state.books import (
+    EXITS_FROM_OUTBOX,
+    EXITS_FROM_QUEUE,
+    EXITS_TO_OUTBOX,
+    LOSS_EXITS,
+    Exit,
+    exit_name_of,
+)
 from node.control.exit_counts import ExitCounts
 from node.core import NodeCore
-from node.management.interfaces import Metric, by_label
+from node.management.interfaces import Metric, samples_by_label
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, series
 from node.system.cooperative import map_cooperatively
 
-_DISCARDS: Final = (Exit.PURGED, Exit.REMOVED, Exit.DELETED, Exit.TRUNCATED, Exit.DUPLICATE)
-_DEATHS: Final = (Exit.EXPIRED, Exit.REJECTED, Exit.MAXLEN, Exit.DELIVERY_LIMIT)
+_DISCARD_REASONS: Final = (Exit.PURGED, Exit.REMOVED, Exit.DELETED, Exit.TRUNCATED, Exit.DUPLICATE)
+_DEAD_LETTER_REASONS: Final = (Exit.EXPIRED, Exit.REJECTED, Exit.MAXLEN, Exit.DELIVERY_LIMIT)
 _STRATEGIES: Final = ("disabled", "at_most_once", "at_least_once")
 
-_OF_QUEUES: Final[tuple[Column[BooksSummary], ...]] = (
+_QUEUE_COLUMNS: Final[tuple[Column[BooksSummary], ...]] = (
     Column(
         "queue_messages_received_total",
         "Messages that have come to the queue, also dead letters and those that it refused.",
@@ -29,18 +36,18 @@ _OF_QUEUES: Final[tuple[Column[BooksSummary], ...]] = (
     Column(
         "queue_messages_lost_total",
         "Messages that it has dropped although no consumer had finished them, and nobody had removed them.",
-        lambda books: sum([count for account, count in books.left if account in LOSSES]),
+        lambda books: sum([count for account, count in books.left if account in LOSS_EXITS]),
         "counter",
     ),
 )
-_BY_REASON: Final = (
-    ("queue_messages_left_total", "Messages that have left the queue, by `reason`.", FROM_QUEUE),
+_PER_REASON_METRICS: Final = (
+    ("queue_messages_left_total", "Messages that have left the queue, by `reason`.", EXITS_FROM_QUEUE),
     (
         "queue_messages_dead_lettered_total",
         "Those of them that went into its outbox, by `reason`.",
-        TO_OUTBOX,
+        EXITS_TO_OUTBOX,
     ),
-    ("queue_dead_letters_left_total", "Messages that have left its outbox, by `reason`.", FROM_OUTBOX),
+    ("queue_dead_letters_left_total", "Messages that have left its outbox, by `reason`.", EXITS_FROM_OUTBOX),
 )
 """A reason has no series until it has counted something."""
 
@@ -51,10 +58,10 @@ def totals(exits: ExitCounts) -> Iterator[Metric]:
     for (reason, is_sent, _), count in exits.counts.items():
         dropped[reason] += 0 if is_sent else count
     for name, text, reasons in (
-        ("messages_lost", "Messages that were dropped unfinished and unasked", sorted(LOSSES)),
-        ("messages_discarded", "Messages that were dropped on request, or as duplicates", _DISCARDS),
+        ("messages_lost", "Messages that were dropped unfinished and unasked", sorted(LOSS_EXITS)),
+        ("messages_discarded", "Messages that were dropped on request, or as duplicates", _DISCARD_REASONS),
     ):
-        samples = by_label("reason", {name_of(reason): dropped[reason] for reason in reasons})
+        samples = samples_by_label("reason", {exit_name_of(reason): dropped[reason] for reason in reasons})
         yield Metric.counter(name, f"{text}, in the queues that this node led then.", samples)
 
 
@@ -68,10 +75,10 @@ def dead_lettered(exits: ExitCounts) -> Iterator[Metric]:
     def labels(strategy: str) -> dict[str, str]:
         return {"queue_type": "rabbit_quorum_queue", "dead_letter_strategy": strategy}
 
-    for reason in _DEATHS:
+    for reason in _DEAD_LETTER_REASONS:
         yield Metric.counter(
-            f"global_messages_dead_lettered_{name_of(reason)}",
-            f"Messages dead-lettered or dropped with the reason {name_of(reason)}.",
+            f"global_messages_dead_lettered_{exit_name_of(reason)}",
+            f"Messages dead-lettered or dropped with the reason {exit_name_of(reason)}.",
             [(labels(strategy), counts[reason, strategy]) for strategy in _STRATEGIES],
         )
     yield Metric.counter(
@@ -81,12 +88,12 @@ def dead_lettered(exits: ExitCounts) -> Iterator[Metric]:
     )
 
 
-async def of_queues(core: NodeCore, selection: queues.Selection) -> Parts:
+async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
     """These counters are replicated: the next leader goes on with them."""
     rows = await queues.rows(core, selection, QueueMachine.books)
-    async for part in series("warren_", _OF_QUEUES, rows):
+    async for part in series("warren_", _QUEUE_COLUMNS, rows):
         yield part
-    for name, text, accounts in _BY_REASON:
+    for name, text, accounts in _PER_REASON_METRICS:
         found = await _rows_by_reason(rows, accounts)
         async for part in series("warren_", [Column[int](name, text, int, "counter")], found):
             yield part

@@ -6,12 +6,19 @@ from dataclasses import dataclass
 from typing import Any
 
 from cluster.membership.moves import MoveKind
-from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
 from cluster.roster import State
 from cluster.types import METADATA_GROUP
 from node.broker.queues.state.books import Exit
 from node.core import NodeCore
-from node.management.interfaces import HistogramMetric, Metric, NodeStatus, Samples, ShardStatus, by_label
+from node.management.interfaces import (
+    HistogramMetric,
+    Metric,
+    NodeStatus,
+    Samples,
+    ShardStatus,
+    samples_by_label,
+)
 from node.management.protocol_stats import PROTOCOL_STATS
 
 SITE_ROLES = ("primary", "standby", "retired")
@@ -30,21 +37,21 @@ class CoreMetrics:
         self._core = core
         self._flushes_ms = flushes_ms
         self.spans = SpanCounts()
-        self._confirms, self._commits = _Cumulative(), _Cumulative()
+        self._confirm_latencies, self._commit_latencies = _CumulativeHistogram(), _CumulativeHistogram()
 
     def collect(self) -> list[Metric | HistogramMetric]:
         core = self._core
         of_protocols = [metric for protocol in PROTOCOL_STATS for metric in protocol.metrics(core)]
         return [
             *_node(core),
-            *_replication(core),
-            *_relay(core),
+            *_replication_metrics(core),
+            *_relay_metrics(core),
             *of_protocols,
             *self._latencies(),
-            *self._exports(),
+            *self._span_firehose_metrics(),
         ]
 
-    def _exports(self) -> list[Metric]:
+    def _span_firehose_metrics(self) -> list[Metric]:
         copies = self._core.frontend.context.firehose.sender.dropped
         return [
             Metric.counter(
@@ -60,10 +67,10 @@ class CoreMetrics:
 
     def _latencies(self) -> list[HistogramMetric]:
         host = self._core.host
-        confirms = self._confirms.sum(
+        confirms = self._confirm_latencies.sum(
             [handle.answers.histogram for gid, handle in host.handles.items() if gid != METADATA_GROUP]
         )
-        commits = self._commits.sum(
+        commits = self._commit_latencies.sum(
             [group.latencies.commits.histogram for gid, group in host.groups.items() if gid != METADATA_GROUP]
         )
         histograms = (
@@ -74,24 +81,24 @@ class CoreMetrics:
         return [HistogramMetric(*each, scale=0.001) for each in histograms]
 
 
-class _Cumulative:
+class _CumulativeHistogram:
     """Sums the histograms of replicas and gateways, which come and go. If it fell, Prometheus would see a restart."""
 
     def __init__(self) -> None:
-        self._retired_total = Histogram(LATENCIES_MS)
+        self._retired_total = Histogram(LATENCY_BUCKETS_MS)
         self._last_histograms: set[Histogram] = set()
 
     def sum(self, histograms: list[Histogram]) -> Histogram:
         for histogram in self._last_histograms.difference(histograms):
             self._retired_total.join(histogram)
         self._last_histograms = set(histograms)
-        total = Histogram(LATENCIES_MS)
+        total = Histogram(LATENCY_BUCKETS_MS)
         for histogram in (self._retired_total, *histograms):
             total.join(histogram)
         return total
 
 
-def of_status(status: NodeStatus) -> list[Metric]:
+def status_metrics(status: NodeStatus) -> list[Metric]:
     """A node has these before it has a core."""
     return [
         Metric.gauge("ready", "1 if the node serves clients.", status.is_ready),
@@ -107,19 +114,23 @@ def of_status(status: NodeStatus) -> list[Metric]:
         Metric.gauge(
             "member_up",
             "1 if the member is reachable from here.",
-            by_label("member", {member.name: member.is_up for member in status.members}),
+            samples_by_label("member", {member.name: member.is_up for member in status.members}),
         ),
         Metric.gauge(
-            "alarm", "1 for each active alarm.", by_label("alarm", {alarm.name: 1 for alarm in status.alarms})
+            "alarm",
+            "1 for each active alarm.",
+            samples_by_label("alarm", {alarm.name: 1 for alarm in status.alarms}),
         ),
-        *_shards(status),
-        *_membership(status),
+        *_shard_metrics(status),
+        *_membership_metrics(status),
     ]
 
 
-def _shards(status: NodeStatus) -> list[Metric]:
+def _shard_metrics(status: NodeStatus) -> list[Metric]:
     def gauge(name: str, text: str, read: Callable[[ShardStatus], float]) -> Metric:
-        return Metric.gauge(name, text, by_label("shard", {each.group: read(each) for each in status.shards}))
+        return Metric.gauge(
+            name, text, samples_by_label("shard", {each.group: read(each) for each in status.shards})
+        )
 
     lags: Samples = [
         ({"shard": str(shard.group), "member": replica.node}, replica.lag)
@@ -144,7 +155,7 @@ def _shards(status: NodeStatus) -> list[Metric]:
     ]
 
 
-def _membership(status: NodeStatus) -> list[Metric]:
+def _membership_metrics(status: NodeStatus) -> list[Metric]:
     states = [member.state for member in status.members]
     own = [member.state for member in status.members if member.name == status.node]
     kinds = [move.kind for move in status.moves]
@@ -152,18 +163,18 @@ def _membership(status: NodeStatus) -> list[Metric]:
         Metric.gauge(
             "members",
             "Members of the cluster, by state.",
-            by_label("state", {state: states.count(state) for state in State}),
+            samples_by_label("state", {state: states.count(state) for state in State}),
         ),
         Metric.gauge(
             "node_state",
             "1 for the state of this node: joining, active or leaving.",
-            by_label("state", {state: own.count(state) for state in State}),
+            samples_by_label("state", {state: own.count(state) for state in State}),
         ),
         Metric.gauge("replicas", "Voters that each shard should have.", status.replicas),
         Metric.gauge(
             "moves",
             "Moves in flight, by kind: join, drain, replace or rebalance.",
-            by_label("kind", {kind: kinds.count(kind) for kind in MoveKind}),
+            samples_by_label("kind", {kind: kinds.count(kind) for kind in MoveKind}),
         ),
         Metric.gauge(
             "moves_waiting",
@@ -184,23 +195,23 @@ def _membership(status: NodeStatus) -> list[Metric]:
             "Time of the last complete backup; absent before the first.",
             status.last_backup_ms / 1000 if status.last_backup_ms else [],
         ),
-        *_standbys(status.standby or {}),
+        *_standby_metrics(status.standby or {}),
     ]
 
 
-def _standbys(state: dict[str, Any]) -> list[Metric]:
+def _standby_metrics(state: dict[str, Any]) -> list[Metric]:
     copies = [state["following"]] if state.get("following") else state.get("standbys", ())
     ages = {each["name"]: each["age_ms"] / 1000 for each in copies if each["age_ms"] is not None}
     return [
         Metric.gauge(
             "standby_age_seconds",
             "Age of the copy that each `standby` has reported last, or on a standby its own; absent without one.",
-            by_label("standby", ages),
+            samples_by_label("standby", ages),
         ),
         Metric.gauge(
             "site_role",
             "1 for the role of this node's cluster: primary, standby or retired.",
-            by_label("role", {role: int(role == state.get("role")) for role in SITE_ROLES}),
+            samples_by_label("role", {role: int(role == state.get("role")) for role in SITE_ROLES}),
         ),
     ]
 
@@ -235,17 +246,17 @@ def _node(core: NodeCore) -> list[Metric]:
         Metric.counter(
             "clients_closed",
             "Clients that this node closed, by cause: it was cut_off, or the others gave it up (session_expired).",
-            by_label("cause", core.frontend.counters.forced_closes),
+            samples_by_label("cause", core.frontend.counters.forced_closes),
         ),
         Metric.counter(
             "internal_errors",
             "Bugs or damage that this node has contained, by the owner that ended: connection, link, request or node.",
-            by_label("owner", core.frontend.context.faults.counts),
+            samples_by_label("owner", core.frontend.context.faults.counts),
         ),
         Metric.counter(
             "queue_moves",
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
-            by_label("outcome", {"moved": core.mover.moved, "aborted": core.mover.aborted}),
+            samples_by_label("outcome", {"moved": core.mover.moved, "aborted": core.mover.aborted}),
         ),
         Metric.gauge(
             "queues_moving",
@@ -260,9 +271,11 @@ def _node(core: NodeCore) -> list[Metric]:
     ]
 
 
-def _replication(core: NodeCore) -> list[Metric]:
+def _replication_metrics(core: NodeCore) -> list[Metric]:
     host, groups = core.host, core.host.groups
-    applied = by_label("group", {gid: groups[gid].applied if gid in groups else 0 for gid in host.handles})
+    applied = samples_by_label(
+        "group", {gid: groups[gid].applied if gid in groups else 0 for gid in host.handles}
+    )
     shards = [group for gid, group in groups.items() if gid != METADATA_GROUP]
     return [
         Metric.counter("entries_applied", "Log entries applied, by group; 0 without a replica.", applied),
@@ -283,7 +296,7 @@ def _replication(core: NodeCore) -> list[Metric]:
     ]
 
 
-def _relay(core: NodeCore) -> list[Metric]:
+def _relay_metrics(core: NodeCore) -> list[Metric]:
     relay = core.relay
     return [
         Metric.counter(
@@ -297,7 +310,9 @@ def _relay(core: NodeCore) -> list[Metric]:
             relay.frames.received_bytes,
         ),
         Metric.counter(
-            "relay_fetches", "Requests for messages that had not come with their deliveries.", relay.fetches
+            "relay_fetches",
+            "Requests for messages that had not come with their deliveries.",
+            relay.fetch_count,
         ),
         Metric.gauge(
             "relay_cache_bytes",

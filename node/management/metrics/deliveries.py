@@ -10,9 +10,16 @@ from node.management.interfaces import HistogramMetric, Metric
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, series
 from node.management.stats.capacity import read_capacity
-from node.management.stats.deliveries import add_latencies, scan
+from node.management.stats.deliveries import add_latencies, scan_consumers
 from node.management.stats.time_series import Samples
-from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, IN_QUEUE, NOTHING, SUM, Latencies
+from node.session.monitoring.latencies import (
+    AT_CONSUMER,
+    BOUNDS_MS,
+    EMPTY_HISTOGRAMS,
+    IN_QUEUE,
+    SUM_INDEX,
+    Latencies,
+)
 from node.session.monitoring.stats import STUCK
 from node.system.cooperative import map_cooperatively, yield_if_due
 
@@ -22,33 +29,33 @@ _HISTOGRAMS: Final = (
 )
 _BUCKETS: Final = [(at, str(BOUNDS_MS[at] / 1000)) for at in range(0, BOUNDS_MS.index(3 * 3_600_000) + 1, 2)]
 """A single queue has only every second bound, up to three hours: each is a series for each queue."""
-FAMILY: Final = "queue_latency_metrics"
+LATENCY_FAMILY: Final = "queue_latency_metrics"
 """The family of `/metrics/detailed` that has the buckets."""
 
 
-class _Row(NamedTuple):
+class _LatencyRow(NamedTuple):
     labels: str
     uid: int
     latencies: Latencies
 
 
-class _Held(NamedTuple):
+class _UnackedStats(NamedTuple):
     stuck: int = 0
     oldest_ms: int = 0
 
 
-_STUCK: Final = Column[_Held](
+_STUCK_COLUMN: Final = Column[_UnackedStats](
     "consumers_stuck", "Consumers at this node that make no progress.", lambda each: each.stuck
 )
-_GAUGES: Final[tuple[Column[_Held], ...]] = (
-    _STUCK,
+_GAUGES: Final[tuple[Column[_UnackedStats], ...]] = (
+    _STUCK_COLUMN,
     Column(
         "oldest_unacked_age_seconds",
         "For how long a consumer at this node has held its oldest message, or 0.",
         lambda each: each.oldest_ms / 1000,
     ),
 )
-_CAPACITY: Final = [
+_CAPACITY_COLUMNS: Final = [
     Column[tuple[float]](
         name, "Share of the time in which a message could be delivered at once.", lambda each: each[0]
     )
@@ -58,89 +65,95 @@ _CAPACITY: Final = [
 
 async def totals(core: NodeCore) -> list[Metric | HistogramMetric]:
     """They name no queue, because /metrics needs no login. The histograms leave out streams and limited queues."""
-    held = (await _held_by_queue(core)).values()
-    total = _Held(sum([each.stuck for each in held]), max([each.oldest_ms for each in held], default=0))
+    held = (await _unacked_by_queue(core)).values()
+    total = _UnackedStats(
+        sum([each.stuck for each in held]), max([each.oldest_ms for each in held], default=0)
+    )
     metrics: list[Metric | HistogramMetric] = [
         Metric.gauge(f"queues_{each.name}", each.help, each.read(total) or 0) for each in _GAUGES
     ]
-    numbers: Sequence[int] = NOTHING
+    numbers: Sequence[int] = EMPTY_HISTOGRAMS
     for of_vhost in list(core.frontend.context.counters.vhost_latencies.values()):
         numbers = add_latencies([numbers, of_vhost.numbers])
         await yield_if_due()
     for name, text, at in _HISTOGRAMS:
         histogram = Histogram(BOUNDS_MS)
-        histogram.counts, histogram.total = list(numbers[at : at + SUM]), numbers[at + SUM]
+        histogram.counts, histogram.total = list(numbers[at : at + SUM_INDEX]), numbers[at + SUM_INDEX]
         metrics.append(HistogramMetric(f"queues_{name}", text, histogram, 0.001))
     return metrics
 
 
-async def of_queues(core: NodeCore, selection: queues.Selection) -> Parts:
+async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
     """The series of each queue in `selection` that has had a delivery at this node, without buckets."""
-    held, rows = await _held_by_queue(core), await _rows(core, selection)
-    gauges = await map_cooperatively(lambda row: (row.labels, held.get(row.uid) or _Held()), rows)
+    held, rows = await _unacked_by_queue(core), await _latency_rows(core, selection)
+    gauges = await map_cooperatively(lambda row: (row.labels, held.get(row.uid) or _UnackedStats()), rows)
     async for part in series("warren_queue_", _GAUGES, gauges):
         yield part
     for name, text, at in _HISTOGRAMS:
-        async for part in _times(f"warren_queue_{name}", text, at, rows, has_buckets=False):
+        async for part in _latency_series(f"warren_queue_{name}", text, at, rows, has_buckets=False):
             yield part
 
 
-async def of_stuck_queues(core: NodeCore, selection: queues.Selection) -> Parts:
+async def stuck_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
     """Lets the alert name a queue. Other queues have no series, so that a scrape hardly grows."""
-    stuck = [(uid, held) for uid, held in (await _held_by_queue(core)).items() if held.stuck]
+    stuck = [(uid, held) for uid, held in (await _unacked_by_queue(core)).items() if held.stuck]
     rows = await map_cooperatively(lambda each: (queues.labels_of(core, each[0], selection), each[1]), stuck)
-    async for part in series("warren_queue_", [_STUCK], [(labels, held) for labels, held in rows if labels]):
+    async for part in series(
+        "warren_queue_", [_STUCK_COLUMN], [(labels, held) for labels, held in rows if labels]
+    ):
         yield part
 
 
 async def histograms(core: NodeCore, selection: queues.Selection) -> Parts:
     """The times of the same queues with their buckets, which take most of a scrape and so are asked for by name."""
-    rows = await _rows(core, selection)
+    rows = await _latency_rows(core, selection)
     for name, text, at in _HISTOGRAMS:
-        async for part in _times(f"warren_detailed_queue_{name}", text, at, rows, has_buckets=True):
+        async for part in _latency_series(f"warren_detailed_queue_{name}", text, at, rows, has_buckets=True):
             yield part
 
 
 def capacities(core: NodeCore, samples: Samples, prefix: str, selection: queues.Selection) -> Parts:
     """Under RabbitMQ's names. These two come from the leader."""
     return queues.lines(
-        core, prefix, _CAPACITY, selection, lambda *queue: (read_capacity(samples, *queue) or 0.0,)
+        core, prefix, _CAPACITY_COLUMNS, selection, lambda *queue: (read_capacity(samples, *queue) or 0.0,)
     )
 
 
-async def _rows(core: NodeCore, selection: queues.Selection) -> list[_Row]:
-    rows: list[_Row] = []
+async def _latency_rows(core: NodeCore, selection: queues.Selection) -> list[_LatencyRow]:
+    rows: list[_LatencyRow] = []
 
     def note(queue: tuple[int, Latencies]) -> None:
         if labels := queues.labels_of(core, queue[0], selection):
-            rows.append(_Row(labels, *queue))
+            rows.append(_LatencyRow(labels, *queue))
 
     await map_cooperatively(note, core.frontend.context.counters.queue_latencies.copy().items())
     return rows
 
 
-async def _times(name: str, text: str, at: int, rows: list[_Row], *, has_buckets: bool) -> Parts:
+async def _latency_series(
+    name: str, text: str, at: int, rows: list[_LatencyRow], *, has_buckets: bool
+) -> Parts:
     buckets = [*_BUCKETS, (-1, "+Inf")] if has_buckets else []
 
-    def lines_of(row: _Row) -> str:
+    def lines_of(row: _LatencyRow) -> str:
         labels, numbers = row.labels, row.latencies.numbers
-        below = list(accumulate(numbers[at : at + SUM]))
+        below = list(accumulate(numbers[at : at + SUM_INDEX]))
         lines = [f'{name}_bucket{{{labels},le="{bound}"}} {below[bucket]}\n' for bucket, bound in buckets]
         lines.append(f"{name}_count{{{labels}}} {below[-1]}\n")
-        return f"{''.join(lines)}{name}_sum{{{labels}}} {numbers[at + SUM] / 1000}\n"
+        return f"{''.join(lines)}{name}_sum{{{labels}}} {numbers[at + SUM_INDEX] / 1000}\n"
 
     yield f"# HELP {name} {text}\n# TYPE {name} {'histogram' if has_buckets else 'summary'}\n".encode()
     for start in range(0, len(rows), 50):
         yield "".join(await map_cooperatively(lines_of, rows[start : start + 50])).encode(errors="replace")
 
 
-async def _held_by_queue(core: NodeCore) -> dict[int, _Held]:
-    held: dict[int, _Held] = {}
-    for batch in scan(core, with_idle=False):
+async def _unacked_by_queue(core: NodeCore) -> dict[int, _UnackedStats]:
+    held: dict[int, _UnackedStats] = {}
+    for batch in scan_consumers(core, with_idle=False):
         now_ms = core.frontend.context.stopwatch.now_ms()
         for _, consumer, state, _ in batch:
             stuck, oldest_ms = held.get(consumer.uid, (0, 0))
             age_ms = now_ms - (consumer.progress.held_since_ms or now_ms)
-            held[consumer.uid] = _Held(stuck + (state == STUCK), max(oldest_ms, age_ms))
+            held[consumer.uid] = _UnackedStats(stuck + (state == STUCK), max(oldest_ms, age_ms))
         await yield_if_due()
     return held

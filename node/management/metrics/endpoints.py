@@ -12,7 +12,7 @@ from typing import Final
 from aiohttp import web
 
 from cluster.types import Query
-from node.broker.metadata.accounts.permissions import read_pattern
+from node.broker.metadata.accounts.permissions import automaton_of
 from node.broker.queues.machine import QueueMachine
 from node.broker.regex.automaton import Automaton
 from node.errors import PreconditionFailed
@@ -20,14 +20,14 @@ from node.management.api.request import ManagedNode
 from node.management.health import own_processes
 from node.management.interfaces import StatusSource
 from node.management.metrics import books, deliveries, fairness, links, queues, rabbitmq, streams
-from node.management.metrics.core import of_status
+from node.management.metrics.core import status_metrics
 from node.management.metrics.exposition import Parts, render
 from node.management.metrics.processes import merge
 from node.management.metrics.rabbitmq import PREFIX
-from node.management.stats.totals import count
+from node.management.stats.totals import sum_groups
 from node.system.cooperative import yield_if_due, yield_to_loop
 
-METRICS_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
+CONTENT_TYPE: Final = "text/plain; version=0.0.4; charset=utf-8"
 QUEUE_PATHS: Final = frozenset({"/metrics/per-object", "/metrics/detailed", "/metrics/queues"})
 """Those that name queues."""
 PATHS: Final = QUEUE_PATHS | {"/metrics"}
@@ -51,28 +51,28 @@ class Scrape(Query, about="scrape"):
     queue_pattern: str = ""
 
 
-class Scrapes:
+class ScrapeHandlers:
     """Serves scrapes. `managed` is None during bootstrap, when only the status metrics exist."""
 
     def __init__(self, source: StatusSource, managed: ManagedNode | None) -> None:
         self._source = source
-        self._managed = managed
+        self._managed_node = managed
 
     def add_to(self, app: web.Application, *, is_per_object: bool = False) -> None:
         """`is_per_object`: /metrics names queues too. Not for a port that guards only `QUEUE_PATHS`."""
-        app.router.add_get("/metrics", self._per_object if is_per_object else self._node)
-        app.router.add_get("/metrics/per-object", self._per_object)
+        app.router.add_get("/metrics", self._serve_per_object if is_per_object else self._node)
+        app.router.add_get("/metrics/per-object", self._serve_per_object)
         app.router.add_get("/metrics/detailed", self._serve_detailed)
         app.router.add_get("/metrics/queues", self._queues)
-        app.router.add_get(KEYS_PATH, self._keys)
+        app.router.add_get(KEYS_PATH, self._serve_keys)
 
     async def _node(self, request: web.Request) -> web.StreamResponse:
         """All metrics, with queues aggregated."""
         return await self._serve(request, "aggregated", None)
 
-    async def _per_object(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_per_object(self, request: web.Request) -> web.StreamResponse:
         """All metrics, with one series per queue."""
-        return await self._serve(request, "per-object", _vhosts())
+        return await self._serve(request, "per-object", _visible_vhosts())
 
     async def _serve_detailed(self, request: web.Request) -> web.StreamResponse:
         """Only the families of metrics that the query names, of the queues that `vhost` and `queue` select."""
@@ -80,19 +80,19 @@ class Scrapes:
         if more:
             return web.Response(status=400, text="give only one queue pattern, such as queue=a|b\n")
         try:
-            await _compile(pattern)
+            await _compile_pattern(pattern)
         except PreconditionFailed as error:
             return web.Response(status=400, text=f"queue: {error.text}\n")
-        vhosts = _vhosts(request.query.getall("vhost", []))
+        vhosts = _visible_vhosts(request.query.getall("vhost", []))
         return await self._serve(request, "detailed", vhosts, request.query.getall("family", []), pattern)
 
     async def _queues(self, request: web.Request) -> web.StreamResponse:
         """Warren's own metrics of each queue, stream and link."""
-        return await self._serve(request, "queues", _vhosts())
+        return await self._serve(request, "queues", _visible_vhosts())
 
-    async def _keys(self, request: web.Request) -> web.StreamResponse:
+    async def _serve_keys(self, request: web.Request) -> web.StreamResponse:
         """The largest keys of each fair queue."""
-        if self._managed is not None and READABLE_UIDS.get() is None:
+        if self._managed_node is not None and READABLE_UIDS.get() is None:
             return web.Response(status=403, text="keys need a login: ask the HTTP port\n")
         return await self._serve(request, "keys", None)
 
@@ -104,39 +104,39 @@ class Scrapes:
         families: Collection[str] = (),
         pattern: str = "",
     ) -> web.StreamResponse:
-        managed = self._managed
+        managed = self._managed_node
         wanted = Scrape(
             endpoint, None if vhosts is None else list(vhosts), list(families), READABLE_UIDS.get(), pattern
         )
         if managed is None or len(own_processes(managed.core.host.membership)) < 2:
-            return await _stream(request, self._of_process(wanted))
-        own = b"".join([part async for part in self._of_process(wanted)]).decode()
+            return await _stream_response(request, self._scrape_process(wanted))
+        own = b"".join([part async for part in self._scrape_process(wanted)]).decode()
         others = await managed.queries.ask_siblings(wanted)
         scrapes = {managed.stats.local.name: own} | {name: "".join(parts) for name, parts in others.items()}
-        return await _stream(request, merge(scrapes))
+        return await _stream_response(request, merge(scrapes))
 
     async def answer(self, wanted: Scrape) -> AsyncIterator[list[str]]:
-        async for text in self._of_process(wanted):
+        async for text in self._scrape_process(wanted):
             yield [text.decode()]
 
-    async def _of_process(self, wanted: Scrape) -> Parts:
+    async def _scrape_process(self, wanted: Scrape) -> Parts:
         vhosts = None if wanted.vhosts is None else frozenset(wanted.vhosts)
-        selection = queues.Selection(vhosts, await _compile(wanted.queue_pattern))
+        selection = queues.Selection(vhosts, await _compile_pattern(wanted.queue_pattern))
         if wanted.endpoint == "detailed":
-            sections = self._of_families(wanted.families, selection)
+            sections = self._family_sections(wanted.families, selection)
         elif wanted.endpoint == "queues":
-            sections = self._of_queues_and_links(selection)
+            sections = self._queue_link_sections(selection)
         elif wanted.endpoint == "keys":
-            sections = self._of_keys(wanted.uids or ())
+            sections = self._key_sections(wanted.uids or ())
         else:
-            sections = self._of_node(wanted.endpoint, selection)
+            sections = self._node_sections(wanted.endpoint, selection)
         async for section in sections:
             async for part in section:
                 yield part
 
-    async def _of_node(self, endpoint: str, selection: queues.Selection) -> AsyncIterator[Parts]:
-        status, managed = self._source.status(), self._managed
-        yield render("warren_", of_status(status))
+    async def _node_sections(self, endpoint: str, selection: queues.Selection) -> AsyncIterator[Parts]:
+        status, managed = self._source.status(), self._managed_node
+        yield render("warren_", status_metrics(status))
         yield render("warren_", self._source.metrics())
         if managed is None:
             return
@@ -145,82 +145,82 @@ class Scrapes:
         if managed.links is not None:
             yield render("warren_", links.totals(managed.links))
         yield render("warren_", books.totals(core.exit_counts))
-        led = await managed.stats.local.levels.of_led()
+        led = await managed.stats.local.levels.of_led_groups()
         yield render("warren_", await streams.totals(core, led))
         yield render("warren_", await fairness.totals(core, led))
         yield render("warren_", await deliveries.totals(core))
         await yield_if_due()  # the next step reads /proc, which takes a while
-        yield render(PREFIX, rabbitmq.of_node(core, managed.stats.local.describe()))
-        yield render("", rabbitmq.of_peers(status))
-        yield render(PREFIX, rabbitmq.of_queues(count(core, led), is_aggregated=is_aggregated))
+        yield render(PREFIX, rabbitmq.node_metrics(core, managed.stats.local.describe()))
+        yield render("", rabbitmq.peer_metrics(status))
+        yield render(PREFIX, rabbitmq.queue_metrics(sum_groups(core, led), is_aggregated=is_aggregated))
         if is_aggregated:
-            yield render(PREFIX, await rabbitmq.sums(core, led))
+            yield render(PREFIX, await rabbitmq.queue_sum_metrics(core, led))
         else:
-            yield queues.lines(core, PREFIX, queues.RABBITMQ, selection)
-            yield queues.contents(core, PREFIX, selection)
+            yield queues.lines(core, PREFIX, queues.RABBITMQ_COLUMNS, selection)
+            yield queues.size_and_age_series(core, PREFIX, selection)
             yield queues.reader_lags(core, PREFIX, selection)
-            yield queues.traffic(core, PREFIX, (queues.PUBLISHED, *queues.DELIVERED), selection)
+            yield queues.traffic(core, PREFIX, (queues.PUBLISHED, *queues.DELIVERY_COLUMNS), selection)
             yield deliveries.capacities(core, managed.stats.local.samples, PREFIX, selection)
-            yield deliveries.of_stuck_queues(core, selection)
+            yield deliveries.stuck_queue_series(core, selection)
 
-    async def _of_families(
+    async def _family_sections(
         self, families: Iterable[str], selection: queues.Selection
     ) -> AsyncIterator[Parts]:
-        if self._managed is not None:
+        if self._managed_node is not None:
             # Families may overlap, and a metric must appear only once.
             columns = dict.fromkeys(
                 [each for family in families for each in queues.DETAILED_FAMILIES.get(family, ())]
             )
             yield render(PREFIX, rabbitmq.identity(self._source.status(), "detailed"))
-            core, prefix = self._managed.core, f"{PREFIX}detailed_"
+            core, prefix = self._managed_node.core, f"{PREFIX}detailed_"
             yield queues.lines(core, prefix, columns, selection)
             if "queue_delivery_metrics" in families:
-                yield queues.traffic(core, prefix, queues.DELIVERED, selection)
+                yield queues.traffic(core, prefix, queues.DELIVERY_COLUMNS, selection)
             if "queue_exchange_metrics" in families:
                 yield queues.traffic(core, prefix, [queues.PUBLISHED_DETAILED], selection)
             if "stream_consumer_metrics" in families:
                 yield queues.reader_lags(core, prefix, selection)
             if "queue_metrics" in families:
-                yield queues.contents(core, prefix, selection)
-                yield deliveries.capacities(core, self._managed.stats.local.samples, prefix, selection)
-            if deliveries.FAMILY in families:
+                yield queues.size_and_age_series(core, prefix, selection)
+                yield deliveries.capacities(core, self._managed_node.stats.local.samples, prefix, selection)
+            if deliveries.LATENCY_FAMILY in families:
                 yield deliveries.histograms(core, selection)
 
-    async def _of_keys(self, uids: Sequence[int]) -> AsyncIterator[Parts]:
-        if self._managed is not None:
-            yield fairness.of_keys(self._managed.core, uids)
+    async def _key_sections(self, uids: Sequence[int]) -> AsyncIterator[Parts]:
+        if self._managed_node is not None:
+            yield fairness.per_key_series(self._managed_node.core, uids)
 
-    async def _of_queues_and_links(self, selection: queues.Selection) -> AsyncIterator[Parts]:
-        if self._managed is None:
+    async def _queue_link_sections(self, selection: queues.Selection) -> AsyncIterator[Parts]:
+        if self._managed_node is None:
             return
-        core, manager = self._managed.core, self._managed.links
-        yield queues.lines(core, "warren_", queues.WARREN, selection)
-        yield books.of_queues(core, selection)
-        for section in await streams.sections(core, selection):
+        core, manager = self._managed_node.core, self._managed_node.links
+        yield queues.lines(core, "warren_", queues.WARREN_COLUMNS, selection)
+        yield books.per_queue_series(core, selection)
+        for section in await streams.per_stream_series(core, selection):
             yield section
-        yield queues.lines(core, "warren_", queues.HISTORY, selection, QueueMachine.history_summary)
-        yield queues.lines(core, "warren_", queues.DEDUPLICATION, selection, QueueMachine.dedup_ids)
+        yield queues.lines(core, "warren_", queues.HISTORY_COLUMNS, selection, QueueMachine.history_summary)
+        yield queues.lines(core, "warren_", queues.DEDUP_COLUMNS, selection, QueueMachine.dedup_ids)
         yield queues.lines(core, "warren_", queues.ORDERED_QUEUE_COLUMNS, selection, QueueMachine.order)
-        yield fairness.of_queues(core, selection)
-        yield deliveries.of_queues(core, selection)
-        for section in [] if manager is None else links.sections(manager, selection.vhosts):
+        yield fairness.per_queue_series(core, selection)
+        yield deliveries.per_queue_series(core, selection)
+        for section in [] if manager is None else links.per_link_series(manager, selection.vhosts):
             yield section
 
 
-async def _compile(pattern: str) -> Automaton | None:
+async def _compile_pattern(pattern: str) -> Automaton | None:
     """In a thread: a complex pattern takes up to 0.1 s."""
-    return await asyncio.to_thread(read_pattern, pattern) if pattern else None
+    return await asyncio.to_thread(automaton_of, pattern) if pattern else None
 
 
-def _vhosts(requested: Collection[str] = ()) -> Vhosts:
+def _visible_vhosts(requested: Collection[str] = ()) -> Vhosts:
     visible = VISIBLE_VHOSTS.get()
     if not requested:
         return visible
     return frozenset(requested) if visible is None else visible.intersection(requested)
 
 
-async def _stream(request: web.Request, parts: Parts) -> web.StreamResponse:
-    response = web.StreamResponse(headers={"Content-Type": METRICS_TYPE})
+async def _stream_response(request: web.Request, parts: Parts) -> web.StreamResponse:
+    response = web.StreamResponse(headers={"Content-Type": CONTENT_TYPE})
     response.force_close()
     with suppress(ConnectionError):  # the scraper has given up
         await response.prepare(request)

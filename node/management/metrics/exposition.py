@@ -18,9 +18,9 @@ T = TypeVar("T")
 Parts = AsyncIterator[bytes]
 
 BATCH_LINES: Final = 100
-_NOT_UTF8 = {0xDC00 + byte: f"\\\\x{byte:02x}" for byte in range(0x80, 0x100)}
+_NON_UTF8_ESCAPES = {0xDC00 + byte: f"\\\\x{byte:02x}" for byte in range(0x80, 0x100)}
 """A name may have such bytes, and a label may not."""
-_ESCAPES: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"}) | _NOT_UTF8
+_ESCAPES: Final = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"}) | _NON_UTF8_ESCAPES
 
 
 class Column(NamedTuple, Generic[T]):

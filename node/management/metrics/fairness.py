@@ -8,28 +8,28 @@ from typing import Final
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.ordering.backlogs import KeyBacklog
-from node.broker.queues.ordering.summary import LIMITS, FairSummary
+from node.broker.queues.ordering.summary import LIMIT_HOLD_REASONS, FairSummary
 from node.core import NodeCore
 from node.management.api.request import ApiRequest
 from node.management.interfaces import Metric
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, label, series
-from node.management.stats.keys import MessageKey, read_backlogs, read_fairness, read_held_by
+from node.management.stats.keys import MessageKey, read_backlogs, read_fairness, read_hold_reason
 from node.management.stats.shard_levels import GroupLevels
-from node.management.stats.totals import queues_among
+from node.management.stats.totals import select_queues
 from node.session.access.access_control import access_error
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
 KEYS_MAX: Final = 10
 """Clients choose the keys, so only the largest of each queue become labels."""
-_OF_QUEUE: Final[tuple[Column[FairSummary], ...]] = (
+_QUEUE_COLUMNS: Final[tuple[Column[FairSummary], ...]] = (
     Column(
         "queue_messages_unindexed",
         "Ready messages of a fair queue that are not yet indexed by key.",
         lambda each: each.messages_unindexed,
     ),
 )
-_OF_KEY: Final[tuple[Column[tuple[MessageKey, KeyBacklog]], ...]] = (
+_KEY_COLUMNS: Final[tuple[Column[tuple[MessageKey, KeyBacklog]], ...]] = (
     Column("queue_key_messages_ready", "Ready messages of a key.", lambda each: each[1].waiting),
     Column("queue_key_messages_unacked", "Unacknowledged messages of a key.", lambda each: each[1].unacked),
     Column(
@@ -43,18 +43,18 @@ _OF_KEY: Final[tuple[Column[tuple[MessageKey, KeyBacklog]], ...]] = (
 async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
     def count(queue: tuple[QueueMachine, int]) -> int:
         machine, uid = queue
-        return machine.counts(uid)[0] if read_held_by(core, machine, uid) in LIMITS else 0
+        return machine.counts(uid)[0] if read_hold_reason(core, machine, uid) in LIMIT_HOLD_REASONS else 0
 
-    waiting = queues_among(core, led, lambda levels: compress(levels.uids, levels.ready))
+    waiting = select_queues(core, led, lambda levels: compress(levels.uids, levels.ready))
     text = "Ready messages of the queues that a limit on deliveries holds back."
     return [Metric.gauge("queues_messages_limited", text, sum(await map_cooperatively(count, waiting)))]
 
 
-async def of_queues(core: NodeCore, selection: queues.Selection) -> Parts:
-    async for part in queues.lines(core, "warren_", _OF_QUEUE, selection, read_fairness):
+async def per_queue_series(core: NodeCore, selection: queues.Selection) -> Parts:
+    async for part in queues.lines(core, "warren_", _QUEUE_COLUMNS, selection, read_fairness):
         yield part
-    held = await queues.rows(core, selection, partial(read_held_by, core))
-    async for part in _held_back("queue", "a fair or limited queue", held):
+    held = await queues.rows(core, selection, partial(read_hold_reason, core))
+    async for part in _held_back_series("queue", "a fair or limited queue", held):
         yield part
 
 
@@ -69,7 +69,7 @@ async def readable_uids(request: ApiRequest) -> list[int]:
         )
 
     uids = []
-    for vhost in await request.decided(request.open_vhosts):
+    for vhost in await request.decided(request.accessible_vhosts):
         records = request.metadata.topology.queues(vhost)
         for record in await filter_cooperatively(lambda each: each.settings.is_fair, records):
             if await request.decided(partial(may_read, record)):
@@ -78,12 +78,12 @@ async def readable_uids(request: ApiRequest) -> list[int]:
     return uids
 
 
-async def of_keys(core: NodeCore, uids: Iterable[int]) -> Parts:
+async def per_key_series(core: NodeCore, uids: Iterable[int]) -> Parts:
     """Two long keys may look the same. Only the larger is exported, because a series must be unique."""
     rows: dict[str, tuple[MessageKey, KeyBacklog]] = {}
     for record in filter(None, map(core.metadata.topology.queue_by_uid, uids)):
         if record.group in core.shards and core.leads(record.group):
-            labels = queues.labels_of(core, record.uid, queues.ALL)
+            labels = queues.labels_of(core, record.uid, queues.ALL_QUEUES)
             async for each in read_backlogs(core, record.group, record.uid, KEYS_MAX):
                 if each is None:
                     yield b""
@@ -91,15 +91,17 @@ async def of_keys(core: NodeCore, uids: Iterable[int]) -> Parts:
                     rows.setdefault(f"{labels},{label('key', each[0].name)}", each)
             yield b""
         await yield_if_due()
-    async for part in series("warren_", _OF_KEY, list(rows.items())):
+    async for part in series("warren_", _KEY_COLUMNS, list(rows.items())):
         yield part
     held = ((labels, backlog.held_by) for labels, (_, backlog) in rows.items() if backlog.held_by)
-    async for part in _held_back("queue_key", "a key", held):
+    async for part in _held_back_series("queue_key", "a key", held):
         yield part
 
 
-async def _held_back(name: str, what: str, held: Iterable[tuple[str, str]]) -> Parts:
-    column = Column[int](f"{name}_held_back", f"1 for what holds back the ready messages of {what}.", int)
+async def _held_back_series(name: str, what: str, held: Iterable[tuple[str, str]]) -> Parts:
+    column = Column[int](
+        f"{name}_held_back", f"1 for what holds back the ready messages of {what}.", int
+    )
     rows = await map_cooperatively(lambda each: (f"{each[0]},{label('reason', each[1])}", 1), held)
     async for part in series("warren_", [column], rows):
         yield part

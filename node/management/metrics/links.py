@@ -7,13 +7,13 @@ from typing import Final
 
 from node.links.interfaces import State
 from node.links.manager import LinkManager
-from node.management.interfaces import Metric, by_label
+from node.management.interfaces import Metric, samples_by_label
 from node.management.link_alarm import is_stalled
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.session.clients.client import Row
 
 LINK_LABELS: Final = {"vhost": "vhost", "type": "type", "parameter": "parameter", "link": "name"}
-_STATE: Final = Column[Row]("state", "1, with the state of the link as a label.", lambda _: 1)
+_STATE_COLUMN: Final = Column[Row]("state", "1, with the state of the link as a label.", lambda _: 1)
 _COLUMNS: Final[tuple[Column[Row], ...]] = (
     Column(
         "forwarded_total", "Messages that the destination has confirmed.", itemgetter("forwarded"), "counter"
@@ -40,7 +40,7 @@ def totals(manager: LinkManager) -> list[Metric]:
     """They name no link, because /metrics needs no login."""
     rows = list(manager.rows())
     states = Counter([row["state"] for row in rows])
-    by_state = by_label("state", {state: states[state] for state in (*State, "paused")})
+    by_state = samples_by_label("state", {state: states[state] for state in (*State, "paused")})
     lag = sum([row["lag"] or 0 for row in rows])
     return [
         Metric.gauge("links", "Links that this node owns, by state.", by_state),
@@ -49,7 +49,7 @@ def totals(manager: LinkManager) -> list[Metric]:
     ]
 
 
-def sections(manager: LinkManager, vhosts: Collection[str] | None) -> list[Parts]:
+def per_link_series(manager: LinkManager, vhosts: Collection[str] | None) -> list[Parts]:
     """The series of each link that this process owns in `vhosts` (None: all)."""
     rows = [
         (",".join([label(name, row[field]) for name, field in LINK_LABELS.items()]), row)
@@ -57,4 +57,4 @@ def sections(manager: LinkManager, vhosts: Collection[str] | None) -> list[Parts
         if vhosts is None or row["vhost"] in vhosts
     ]
     with_state = [(f"{labels},{label('state', row['state'])}", row) for labels, row in rows]
-    return [series("warren_link_", [_STATE], with_state), series("warren_link_", _COLUMNS, rows)]
+    return [series("warren_link_", [_STATE_COLUMN], with_state), series("warren_link_", _COLUMNS, rows)]

@@ -13,7 +13,7 @@ from typing import Final
 
 from node.system.cooperative import yield_if_due
 
-_SUMMED: Final = (
+_SUMMED_GAUGES: Final = (
     "warren_memory_blocks", "warren_unfinished_message_bytes", "warren_unread_bytes", "warren_connections_waiting",
     "warren_memory_bytes", "warren_shards_held", "warren_relay_cache_bytes",
     "warren_links", "warren_links_stalled", "warren_links_lag_messages",
@@ -29,16 +29,16 @@ _SUMMED: Final = (
     "rabbitmq_process_open_fds", "rabbitmq_process_max_fds", "rabbitmq_queue_messages_bytes",
     "rabbitmq_queue_messages_ready_bytes", "rabbitmq_queue_messages_unacked_bytes",
 )  # fmt: skip
-_HIGHEST: Final = (
+_MAX_GAUGES: Final = (
     "warren_raft_log_bytes", "warren_replica_lag_entries", "rabbitmq_alarms_memory_used_watermark",
     "rabbitmq_alarms_free_disk_space_watermark", "rabbitmq_alarms_file_descriptor_limit",
     "rabbitmq_raft_entry_commit_latency_seconds", "rabbitmq_raft_commit_latency_seconds",
     "warren_streams_max_lag_messages", "warren_queues_oldest_unacked_age_seconds",
     "warren_queue_oldest_unacked_age_seconds",
 )  # fmt: skip
-COMBINE: Final[Mapping[str, Callable[[float, float], float]]] = {
-    **dict.fromkeys(_SUMMED, add),
-    **dict.fromkeys(_HIGHEST, max),
+GAUGE_COMBINERS: Final[Mapping[str, Callable[[float, float], float]]] = {
+    **dict.fromkeys(_SUMMED_GAUGES, add),
+    **dict.fromkeys(_MAX_GAUGES, max),
     "warren_last_scrub_timestamp_seconds": min,
 }
 """Any other gauge describes the cluster or the whole node, and the first process that has the series is right."""
@@ -63,7 +63,7 @@ async def merge(scrapes: Mapping[str, str]) -> AsyncIterator[bytes]:
                 family.header += [line] if line not in family.header else []
                 family.is_gauge = rest == ["gauge"] if kind == "TYPE" else family.is_gauge
             else:
-                _add(family, line, process, COMBINE.get(name))
+                _add_sample(family, line, process, GAUGE_COMBINERS.get(name))
                 await yield_if_due()
     for family in families.values():
         lines = [*family.header, *map(" ".join, family.samples.items()), ""]
@@ -71,7 +71,9 @@ async def merge(scrapes: Mapping[str, str]) -> AsyncIterator[bytes]:
         await yield_if_due()
 
 
-def _add(family: _Family, line: str, process: str, combine: Callable[[float, float], float] | None) -> None:
+def _add_sample(
+    family: _Family, line: str, process: str, combine: Callable[[float, float], float] | None
+) -> None:
     series, _, value = line.rpartition(" ")
     if not family.is_gauge:
         opened = f"{series[:-1]}," if series.endswith("}") else f"{series}{{"

@@ -49,15 +49,15 @@ DEAD_LETTERS: Final = Column[Counts](
     "queue_dead_letters", "Dead letters that no target queue has accepted yet.", attrgetter("dead_letters")
 )
 
-WARREN: Final = (READY, UNACKED, DELAYED, DEAD_LETTERS, CONSUMERS)
-RABBITMQ: Final = (READY, UNACKED, MESSAGES, CONSUMERS)
+WARREN_COLUMNS: Final = (READY, UNACKED, DELAYED, DEAD_LETTERS, CONSUMERS)
+RABBITMQ_COLUMNS: Final = (READY, UNACKED, MESSAGES, CONSUMERS)
 DETAILED_FAMILIES: Final = {
     "queue_coarse_metrics": (READY, UNACKED, MESSAGES),
     "queue_consumer_count": (CONSUMERS,),
     "queue_metrics": (CONSUMERS,),
 }
 """The families of `/metrics/detailed`, by RabbitMQ's names. `Scrapes` adds those that need more than `Counts`."""
-BYTES: Final[tuple[Column[tuple[int, int, int]], ...]] = (
+BYTES_COLUMNS: Final[tuple[Column[tuple[int, int, int]], ...]] = (
     Column("queue_messages_bytes", "Bytes of the bodies of all messages that are kept.", itemgetter(0)),
     Column("queue_messages_ready_bytes", "Bytes of the bodies of the ready messages.", itemgetter(1)),
     Column(
@@ -66,7 +66,7 @@ BYTES: Final[tuple[Column[tuple[int, int, int]], ...]] = (
 )
 
 
-def _counter(name: str, text: str, kind: str, *, is_rare: bool = False) -> Column[Traffic]:
+def _counter_column(name: str, text: str, kind: str, *, is_rare: bool = False) -> Column[Traffic]:
     """`is_rare`: it has no series while it is 0."""
     read = attrgetter(kind)
     return Column(
@@ -74,20 +74,20 @@ def _counter(name: str, text: str, kind: str, *, is_rare: bool = False) -> Colum
     )
 
 
-PUBLISHED: Final = _counter("messages_published", "Messages routed to queues.", "publish")
+PUBLISHED: Final = _counter_column("messages_published", "Messages routed to queues.", "publish")
 PUBLISHED_DETAILED: Final = PUBLISHED._replace(name="queue_exchange_messages_published_total")
-DELIVERED: Final = (
-    _counter("messages_delivered_ack", "Messages delivered to manual-ack consumers.", "deliver"),
-    _counter(
+DELIVERY_COLUMNS: Final = (
+    _counter_column("messages_delivered_ack", "Messages delivered to manual-ack consumers.", "deliver"),
+    _counter_column(
         "messages_delivered", "Messages delivered to auto-ack consumers.", "deliver_no_ack", is_rare=True
     ),
-    _counter("messages_redelivered", "Messages redelivered.", "redeliver"),
-    _counter("messages_acked", "Messages acked by consumers.", "ack"),
-    _counter("get_ack", "Messages fetched by basic.get with manual ack.", "get", is_rare=True),
-    _counter("get", "Messages fetched by basic.get with auto-ack.", "get_no_ack", is_rare=True),
-    _counter("get_empty", "Times that basic.get found no message.", "get_empty", is_rare=True),
+    _counter_column("messages_redelivered", "Messages redelivered.", "redeliver"),
+    _counter_column("messages_acked", "Messages acked by consumers.", "ack"),
+    _counter_column("get_ack", "Messages fetched by basic.get with manual ack.", "get", is_rare=True),
+    _counter_column("get", "Messages fetched by basic.get with auto-ack.", "get_no_ack", is_rare=True),
+    _counter_column("get_empty", "Times that basic.get found no message.", "get_empty", is_rare=True),
 )
-DEDUPLICATION: Final[tuple[Column[DedupSummary], ...]] = (
+DEDUP_COLUMNS: Final[tuple[Column[DedupSummary], ...]] = (
     Column("queue_dedup_ids", "Deduplication ids that the queue remembers.", lambda each: each.ids),
     Column(
         "queue_oldest_dedup_id_timestamp_seconds",
@@ -102,7 +102,7 @@ DEDUPLICATION: Final[tuple[Column[DedupSummary], ...]] = (
     ),
 )
 """Only of queues that have had an id."""
-HISTORY: Final[tuple[Column[HistorySummary], ...]] = (
+HISTORY_COLUMNS: Final[tuple[Column[HistorySummary], ...]] = (
     Column(
         "queue_messages_retained", "Acknowledged messages that can be replayed.", lambda each: each.messages
     ),
@@ -150,7 +150,7 @@ class Selection(NamedTuple):
         )
 
 
-ALL: Final = Selection()
+ALL_QUEUES: Final = Selection()
 
 
 def _counts(machine: QueueMachine, uid: int) -> Counts:
@@ -161,7 +161,7 @@ async def lines(
     core: NodeCore,
     prefix: str,
     columns: Iterable[Column[Any]],
-    selection: Selection = ALL,
+    selection: Selection = ALL_QUEUES,
     read: Callable[[QueueMachine, int], Any] = _counts,
 ) -> Parts:
     """The series of `columns` for the `rows`."""
@@ -169,7 +169,7 @@ async def lines(
         yield part
 
 
-async def contents(core: NodeCore, prefix: str, selection: Selection) -> Parts:
+async def size_and_age_series(core: NodeCore, prefix: str, selection: Selection) -> Parts:
     """The bytes of each queue, and since when its first ready message has waited."""
 
     def read_head(machine: QueueMachine, uid: int) -> int | None:
@@ -179,7 +179,7 @@ async def contents(core: NodeCore, prefix: str, selection: Selection) -> Parts:
     head = Column[int](
         "queue_head_message_timestamp", "When the first ready message came into the queue.", int
     )
-    async for part in lines(core, prefix, BYTES, selection, QueueMachine.message_bytes):
+    async for part in lines(core, prefix, BYTES_COLUMNS, selection, QueueMachine.message_bytes):
         yield part
     async for part in lines(core, prefix, [head], selection, read_head):
         yield part

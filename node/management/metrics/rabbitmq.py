@@ -12,12 +12,12 @@ import node
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.management.health import own_processes
-from node.management.interfaces import HistogramMetric, Metric, NodeStatus, by_label
+from node.management.interfaces import HistogramMetric, Metric, NodeStatus, samples_by_label
 from node.management.metrics.books import dead_lettered
-from node.management.metrics.queues import BYTES, DELIVERED, PUBLISHED, RABBITMQ
-from node.management.stats.message_stats import NONE, add
-from node.management.stats.shard_levels import GroupLevels, Levels
-from node.management.stats.totals import Totals, queues_among
+from node.management.metrics.queues import BYTES_COLUMNS, DELIVERY_COLUMNS, PUBLISHED, RABBITMQ_COLUMNS
+from node.management.stats.message_stats import ZERO_COUNT_AND_RATE, add
+from node.management.stats.shard_levels import BacklogLevels, GroupLevels
+from node.management.stats.totals import Totals, select_queues
 from node.protocols.stream.wire.codes import Code
 from node.session.clients.client import Row
 from node.session.monitoring.counters import TotalsAndRates
@@ -27,28 +27,28 @@ PREFIX: Final = "rabbitmq_"
 
 _DEFAULT_PROTOCOL_LABEL: Final = "amqp091"
 """The `protocol` of clients without a label of their own. Releases have counted MQTT here, too."""
-_STREAM: Final = "stream"
-_QUEUES: Final = {"queue_type": "rabbit_quorum_queue"}
+_STREAM_PROTOCOL_LABEL: Final = "stream"
+_QUEUE_TYPE_LABEL: Final = {"queue_type": "rabbit_quorum_queue"}
 
-_GLOBAL: Final[tuple[tuple[str, str, dict[str, str], tuple[str, ...]], ...]] = (
+_GLOBAL_COUNTERS: Final[tuple[tuple[str, str, dict[str, str], tuple[str, ...]], ...]] = (
     ("received", "Messages received from publishers.", {}, ("publish",)),
     ("received_confirm", "Messages received from publishers in confirm mode.", {}, ("publish_confirm",)),
     ("confirmed", "Messages confirmed to publishers.", {}, ("confirm",)),
     ("routed", "Messages routed to queues, once for each queue.", {}, ("publish_out",)),
     ("unroutable_returned", "Unroutable messages returned to publishers.", {}, ("return_unroutable",)),
     ("unroutable_dropped", "Unroutable messages dropped.", {}, ("drop_unroutable",)),
-    ("delivered", "Messages delivered.", _QUEUES, ("deliver", "deliver_no_ack", "get", "get_no_ack")),
-    ("redelivered", "Messages redelivered.", _QUEUES, ("redeliver",)),
-    ("delivered_consume_auto_ack", "Messages delivered to auto-ack consumers.", _QUEUES, ("deliver_no_ack",)),
-    ("delivered_consume_manual_ack", "Messages delivered to manual-ack consumers.", _QUEUES, ("deliver",)),
-    ("delivered_get_auto_ack", "Messages fetched by basic.get with auto-ack.", _QUEUES, ("get_no_ack",)),
-    ("delivered_get_manual_ack", "Messages fetched by basic.get with manual ack.", _QUEUES, ("get",)),
-    ("get_empty", "Times that basic.get found no message.", _QUEUES, ("get_empty",)),
-    ("acknowledged", "Messages acked by consumers.", _QUEUES, ("ack",)),
+    ("delivered", "Messages delivered.", _QUEUE_TYPE_LABEL, ("deliver", "deliver_no_ack", "get", "get_no_ack")),
+    ("redelivered", "Messages redelivered.", _QUEUE_TYPE_LABEL, ("redeliver",)),
+    ("delivered_consume_auto_ack", "Messages delivered to auto-ack consumers.", _QUEUE_TYPE_LABEL, ("deliver_no_ack",)),
+    ("delivered_consume_manual_ack", "Messages delivered to manual-ack consumers.", _QUEUE_TYPE_LABEL, ("deliver",)),
+    ("delivered_get_auto_ack", "Messages fetched by basic.get with auto-ack.", _QUEUE_TYPE_LABEL, ("get_no_ack",)),
+    ("delivered_get_manual_ack", "Messages fetched by basic.get with manual ack.", _QUEUE_TYPE_LABEL, ("get",)),
+    ("get_empty", "Times that basic.get found no message.", _QUEUE_TYPE_LABEL, ("get_empty",)),
+    ("acknowledged", "Messages acked by consumers.", _QUEUE_TYPE_LABEL, ("ack",)),
 )  # fmt: skip
 """`rabbitmq_global_messages_..._total`: name, help, labels besides `protocol`, and what is counted."""
 
-_OF_CHANNELS: Final = (
+_CHANNEL_COUNTERS: Final = (
     ("messages_published", "publish"), ("messages_confirmed", "confirm"), ("messages_acked", "ack"),
     ("messages_unroutable_returned", "return_unroutable"), ("messages_unroutable_dropped", "drop_unroutable"),
     ("messages_delivered", "deliver_no_ack"), ("messages_delivered_ack", "deliver"),
@@ -82,7 +82,7 @@ _STREAM_ERRORS: Final = {
     "vhost_access_failure": Code.VHOST_ACCESS_FAILURE,
 }
 
-_RAFT: Final = (
+_RAFT_GAUGES: Final = (
     ("raft_log_commit_index", "Commit index."),
     ("raft_log_last_written_index", "Last persisted index; the commit index without a replica."),
     ("raft_log_snapshot_index", "Last compacted index; the commit index without a replica."),
@@ -114,46 +114,48 @@ def identity(status: NodeStatus, endpoint: str) -> list[Metric]:
     ]
 
 
-def of_node(core: NodeCore, process: Row) -> Iterator[Metric | HistogramMetric]:
+def node_metrics(core: NodeCore, process: Row) -> Iterator[Metric | HistogramMetric]:
     """All that are not about queues or peers. `process`: its row of `/api/nodes`."""
     yield from _process(process)
-    yield from _messages(core)
+    yield from _message_metrics(core)
     yield from dead_lettered(core.exit_counts)
-    yield from _raft(core)
-    yield from _clients(core)
+    yield from _raft_metrics(core)
+    yield from _client_metrics(core)
     yield from _stream_errors(core)
 
 
-def of_queues(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
+def queue_metrics(totals: Totals, *, is_aggregated: bool) -> Iterator[Metric]:
     """Unless `is_aggregated`, each queue has its own series under the names of the sums."""
     ready, unacked, consumers, count = totals
     yield Metric.gauge("queues", "Queues that this node leads.", count)
     if is_aggregated:
-        for column, total in zip(RABBITMQ, (ready, unacked, ready + unacked, consumers), strict=True):
+        for column, total in zip(RABBITMQ_COLUMNS, (ready, unacked, ready + unacked, consumers), strict=True):
             yield Metric.gauge(column.name, "Sum over the queues that this node leads.", total)
 
 
-async def sums(core: NodeCore, led: GroupLevels) -> list[Metric]:
+async def queue_sum_metrics(core: NodeCore, led: GroupLevels) -> list[Metric]:
     """The other sums that stand for the series of each queue. A counter keeps what deleted queues have counted."""
     sizes = await map_cooperatively(
-        lambda queue: queue[0].message_bytes(queue[1]) or (0, 0, 0), queues_among(core, led, Levels.notable)
+        lambda queue: queue[0].message_bytes(queue[1]) or (0, 0, 0),
+        select_queues(core, led, BacklogLevels.backlog_or_loss_uids),
     )
     vhosts = core.frontend.counters.vhosts.values()
     metrics = [
-        Metric.gauge(each.name, each.help, sum(map(itemgetter(at), sizes))) for at, each in enumerate(BYTES)
+        Metric.gauge(each.name, each.help, sum(map(itemgetter(at), sizes)))
+        for at, each in enumerate(BYTES_COLUMNS)
     ]
     counts = [(PUBLISHED, sum([traffic.publish_out for traffic in vhosts]))]
-    counts += [(each, sum([int(each.read(traffic) or 0) for traffic in vhosts])) for each in DELIVERED]
+    counts += [(each, sum([int(each.read(traffic) or 0) for traffic in vhosts])) for each in DELIVERY_COLUMNS]
     return metrics + [
         Metric.counter(each.name.removesuffix("_total"), each.help, count) for each, count in counts
     ]
 
 
-def of_peers(status: NodeStatus) -> list[Metric]:
+def peer_metrics(status: NodeStatus) -> list[Metric]:
     """What RabbitMQ's rules for lost nodes and broken links read. These names are complete."""
     peers = {member.name: member.is_up for member in status.members if member.name != status.node}
     lost = sum([not is_up for is_up in peers.values()])
-    states = by_label("peer", {name: 3 if is_up else 1 for name, is_up in peers.items()})
+    states = samples_by_label("peer", {name: 3 if is_up else 1 for name, is_up in peers.items()})
     return [
         Metric.gauge(f"{PREFIX}unreachable_cluster_peers_count", "Peers that this node cannot reach.", lost),
         Metric.gauge(
@@ -184,40 +186,42 @@ def _process(row: Row) -> Iterator[Metric]:
     yield Metric.gauge("alarms_file_descriptor_limit", "1 if no more clients can connect.", is_full)
 
 
-def _clients(core: NodeCore) -> Iterator[Metric]:
+def _client_metrics(core: NodeCore) -> Iterator[Metric]:
     frontend, counters = core.frontend, core.frontend.counters
     yield Metric.gauge("connections", "Open connections.", frontend.connection_count)
     yield Metric.gauge("channels", "Open channels.", frontend.channel_count)
     yield Metric.gauge("consumers", "Consumers connected to this node.", frontend.consumer_count)
     yield Metric.gauge("channel_consumers", "Consumers connected to this node.", frontend.consumer_count)
     consumers = (
-        frontend.consumers_by_label() if counters.protocols else Counter({"": frontend.consumer_count})
+        frontend.consumers_by_protocol() if counters.protocols else Counter({"": frontend.consumer_count})
     )
-    publishers = Counter({**counters.publishers, _STREAM: counters.stream_publishers})
+    publishers = Counter({**counters.publishers, _STREAM_PROTOCOL_LABEL: counters.stream_publishers})
     for name, text, counts in (
         ("consumers", "Consumers connected to this node.", consumers),
         ("publishers", "Open channels that have published, and declared stream publishers.", publishers),
     ):
         by_protocol = {label or _DEFAULT_PROTOCOL_LABEL: counts[label] for label in ("", *counters.protocols)}
-        yield Metric.gauge(f"global_{name}", text, by_label("protocol", by_protocol))
+        yield Metric.gauge(f"global_{name}", text, samples_by_label("protocol", by_protocol))
 
 
 def _stream_errors(core: NodeCore) -> Iterator[Metric]:
     """The dashboard adds them all up, and shows nothing if one is missing."""
     for name, code in _STREAM_ERRORS.items():
-        count = by_label("protocol", {_STREAM: core.frontend.counters.stream_errors[code]})
+        count = samples_by_label(
+            "protocol", {_STREAM_PROTOCOL_LABEL: core.frontend.counters.stream_errors[code]}
+        )
         yield Metric.counter(
             f"global_stream_error_{name}", f"Errors of the stream protocol with code {code}.", count
         )
 
 
-def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
+def _message_metrics(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
     counters, now_ms = core.frontend.counters, core.now_ms()
     counted = add([traffic.counted(now_ms) for traffic in counters.vhosts.values()])
     unlabelled = Counter({kind: _count(counted, kind) for kind in counted})
     for counts in counters.protocols.values():
         unlabelled -= counts
-    for name, text, labels, kinds in _GLOBAL:
+    for name, text, labels, kinds in _GLOBAL_COUNTERS:
         yield Metric.counter(
             f"global_messages_{name}",
             text,
@@ -226,7 +230,7 @@ def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
                 for protocol, counts in {_DEFAULT_PROTOCOL_LABEL: unlabelled, **counters.protocols}.items()
             ],
         )
-    for name, kind in _OF_CHANNELS:
+    for name, kind in _CHANNEL_COUNTERS:
         yield Metric.counter(
             f"channel_{name}", "Total over all channels since the node started.", _count(counted, kind)
         )
@@ -236,14 +240,16 @@ def _messages(core: NodeCore) -> Iterator[Metric | HistogramMetric]:
     yield HistogramMetric("message_size_bytes", "Size of published messages.", counters.sizes)
 
 
-def _raft(core: NodeCore) -> Iterator[Metric]:
+def _raft_metrics(core: NodeCore) -> Iterator[Metric]:
     rows = {f"shard {gid}": row for gid, row in _raft_rows(core)}
-    for column, (name, text) in enumerate(_RAFT):
-        yield Metric.gauge(name, text, by_label("queue", {queue: row[column] for queue, row in rows.items()}))
+    for column, (name, text) in enumerate(_RAFT_GAUGES):
+        yield Metric.gauge(
+            name, text, samples_by_label("queue", {queue: row[column] for queue, row in rows.items()})
+        )
 
 
 def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
-    """The values of `_RAFT` for each shard, unless another process of this node has its replica.
+    """The values of `_RAFT_GAUGES` for each shard, unless another process of this node has its replica.
 
     Without a replica, the log is an empty one at the commit index that the leader has reported. So the differences
     that dashboards show are true: no entry is stored, and none is uncommitted.
@@ -262,4 +268,4 @@ def _raft_rows(core: NodeCore) -> Iterator[tuple[int, tuple[float, ...]]]:
 
 
 def _count(counted: TotalsAndRates, kind: str) -> int:
-    return counted.get(kind, NONE)[0]
+    return counted.get(kind, ZERO_COUNT_AND_RATE)[0]

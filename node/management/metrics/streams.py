@@ -4,14 +4,14 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state.history import History
-from node.control.name_eviction import NOUNS
+from node.control.name_eviction import STATE_LABELS
 from node.core import NodeCore
-from node.management.interfaces import Metric, by_label
+from node.management.interfaces import Metric, samples_by_label
 from node.management.metrics import queues
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.management.stats.shard_levels import GroupLevels
 from node.management.stats.streams import ReaderStats, consumer_lag_max, lag_max, read_readers
-from node.management.stats.totals import queues_among
+from node.management.stats.totals import select_queues
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 READERS_MAX: Final = 100
@@ -27,7 +27,7 @@ class _Row(NamedTuple):
     consumer_lag_max: int
 
 
-_OF_STREAMS: Final[tuple[Column[_Row], ...]] = (
+_STREAM_COLUMNS: Final[tuple[Column[_Row], ...]] = (
     Column("messages", "Messages that the stream stores.", lambda each: each.history.count),
     Column("bytes", "Bytes of their bodies.", lambda each: each.history.size_bytes),
     Column(
@@ -52,7 +52,7 @@ _OF_STREAMS: Final[tuple[Column[_Row], ...]] = (
         lambda each: each.consumer_lag_max,
     ),
 )
-_OF_READERS: Final[tuple[Column[ReaderStats], ...]] = (
+_READER_COLUMNS: Final[tuple[Column[ReaderStats], ...]] = (
     Column("offset", "Stored offset of a named reader.", lambda each: each.offset),
     Column("lag_messages", "Stored messages from its offset on.", lambda each: each.lag),
     Column("consumers", "Consumers that are attached under its name.", lambda each: each.consumers),
@@ -61,7 +61,7 @@ _OF_READERS: Final[tuple[Column[ReaderStats], ...]] = (
 
 async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
     """They name no stream, because /metrics needs no login."""
-    special = queues_among(core, led, lambda levels: levels.special)
+    special = select_queues(core, led, lambda levels: levels.special)
     streams = list(filter(None, await map_cooperatively(lambda queue: queue[0].stream(queue[1]), special)))
     messages = sum([each.history.count for each in streams])
     size_bytes = sum([each.history.size_bytes for each in streams])
@@ -73,12 +73,14 @@ async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
         Metric.counter(
             "streams_names_evicted",
             "Unused names that this node has made streams forget, for lack of memory.",
-            by_label("kind", {what.name.lower(): core.name_eviction.evicted[what] for what in NOUNS}),
+            samples_by_label(
+                "kind", {what.name.lower(): core.name_eviction.evicted[what] for what in STATE_LABELS}
+            ),
         ),
     ]
 
 
-async def sections(core: NodeCore, selection: queues.Selection) -> list[Parts]:
+async def per_stream_series(core: NodeCore, selection: queues.Selection) -> list[Parts]:
     """The series of each stream that this node leads in `selection`, and of its readers."""
     streams: list[tuple[str, _Row]] = []
     readers: list[tuple[str, ReaderStats]] = []
@@ -90,8 +92,8 @@ async def sections(core: NodeCore, selection: queues.Selection) -> list[Parts]:
             readers += [(f"{labels},{label('reader', each.name)}", each) for each in named]
         await yield_if_due()
     return [
-        series("warren_stream_", _OF_STREAMS, streams),
-        series("warren_stream_reader_", _OF_READERS, readers),
+        series("warren_stream_", _STREAM_COLUMNS, streams),
+        series("warren_stream_reader_", _READER_COLUMNS, readers),
     ]
 
 

@@ -3,7 +3,7 @@
 from cluster.types import METADATA_GROUP
 from node.broker.queues.mqtt.state import MqttState
 from node.core import NodeCore
-from node.management.interfaces import Metric, by_label
+from node.management.interfaces import Metric, samples_by_label
 from node.protocols.mqtt.session.client import PROTOCOLS
 from node.protocols.mqtt.session.service import MqttService
 
@@ -26,12 +26,12 @@ def metrics(core: NodeCore) -> list[Metric]:
         Metric.gauge(
             "mqtt_connections",
             "MQTT clients of this node, by protocol.",
-            by_label("protocol", {name: counters.connections[name] for name in protocols}),
+            samples_by_label("protocol", {name: counters.connections[name] for name in protocols}),
         ),
         Metric.gauge(
             "mqtt_sessions",
             "MQTT sessions in the shards that this node leads, by state: connected or disconnected.",
-            by_label(
+            samples_by_label(
                 "state",
                 {"connected": connected, "disconnected": sum([each.sessions for each in led]) - connected},
             ),
@@ -39,7 +39,7 @@ def metrics(core: NodeCore) -> list[Metric]:
         Metric.gauge(
             "mqtt_subscriptions",
             "Topic filters, by session: clean (of this node's clients) or kept (all, at the leader of the metadata).",
-            by_label("session", {"clean": service.subscription_count, "kept": kept}),
+            samples_by_label("session", {"clean": service.subscription_count, "kept": kept}),
         ),
         Metric.gauge(
             "mqtt_retained_messages",

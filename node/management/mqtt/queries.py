@@ -46,7 +46,7 @@ def register_queries(
     service = core.service(MqttService)
     queries.serve(ShardSessions, lambda query: _sessions(core, changes, query))
     queries.serve(SessionConnections, lambda query: _connections(service, query.sessions, name_of))
-    queries.serve(SessionFilters, lambda query: _filters(service, query.sessions))
+    queries.serve(SessionFilters, lambda query: _answer_filters(service, query.sessions))
 
 
 async def _sessions(
@@ -62,7 +62,7 @@ async def _sessions(
 
 
 def _connections(service: MqttService, named: list[Any], name_of: Callable[[int], str]) -> Iterator[Any]:
-    for client_id, session in _find(service, named):
+    for client_id, session in _find_sessions(service, named):
         if session is not None:
             row = {"name": name_of(session.conn), "protocol": session.protocol, "address": session.peer}
             yield (
@@ -71,9 +71,9 @@ def _connections(service: MqttService, named: list[Any], name_of: Callable[[int]
             )
 
 
-def _filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
+def _answer_filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
     count = 0
-    for client_id, session in _find(service, named):
+    for client_id, session in _find_sessions(service, named):
         if count >= FILTERS_MAX:
             return
         yield client_id, None
@@ -82,7 +82,7 @@ def _filters(service: MqttService, named: list[Any]) -> Iterator[Any]:
             yield client_id, (topic_filter, subscription.pack())
 
 
-def _find(service: MqttService, named: list[Any]) -> Iterator[tuple[str, SessionOwner | None]]:
+def _find_sessions(service: MqttService, named: list[Any]) -> Iterator[tuple[str, SessionOwner | None]]:
     for client_id, connection, uid in named:
         session = service.sessions.get(connection)
         yield client_id, session if session is not None and session.uid == uid else None

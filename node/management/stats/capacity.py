@@ -14,8 +14,8 @@ from node.management.stats.totals import queues_in
 from node.system.cooperative import map_cooperatively
 
 HALF_LIFE_S: Final = 5.0
-PAUSE_S_MIN: Final = 0.25
-PAUSE_S_PER_QUEUE: Final = 0.001
+SAMPLE_INTERVAL_S_MIN: Final = 0.25
+INTERVAL_S_PER_QUEUE: Final = 0.001
 """The mean time between two looks grows with the number of queues, so that their share of the processor does not."""
 IDLE_PAUSE_S: Final = 2.0
 """While a node rests, its queues do not change."""
@@ -27,10 +27,10 @@ def read_capacity(samples: Samples, machine: QueueMachine, uid: int) -> float | 
     return None if can_deliver is None else round(samples.capacities.get(uid, float(can_deliver)), 3)
 
 
-async def look_forever(core: NodeCore, samples: Samples) -> None:
+async def sample_capacity_forever(core: NodeCore, samples: Samples) -> None:
     queue_count = 0
     while True:
-        pause_s = max(PAUSE_S_MIN, queue_count * PAUSE_S_PER_QUEUE) * random.uniform(0.5, 1.5)  # noqa: S311 - no secret
+        pause_s = max(SAMPLE_INTERVAL_S_MIN, queue_count * INTERVAL_S_PER_QUEUE) * random.uniform(0.5, 1.5)  # noqa: S311 - no secret
         rested_s = IDLE_PAUSE_S if core.host.rest.is_on else 0
         await asyncio.sleep(pause_s + rested_s)
         queue_count = await sample_queues(

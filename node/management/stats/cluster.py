@@ -5,11 +5,11 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final
 
 from node.management.partial_results import require_shards
-from node.management.queries import ROWS_MAX, Queries
+from node.management.queries import BATCH_ROWS_MAX, Queries
 from node.management.stats.deliveries import add_latencies
 from node.management.stats.local import (
     CloseConnection,
-    CloseUser,
+    CloseUserConnections,
     FirstConnections,
     LocalStats,
     OwnSamples,
@@ -23,12 +23,12 @@ from node.session.clients.client import Row
 from node.session.monitoring.counters import TotalsAndRates
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
-TRAFFIC_S: Final = 2.0
+TRAFFIC_CACHE_S: Final = 2.0
 """How long the cluster's counters are cached."""
-KEYS_MAX: Final = 500
+SERIES_PER_QUERY_MAX: Final = 500
 """Series per query."""
 
-Changes = dict[Key, dict[str, list[tuple[int, int]]]]
+SeriesDeltas = dict[Key, dict[str, list[tuple[int, int]]]]
 """By series and column: the index of each time at which the value changed, and the delta."""
 
 
@@ -102,7 +102,7 @@ class ClusterStats:
     def __init__(self, local: LocalStats, queries: Queries) -> None:
         self.local = local
         self.queries = queries
-        self._traffic: dict[bool, tuple[float, asyncio.Task[ClusterTraffic]]] = {}  # by has_queues
+        self._traffic_cache: dict[bool, tuple[float, asyncio.Task[ClusterTraffic]]] = {}  # by has_queues
         local.serve(queries)
 
     async def first_connections(
@@ -127,10 +127,10 @@ class ClusterStats:
 
     async def close_all(self, owner: str, reason: str) -> list[str]:
         """Like `close` for all connections of `owner`, in one pass. Returns their names. Older releases close none."""
-        return (await self.queries.ask_all(CloseUser(owner, reason))).rows
+        return (await self.queries.ask_all(CloseUserConnections(owner, reason))).rows
 
     async def traffic(self, queues: Sequence[int] | None = None) -> ClusterTraffic:
-        """The counters of the cluster, at most `TRAFFIC_S` old.
+        """The counters of the cluster, at most `TRAFFIC_CACHE_S` old.
 
         Args:
             queues: the uids of those whose counters are needed; None: all. With any, the result may lack all else.
@@ -139,26 +139,26 @@ class ClusterStats:
             return await self._query_traffic(Traffic(list(queues), is_only_queues=True))
         has_queues = queues is None
         now_s = asyncio.get_running_loop().time()
-        cached = self._traffic.get(has_queues)
+        cached = self._traffic_cache.get(has_queues)
         if cached is None or now_s >= cached[0]:
             task = asyncio.create_task(self._query_traffic(Traffic(None if has_queues else [])))
-            cached = self._traffic[has_queues] = (now_s + TRAFFIC_S, task)
+            cached = self._traffic_cache[has_queues] = (now_s + TRAFFIC_CACHE_S, task)
             asyncio.get_running_loop().call_later(
-                TRAFFIC_S, self._traffic.pop, has_queues, None
+                TRAFFIC_CACHE_S, self._traffic_cache.pop, has_queues, None
             )  # it can be large
         # One waiter's cancellation must not cancel the shared task.
         return await asyncio.shield(cached[1])
 
-    async def samples(self, keys: Sequence[Key], times_s: Sequence[int]) -> Changes:
+    async def samples(self, keys: Sequence[Key], times_s: Sequence[int]) -> SeriesDeltas:
         """How these series have changed in the whole cluster. Nodes of older releases have none."""
-        changes: Changes = {}
+        changes: SeriesDeltas = {}
         for is_replicated in (True, False):
             selected = [key for key in keys if key[0].startswith("replicated") == is_replicated]
-            for start in range(0, len(selected), KEYS_MAX):
-                batch = selected[start : start + KEYS_MAX]
+            for start in range(0, len(selected), SERIES_PER_QUERY_MAX):
+                batch = selected[start : start + SERIES_PER_QUERY_MAX]
                 query = OwnSamples(batch, list(times_s))
                 rows = (
-                    await self._lengths(batch, times_s)
+                    await self._query_length_samples(batch, times_s)
                     if is_replicated
                     else (await self.queries.ask_all(query)).rows
                 )
@@ -168,7 +168,7 @@ class ClusterStats:
                     await yield_if_due()
         return changes
 
-    async def _lengths(self, keys: Sequence[Key], times_s: Sequence[int]) -> list[Any]:
+    async def _query_length_samples(self, keys: Sequence[Key], times_s: Sequence[int]) -> list[Any]:
         """The changes of replicated queues and vhosts, from one replica of each shard."""
         core = self.local.core
         placed: list[tuple[int, str, Any, int]] = []
@@ -203,7 +203,7 @@ class ClusterStats:
     async def _query_traffic(self, query: Traffic) -> ClusterTraffic:
         reported = await self.queries.ask_all(query)
         traffic = ClusterTraffic()
-        for start in range(0, len(reported.rows), ROWS_MAX):
-            traffic.merge(reported.rows[start : start + ROWS_MAX])
+        for start in range(0, len(reported.rows), BATCH_ROWS_MAX):
+            traffic.merge(reported.rows[start : start + BATCH_ROWS_MAX])
             await yield_if_due()
         return traffic

@@ -10,30 +10,30 @@ from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from node.core import NodeCore
-from node.management.name_search import is_found
+from node.management.name_search import matches_search
 from node.session.clients.client import ClientSession, Row
 from node.session.delivery.consumer import ClientConsumer
-from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, IN_QUEUE, NOTHING, SUM
+from node.session.monitoring.latencies import AT_CONSUMER, BOUNDS_MS, EMPTY_HISTOGRAMS, IN_QUEUE, SUM_INDEX
 from node.session.monitoring.stats import STATES, STUCK, client_name_of, state_of
 
 SCAN_BATCH: Final = 20
 """Consumers or queues between two checks of the time slice."""
-WORST_MAX: Final = 5
+WORST_LISTED_MAX: Final = 5
 """Of stuck consumers and of waits, in the overview."""
 LONG_WAIT_MS: Final = 1_000
-HALVES: Final = {"time_in_queue": IN_QUEUE, "time_at_consumer": AT_CONSUMER}
+LATENCY_PHASES: Final = {"time_in_queue": IN_QUEUE, "time_at_consumer": AT_CONSUMER}
 PERCENTILES: Final = (50, 90, 99)
 
-Describe = Callable[[ClientSession, ClientConsumer], Row | None]
+ConsumerRowMaker = Callable[[ClientSession, ClientConsumer], Row | None]
 """The complete row of a consumer. None: it has gone, or is not listed."""
 
 
-class Choice(NamedTuple):
+class ConsumerFilter(NamedTuple):
     """Some of the consumers that a caller may see: those in `vhosts`, of `user` (None: all).
 
     Args:
         states: empty: all.
-        text, search: a part of the tag, in lower case; a part of any name, see `names_of`.
+        text, search: a part of the tag, in lower case; a part of any name, see `searchable_names`.
         first: only so many, by vhost and tag. None: all.
         is_by_state: the state comes first in that order.
     """
@@ -56,7 +56,7 @@ class ConsumerSample(NamedTuple):
     quiet_ms: int
 
 
-def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[ConsumerSample]]:
+def scan_consumers(core: NodeCore, *, with_idle: bool) -> Iterator[list[ConsumerSample]]:
     """The consumers of this node, in batches. Without `with_idle`, most of those that have no work are left out."""
     context = core.frontend.context
     consumers = list(context.consumers.by_id.values())
@@ -70,14 +70,16 @@ def scan(core: NodeCore, *, with_idle: bool) -> Iterator[list[ConsumerSample]]:
             and (
                 with_idle
                 or each.progress.batches
-                or each.progress.returning_ms
+                or each.progress.requeuing_since_ms
                 or session.unread_bytes
                 or each.reads_stream
             )
         ]
 
 
-def _visible(choice: Choice, name_of: Callable[[int], str]) -> Callable[[ConsumerSample], bool]:
+def _visibility_filter(
+    choice: ConsumerFilter, name_of: Callable[[int], str]
+) -> Callable[[ConsumerSample], bool]:
     """An internal client has no name, and is not listed."""
     vhosts = set(choice.vhosts)
     return lambda seen: bool(
@@ -87,26 +89,26 @@ def _visible(choice: Choice, name_of: Callable[[int], str]) -> Callable[[Consume
     )
 
 
-def choose(
-    core: NodeCore, choice: Choice, name_of: Callable[[int], str], describe: Describe
+def select_consumers(
+    core: NodeCore, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
 ) -> Iterator[Any]:
     """How many further consumers match, and how many do not; and then the rows of the chosen ones."""
     chosen: list[tuple[int, str, str, int, ConsumerSample]] = []
-    matching, others, is_visible = 0, 0, _visible(choice, name_of)
+    matching, others, is_visible = 0, 0, _visibility_filter(choice, name_of)
 
     @lru_cache(maxsize=1)  # the consumers of a connection are mostly neighbours
     def is_client_found(session: ClientSession) -> bool:
-        return is_found(
+        return matches_search(
             choice.search, session.vhost, client_name_of(session), name_of(session.conn), session.user
         )
 
-    for batch in scan(core, with_idle=True):
+    for batch in scan_consumers(core, with_idle=True):
         for seen in filter(is_visible, batch):
             session, consumer, state, _ = seen
             is_match = state in (choice.states or STATES) and choice.text in consumer.tag.lower()
             if is_match and choice.search:
                 queue = core.metadata.topology.queue_by_uid(consumer.uid)
-                is_match = is_client_found(session) or is_found(
+                is_match = is_client_found(session) or matches_search(
                     choice.search, "/", consumer.tag, queue.name if queue else None
                 )
             if not is_match:
@@ -126,7 +128,7 @@ def choose(
         yield describe(seen.session, seen.consumer)
 
 
-def names_of(consumer: Row) -> tuple[str | None, ...]:
+def searchable_names(consumer: Row) -> tuple[str | None, ...]:
     """By which a search finds it."""
     channel = consumer["channel_details"]
     names = (consumer["consumer_tag"], consumer["queue"]["name"], consumer.get("client_name"))
@@ -134,23 +136,23 @@ def names_of(consumer: Row) -> tuple[str | None, ...]:
 
 
 def summarize(
-    core: NodeCore, choice: Choice, name_of: Callable[[int], str], describe: Describe
+    core: NodeCore, choice: ConsumerFilter, name_of: Callable[[int], str], describe: ConsumerRowMaker
 ) -> Iterator[Any]:
     """One row: the node, how many consumers are stuck, the worst, the recent latencies, and the longest waits."""
     worst: list[tuple[int, int, ConsumerSample]] = []
-    count, is_visible = 0, _visible(choice, name_of)
-    for batch in scan(core, with_idle=False):
+    count, is_visible = 0, _visibility_filter(choice, name_of)
+    for batch in scan_consumers(core, with_idle=False):
         for seen in batch:
             if seen.state == STUCK and is_visible(seen):
                 count += 1
                 insort(worst, (-seen.quiet_ms, seen.consumer.id, seen))
-                del worst[WORST_MAX:]
+                del worst[WORST_LISTED_MAX:]
         yield None
     counters, now_ms = core.frontend.context.counters, core.frontend.context.stopwatch.now_ms()
-    recent: Sequence[int] = NOTHING
+    recent: Sequence[int] = EMPTY_HISTOGRAMS
     wholes = {counters.vhost_latencies.get(vhost) for vhost in choice.vhosts}
     for whole in filter(None, wholes):
-        recent = add_latencies([recent, whole.recent(now_ms) or NOTHING])
+        recent = add_latencies([recent, whole.recent(now_ms) or EMPTY_HISTOGRAMS])
         yield None
     longest: list[tuple[float, int]] = []
     queues = list(counters.queue_latencies.items())
@@ -158,24 +160,25 @@ def summarize(
         for uid, each in queues[start : start + SCAN_BATCH]:
             if each.whole and each.whole in wholes and (mean_ms := each.mean_wait_ms(now_ms)) >= LONG_WAIT_MS:
                 insort(longest, (-mean_ms, uid))
-                del longest[WORST_MAX:]
+                del longest[WORST_LISTED_MAX:]
         yield None
     rows = [row for *_, seen in worst if (row := describe(seen.session, seen.consumer))]
     yield [core.node_name, count, rows, recent, [uid for _, uid in longest]]
 
 
 def add_latencies(parts: Iterable[Sequence[int]]) -> Sequence[int]:
-    return list(map(sum, zip(NOTHING, *parts, strict=True)))
+    return list(map(sum, zip(EMPTY_HISTOGRAMS, *parts, strict=True)))
 
 
 def show_latencies(numbers: Sequence[int] | None) -> dict[str, Any]:
     """The count, the mean and some percentiles of each half; None for one that has counted nothing."""
     return {
-        name: numbers and _show_half(numbers[at : at + SUM], numbers[at + SUM]) for name, at in HALVES.items()
+        name: numbers and _show_latency_phase(numbers[at : at + SUM_INDEX], numbers[at + SUM_INDEX])
+        for name, at in LATENCY_PHASES.items()
     }
 
 
-def _show_half(counts: Sequence[int], total_ms: int) -> dict[str, float] | None:
+def _show_latency_phase(counts: Sequence[int], total_ms: int) -> dict[str, float] | None:
     """A percentile is interpolated within its bucket, as Prometheus does."""
     below = list(accumulate(counts))
     if not below[-1]:

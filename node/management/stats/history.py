@@ -23,7 +23,7 @@ class History:
     def __init__(self) -> None:
         self._tiers = [deque[Row](maxlen=kept) for _, kept in TIERS]
         self._unmerged_rows: list[list[Row]] = [[] for _ in TIERS]  # until they make a row of their tier
-        self._before: Sequence[Row] = ()
+        self._adopted_rows: Sequence[Row] = ()
 
     def add(self, row: Row) -> None:
         for (steps, _), tier, waiting in zip(TIERS, self._tiers, self._unmerged_rows, strict=True):
@@ -34,12 +34,12 @@ class History:
 
     def take_over(self, rows: Iterable[Row]) -> None:
         """Adopt a peer's rows for the time before the first local row."""
-        self._before = sorted(rows)
+        self._adopted_rows = sorted(rows)
 
     def rows(self) -> list[Row]:
         """All rows; the resolution is finest at the end."""
         merged: list[Row] = []
-        for tier in (*self._tiers, self._before):
+        for tier in (*self._tiers, self._adopted_rows):
             first_s = merged[0].at_s if merged else float("inf")
             merged = [row for row in tier if row.at_s < first_s] + merged
         kept_s = TIERS[-1][0] * TIERS[-1][1] * STEP_S

@@ -13,11 +13,11 @@ from node.broker.queues.ordering.backlogs import KeyBacklog, largest_backlogs
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.ordering.summary import FairSummary, held_by, summarize_fairness
 from node.core import NodeCore
-from node.management.awaiting import await_readable
+from node.management.awaiting import await_disk_read
 from node.management.queries import SILENCE_S_MAX
 from node.system.cooperative import yield_if_due
 
-KEY_BYTES_MAX: Final = 255
+SHOWN_KEY_BYTES_MAX: Final = 255
 """A longer key is shown cut."""
 
 
@@ -30,10 +30,10 @@ class MessageKey(NamedTuple):
 
     @property
     def name(self) -> str | None:
-        return None if self.key is None else self.key[:KEY_BYTES_MAX].decode(errors="backslashreplace")
+        return None if self.key is None else self.key[:SHOWN_KEY_BYTES_MAX].decode(errors="backslashreplace")
 
 
-def read_held_by(core: NodeCore, machine: QueueMachine, uid: int, key: int | None = None) -> str | None:
+def read_hold_reason(core: NodeCore, machine: QueueMachine, uid: int, key: int | None = None) -> str | None:
     """See `held_by`. Only a fair queue, or one with a limit on deliveries, tells it."""
     queue = machine.stored_queues().get(uid)
     if queue is None or not (queue.settings.is_fair or queue.settings.limits_deliveries):
@@ -69,7 +69,7 @@ async def read_key(core: NodeCore, group: int, key_by: str, message: tuple[int, 
             entry = core.host.repair.entry(group, index)
             found = find(entry.data, command_offset, record, 1)
         except ReadPending:
-            await await_readable(core)
+            await await_disk_read(core)
         except (RepairPending, KeyError):
             break
         else:

@@ -10,36 +10,36 @@ from cluster.roster import node_name_of
 from cluster.types import Query, transient_group_of
 from node.config.addresses import Address
 from node.core import NodeCore
-from node.management.name_search import is_found
+from node.management.name_search import matches_search
 from node.management.queries import Queries, read_row
 from node.management.stats import deliveries, replicas
 from node.management.stats.capacity import read_capacity
 from node.management.stats.history import History
 from node.management.stats.message_stats import churn_rates
-from node.management.stats.shard_levels import Levels, ShardLevels
-from node.management.stats.time_series import PROCESS, Key, Samples, key_of
+from node.management.stats.shard_levels import BacklogLevelCache, BacklogLevels
+from node.management.stats.time_series import PROCESS_COLUMNS, Key, Samples, key_of
 from node.management.stats.totals import own_totals
-from node.session.clients.client import ClientSession, Kind, Row
+from node.session.clients.client import ClientSession, Row, RowKind
 from node.session.delivery.consumer import ClientConsumer
 from node.system.log_buffer import LogBuffer, LogQuery
 
 DEFAULT_CLOSE_REASON: Final = "Closed via management plugin"
 """RabbitMQ's text for a connection closed without a reason."""
-SCANNED_SESSIONS: Final = 100
+SESSION_SCAN_BATCH: Final = 100
 """Between two checks of the time slice."""
-CONNECTION_NAMES: Final = ("user_provided_name", "client_id", "protocol", "user", "node")
+CONNECTION_SEARCH_COLUMNS: Final = ("user_provided_name", "client_id", "protocol", "user", "node")
 """The columns in which a search for connections looks, beside the vhost and the name."""
 
 
 class Clients(Query, about="clients"):
     """Optionally only those of one `connection`, or the consumers of one `queue`: a vhost and a name.
 
-    With a `choice` of consumers, the first row has two counts; see `deliveries.choose`. Older releases ignore it.
-    They also ignore `vhost`, `user`, the `fields` that suffice, and `head`: only so many rows by vhost and name, after
-    the number of the others.
+    With a `choice` of consumers, the first row has two counts; see `deliveries.select_consumers`. Older releases ignore
+    it. They also ignore `vhost`, `user`, the `fields` that suffice, and `head`: only so many rows by vhost and name,
+    after the number of the others.
     """
 
-    kind: Kind
+    kind: RowKind
     connection: str | None = None
     queue: Sequence[str] | None = None
     choice: Sequence[Any] | None = None
@@ -86,7 +86,7 @@ class CloseConnection(Query, about="close"):
     reason: str
 
 
-class CloseUser(CloseConnection, about="close user"):
+class CloseUserConnections(CloseConnection, about="close user"):
     """Closes the listed connections of the user `name`. The rows are their names."""
 
 
@@ -128,19 +128,19 @@ class LocalStats:
     """This node's side of `ClusterStats`.
 
     Args:
-        socket_of: the socket statistics of a connection; None if it is closed.
+        socket_stats_of: the socket statistics of a connection; None if it is closed.
         name_of: only its name, which takes much less time.
         wake: makes the driver process what was submitted.
         describe_process: the statistics of the process and its machine.
         attention: its alarms, partitions and lagging replicas, which take longer to find.
         history: of the cluster's totals.
         samples: the time series of what it counts itself.
-        sampled_groups, sampled_traffic: what the last round of sampling has seen.
+        last_sampled_levels, sampled_traffic: what the last round of sampling has seen.
     """
 
     name: str
     core: NodeCore
-    socket_of: Callable[[int], Row | None]
+    socket_stats_of: Callable[[int], Row | None]
     name_of: Callable[[int], str]
     wake: Callable[[], None]
     describe_process: Callable[[], Row]
@@ -148,11 +148,11 @@ class LocalStats:
     attention: Callable[[], Row] = dict
     history: History = field(default_factory=History)
     samples: Samples = field(default_factory=Samples)
-    sampled_groups: dict[int, Levels] = field(default_factory=dict)
+    last_sampled_levels: dict[int, BacklogLevels] = field(default_factory=dict)
     sampled_traffic: object = None
 
     def __post_init__(self) -> None:
-        self.levels = ShardLevels(self.core)
+        self.levels = BacklogLevelCache(self.core)
 
     @property
     def origin(self) -> Row:
@@ -165,15 +165,15 @@ class LocalStats:
         return self.describe_process() | self.attention()
 
     def serve(self, queries: Queries) -> None:
-        queries.serve(Clients, self._clients)
-        queries.serve(DeliverySummary, partial(self._of_choice, deliveries.summarize))
+        queries.serve(Clients, self._client_rows)
+        queries.serve(DeliverySummary, partial(self._read_filtered_consumers, deliveries.summarize))
         queries.serve(SessionsOf, self._sessions_of)
         queries.serve(ClientsOfQueues, self._clients_of_queues)
         queries.serve(FirstConnections, self._first_connections)
-        queries.serve(CloseConnection, self._close)
-        queries.serve(CloseUser, self._close_all)
-        queries.serve(Traffic, self._traffic)
-        queries.serve(OwnSamples, self._changes)
+        queries.serve(CloseConnection, self._close_connection)
+        queries.serve(CloseUserConnections, self._close_user_connections)
+        queries.serve(Traffic, self._traffic_rows)
+        queries.serve(OwnSamples, self._sample_deltas)
         queries.serve(LogLines, self._log_lines)
         queries.serve(NodeInfo, lambda _: [self._node()])
         queries.serve(OwnTotals, self._totals)
@@ -190,28 +190,30 @@ class LocalStats:
 
     def _node(self) -> Row:
         rates = self.samples.rates(("node", self.name))
-        details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS}
+        details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS_COLUMNS}
         churn = self.core.frontend.counters.churn.counted(self.core.now_ms())
         return self.describe() | details | churn_rates(churn)
 
-    def _changes(self, query: OwnSamples) -> Iterator[Any]:
+    def _sample_deltas(self, query: OwnSamples) -> Iterator[Any]:
         for number, (kind, name) in enumerate(query.keys):
             yield None
             for index, changes in self.samples.changes(key_of(kind, name), query.times):
                 yield [number, index, changes]
 
-    def _of_choice(
+    def _read_filtered_consumers(
         self, read: Callable[..., Iterator[Any]], query: Clients | DeliverySummary
     ) -> Iterator[Any]:
-        return read(self.core, read_row(deliveries.Choice, query.choice), self.name_of, self._consumer_row)
+        return read(
+            self.core, read_row(deliveries.ConsumerFilter, query.choice), self.name_of, self._consumer_row
+        )
 
     def _consumer_row(self, session: ClientSession, consumer: ClientConsumer) -> Row | None:
-        socket = self.socket_of(session.conn) if consumer.writer is not None else None
-        return socket and self._complete("consumers", session.consumer_row(consumer), socket)
+        socket = self.socket_stats_of(session.conn) if consumer.writer is not None else None
+        return socket and self._with_socket_details("consumers", session.consumer_row(consumer), socket)
 
-    def _clients(self, query: Clients) -> Iterator[Any]:
+    def _client_rows(self, query: Clients) -> Iterator[Any]:
         if query.choice is not None:
-            yield from self._of_choice(deliveries.choose, query)
+            yield from self._read_filtered_consumers(deliveries.select_consumers, query)
             return
         kind, fields = query.kind, query.fields
         queue = None if query.queue is None else {"vhost": query.queue[0], "name": query.queue[1]}
@@ -223,8 +225,8 @@ class LocalStats:
             socket = None
             for row in () if session.ended else session.rows(kind):
                 is_wanted = queue in (None, row.get("queue"))
-                if is_wanted and (socket := socket or self.socket_of(session.conn)):
-                    whole = self._complete(kind, row, socket)
+                if is_wanted and (socket := socket or self.socket_stats_of(session.conn)):
+                    whole = self._with_socket_details(kind, row, socket)
                     yield whole if fields is None else {name: whole[name] for name in fields if name in whole}
                 else:
                     yield None
@@ -240,10 +242,10 @@ class LocalStats:
                 if each.uid == record.uid and each.writer is not None
             }
             sessions = [each for each in sessions if each.conn in conns]
-        for start in range(0, len(sessions), SCANNED_SESSIONS):
+        for start in range(0, len(sessions), SESSION_SCAN_BATCH):
             found += [
                 each
-                for each in sessions[start : start + SCANNED_SESSIONS]
+                for each in sessions[start : start + SESSION_SCAN_BATCH]
                 if each.vhost
                 and query.vhost in (None, each.vhost)
                 and query.user in (None, each.user)
@@ -253,7 +255,7 @@ class LocalStats:
         return found
 
     def _first_sessions(
-        self, sessions: list[ClientSession], kind: Kind, count: int
+        self, sessions: list[ClientSession], kind: RowKind, count: int
     ) -> Generator[Any, None, list[ClientSession]]:
         """Enough of them for the first `count` rows. It yields the number of the others' rows."""
         first: list[tuple[str, str, int, int, ClientSession]] = []
@@ -285,7 +287,9 @@ class LocalStats:
             if given_id is None and (record := core.metadata.topology.queue_by_uid(uid)) and record.owner:
                 _, consumer_id = transient.sole_consumer(uid) or (None, None)
                 socket = (
-                    self.socket_of(conns[record.owner.session]) if record.owner.session in conns else None
+                    self.socket_stats_of(conns[record.owner.session])
+                    if record.owner.session in conns
+                    else None
                 )
                 owner = socket and {name: socket[name] for name in ("name", "peer_host", "peer_port")}
             consumer = None if consumer_id is None else consumers.by_id.get(consumer_id)
@@ -301,7 +305,7 @@ class LocalStats:
                 continue
             if not (name := self.name_of(session.conn)):  # an internal client
                 continue
-            if not (self._is_found(text, session, name) if query.is_search else text in name.lower()):
+            if not (self._matches_search(text, session, name) if query.is_search else text in name.lower()):
                 others += 1
                 continue
             insort(first, (session.vhost, name, session.conn, session))
@@ -310,16 +314,19 @@ class LocalStats:
                 matching += 1
         yield [matching, others]
         for *_, session in first:
-            if not session.ended and (socket := self.socket_of(session.conn)):
-                yield from [self._complete("connections", row, socket) for row in session.rows("connections")]
+            if not session.ended and (socket := self.socket_stats_of(session.conn)):
+                yield from [
+                    self._with_socket_details("connections", row, socket)
+                    for row in session.rows("connections")
+                ]
 
-    def _is_found(self, text: str, session: ClientSession, name: str) -> bool:
-        """By the columns `CONNECTION_NAMES`."""
+    def _matches_search(self, text: str, session: ClientSession, name: str) -> bool:
+        """By the columns `CONNECTION_SEARCH_COLUMNS`."""
         given = session.handshake.client_properties.get("connection_name")
         names = (given if isinstance(given, str) else None, session.client_id, session.protocol, session.user)
-        return is_found(text, session.vhost, name, *names, self.origin["node"])
+        return matches_search(text, session.vhost, name, *names, self.origin["node"])
 
-    def _complete(self, kind: Kind, row: Row, socket: Row) -> Row:
+    def _with_socket_details(self, kind: RowKind, row: Row, socket: Row) -> Row:
         """Add what the session does not know: the node, and names that are made of the addresses of the socket."""
         name = socket["name"]
         peer = {"peer_host": socket["peer_host"], "peer_port": socket["peer_port"]}
@@ -344,7 +351,7 @@ class LocalStats:
             **progress,
         }
 
-    def _traffic(self, query: Traffic) -> Iterator[Any]:
+    def _traffic_rows(self, query: Traffic) -> Iterator[Any]:
         counters, now_ms = self.core.frontend.counters, self.core.now_ms()
         yield ["churn", "", counters.churn.counted(now_ms)]
         frontend = self.core.frontend
@@ -380,16 +387,16 @@ class LocalStats:
                 yield ["capacity", uid, capacity]
             if growth := replicas.read_growth(self.samples, machine, uid, "exclusive queue"):
                 yield ["grown", uid, growth]
-            yield from self._growth(("exclusive queue", uid))
+            yield from self._length_rate_rows(("exclusive queue", uid))
         for vhost in () if query.is_only_queues else list(self.samples.names("exclusive vhost")):
-            yield from self._growth(("exclusive vhost", vhost))
+            yield from self._length_rate_rows(("exclusive vhost", vhost))
 
-    def _growth(self, key: Key) -> Iterator[Any]:
+    def _length_rate_rows(self, key: Key) -> Iterator[Any]:
         """Queue depth rates, shaped like counters so that older nodes accept and ignore them."""
         rates = self.samples.rates(key)
         yield [*key, {name: (0, rate) for name, rate in rates.items()}] if rates else None
 
-    def _close(self, query: CloseConnection) -> Iterator[bool | None]:
+    def _close_connection(self, query: CloseConnection) -> Iterator[bool | None]:
         for session in self.core.frontend.sessions():
             if self.name_of(session.conn) == query.name:
                 self.core.frontend.close(session.conn, query.reason or DEFAULT_CLOSE_REASON)
@@ -398,7 +405,7 @@ class LocalStats:
             else:
                 yield None
 
-    def _close_all(self, query: CloseUser) -> Iterator[str | None]:
+    def _close_user_connections(self, query: CloseUserConnections) -> Iterator[str | None]:
         for session in self.core.frontend.sessions():
             name = self.name_of(session.conn) if session.user == query.name and session.vhost else ""
             if name:

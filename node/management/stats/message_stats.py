@@ -5,12 +5,12 @@ from typing import Any, Final
 
 from node.session.monitoring.counters import Churn, TotalsAndRates, Traffic
 
-EXCHANGE_NAMES: Final = {"publish": "publish_in", "publish_out": "publish_out"}
+EXCHANGE_COUNTER_NAMES: Final = {"publish": "publish_in", "publish_out": "publish_out"}
 """The counters of an exchange, and their names in JSON."""
-DELIVERIES: Final = ("deliver", "deliver_no_ack", "get", "get_no_ack")
-NONE: Final = (0, 0.0)
+DELIVERY_COUNTERS: Final = ("deliver", "deliver_no_ack", "get", "get_no_ack")
+ZERO_COUNT_AND_RATE: Final = (0, 0.0)
 _KINDS: Final = {kind: kind for kind in Traffic.kinds if kind not in ("publish_out", "publish_confirm")}
-_RATE: Final = "_details.rate"
+_RATE_SUFFIX: Final = "_details.rate"
 _CHURN: Final = {kind: kind for kind in Churn.kinds}
 
 
@@ -19,26 +19,26 @@ def add(counted: list[TotalsAndRates]) -> TotalsAndRates:
     if len(counted) < 2:  # most queues are used on one node
         return counted[0] if counted else {}
     kinds = dict.fromkeys([kind for each in counted for kind in each])
-    return {kind: _sum([each.get(kind, NONE) for each in counted]) for kind in kinds}
+    return {kind: _sum([each.get(kind, ZERO_COUNT_AND_RATE) for each in counted]) for kind in kinds}
 
 
 def message_stats(counted: TotalsAndRates) -> dict[str, Any]:
     """The `message_stats` of a queue, a channel, a vhost or the whole."""
-    delivered = {"deliver_get": _sum([counted.get(kind, NONE) for kind in DELIVERIES])}
+    delivered = {"deliver_get": _sum([counted.get(kind, ZERO_COUNT_AND_RATE) for kind in DELIVERY_COUNTERS])}
     return _with_details(counted, _KINDS) | _with_details(delivered, {"deliver_get": "deliver_get"})
 
 
-def counter(name: str) -> Callable[[TotalsAndRates], float] | None:
+def counter_getter(name: str) -> Callable[[TotalsAndRates], float] | None:
     """A getter for one value, such as `publish` or `publish_details.rate`, that avoids building all of them."""
-    kind = name.removesuffix(_RATE)
+    kind = name.removesuffix(_RATE_SUFFIX)
     at = 0 if kind == name else 1
     if kind == "deliver_get":
-        return lambda counted: sum([counted.get(each, NONE)[at] for each in DELIVERIES])
-    return (lambda counted: counted.get(kind, NONE)[at]) if kind in _KINDS else None
+        return lambda counted: sum([counted.get(each, ZERO_COUNT_AND_RATE)[at] for each in DELIVERY_COUNTERS])
+    return (lambda counted: counted.get(kind, ZERO_COUNT_AND_RATE)[at]) if kind in _KINDS else None
 
 
 def exchange_stats(counted: TotalsAndRates) -> dict[str, Any]:
-    return _with_details(counted, EXCHANGE_NAMES)
+    return _with_details(counted, EXCHANGE_COUNTER_NAMES)
 
 
 def churn_rates(counted: TotalsAndRates) -> dict[str, Any]:
@@ -54,7 +54,7 @@ def _sum(pairs: Iterable[tuple[int, float]]) -> tuple[int, float]:
 def _with_details(counted: TotalsAndRates, names: dict[str, str]) -> dict[str, Any]:
     stats: dict[str, Any] = {}
     for kind, name in names.items():
-        count, rate = counted.get(kind, NONE)
+        count, rate = counted.get(kind, ZERO_COUNT_AND_RATE)
         stats[name] = count
         stats[f"{name}_details"] = {"rate": round(rate, 2)}
     return stats

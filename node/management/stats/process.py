@@ -81,6 +81,6 @@ def resident_bytes() -> int:
     return int(read_fields("/proc/self/statm")[1]) * _PAGE_BYTES
 
 
-def absent(name: str) -> Row:
+def unreachable_node_row(name: str) -> Row:
     """The row of an unreachable node."""
     return {"name": name, "type": "disc", "running": False, "partitions": [], "being_drained": False}

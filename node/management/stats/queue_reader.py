@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import islice
 from typing import Final, NamedTuple
 
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.machine import QueueMachine
 from node.management.queries import read_row
@@ -24,13 +24,13 @@ from node.management.stats.shard_queries import ShardRows
 from node.management.stats.time_series import Key
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
-QUEUES_MAX: Final = 2_000
+QUEUES_PER_QUERY_MAX: Final = 2_000
 """In one round of queries, so that each is answered long before its timeout."""
-COUNTED_MAX: Final = 5_000
+SUMMED_PER_QUERY_MAX: Final = 5_000
 """The same for the queues of each shard that are only added up."""
 
 
-class QueueReader:
+class QueueStatsReader:
     """Reads local replicas on demand. Other shards need `load` first.
 
     A method returns None if no replica of the queue's shard is in reach; `unreachable` has these shards.
@@ -43,24 +43,24 @@ class QueueReader:
         self._core = core = stats.local.core
         self._machines = dict(core.queues)  # a replica may leave during the request
         self._loaded_stats: dict[int, QueueStats] = {}
-        self._has_books = False
+        self._reads_books = False
         self.unreachable: set[int] = set()
 
     async def load(self, records: Iterable[QueueRecord], *, has_books: bool = False) -> None:
-        self._has_books = has_books
+        self._reads_books = has_books
         remote = self._core.host.handles.keys() - self._machines.keys() - {0}
         if remote or self._core.frontend.moves.has_work:
             records = await filter_cooperatively(
                 lambda record: record.group in remote or self._is_arriving(record), records
             )
-            for start in range(0, len(records), QUEUES_MAX):
-                await self._load(records[start : start + QUEUES_MAX])
+            for start in range(0, len(records), QUEUES_PER_QUERY_MAX):
+                await self._load(records[start : start + QUEUES_PER_QUERY_MAX])
 
-    async def find_notable(self) -> Callable[[QueueRecord], bool]:
+    async def backlog_or_loss_filter(self) -> Callable[[QueueRecord], bool]:
         """A quick test that is false for most queues that neither hold a message nor have lost one."""
         uids, machines = set(self._loaded_stats), self._machines
         for gid, machine in machines.items():
-            uids |= (await self._stats.local.levels.of(gid, machine)).notable()
+            uids |= (await self._stats.local.levels.of(gid, machine)).backlog_or_loss_uids()
         return lambda record: record.uid in uids or record.group not in machines
 
     def _is_arriving(self, record: QueueRecord) -> bool:
@@ -75,7 +75,7 @@ class QueueReader:
             uids.setdefault(move.source if self._is_arriving(record) else record.group, []).append(record.uid)
         rows, unreachable = await self._stats.query_shards(
             uids.keys() - self.unreachable,
-            lambda gids: ShardQueues(gids, {str(gid): uids[gid] for gid in gids}, self._has_books),
+            lambda gids: ShardQueues(gids, {str(gid): uids[gid] for gid in gids}, self._reads_books),
         )
         self.unreachable.update(unreachable)
         for uid, *values in rows:
@@ -87,7 +87,7 @@ class QueueReader:
 
     def is_known(self, record: QueueRecord) -> bool:
         """Whether its numbers come from a replica."""
-        if owner_of(record.group) and record.group not in self._machines:
+        if transient_owner_of(record.group) and record.group not in self._machines:
             return record.uid in self.traffic.held
         return record.group not in self.unreachable
 
@@ -95,11 +95,11 @@ class QueueReader:
         group, uid = record.group, record.uid
         if (machine := self._machine_of(record)) is not None:
             found = read_queue_stats(
-                self._core, self._stats.local.samples, machine, group, uid, has_books=self._has_books
+                self._core, self._stats.local.samples, machine, group, uid, has_books=self._reads_books
             )
         elif uid in self.traffic.stats:
             found = read_row(QueueStats, self.traffic.stats[uid])
-        elif owner_of(group):
+        elif transient_owner_of(group):
             found = QueueStats(
                 *self.traffic.held.get(uid, (0, 0, 0)),
                 size_bytes=None,
@@ -107,9 +107,9 @@ class QueueReader:
             )
         else:
             return None if group in self.unreachable else self._loaded_stats.get(uid, IDLE_QUEUE_STATS)
-        if not owner_of(group):
+        if not transient_owner_of(group):
             return found
-        ready_rate, unacked_rate = length_rates(self.traffic.growth(lengths_key(record)))
+        ready_rate, unacked_rate = length_rates(self.traffic.growth(length_series_key(record)))
         return found._replace(ready_rate=ready_rate, unacked_rate=unacked_rate)
 
     # These are much cheaper than `queue_stats`, which matters when all queues are sorted.
@@ -119,7 +119,7 @@ class QueueReader:
         machine = self._machine_of(record)
         if machine is not None:
             return machine.counts(record.uid)
-        if owner_of(record.group):
+        if transient_owner_of(record.group):
             return self.traffic.held.get(record.uid, (0, 0, 0))
         queue_stats = self.queue_stats(record)
         return None if queue_stats is None else queue_stats[:3]
@@ -132,7 +132,7 @@ class QueueReader:
 
     def growth(self, record: QueueRecord) -> int:
         """0 if it is out of reach."""
-        if owner_of(record.group):
+        if transient_owner_of(record.group):
             return self.traffic.grown.get(record.uid, 0)
         machine = self._machine_of(record)
         if machine is not None:
@@ -143,7 +143,7 @@ class QueueReader:
         """See `losses_of`. 0 if it is out of reach."""
         if (machine := self._machine_of(record)) is not None:
             found: Sequence[int] | None = machine.losses(record.uid, self._core.cluster_ms())
-        elif owner_of(record.group):
+        elif transient_owner_of(record.group):
             found = self.traffic.losses.get(record.uid)
         else:
             found = self._loaded_stats.get(record.uid, IDLE_QUEUE_STATS).losses
@@ -163,27 +163,27 @@ async def read_queues(
     traffic: ClusterTraffic | None = None,
     *,
     has_books: bool = False,
-) -> QueueReader:
+) -> QueueStatsReader:
     """A reader that has loaded these queues."""
-    reader = QueueReader(stats, traffic)
+    reader = QueueStatsReader(stats, traffic)
     await reader.load(records, has_books=has_books)
     return reader
 
 
-def lengths_key(record: QueueRecord) -> Key:
+def length_series_key(record: QueueRecord) -> Key:
     """The time series of its numbers of messages."""
-    return "exclusive queue" if owner_of(record.group) else "replicated queue", record.uid
+    return "exclusive queue" if transient_owner_of(record.group) else "replicated queue", record.uid
 
 
 class Lengths(NamedTuple):
-    """Sums over queues. The rates say how fast the first two change. These leave out the messages `in_streams`."""
+    """Sums over queues. The rates say how fast the first two change. These leave out the messages `stream_messages`."""
 
     ready: int = 0
     unacked: int = 0
     consumers: int = 0
     ready_rate: float = 0.0
     unacked_rate: float = 0.0
-    in_streams: int = 0
+    stream_messages: int = 0
     lost_recently: int = 0
 
 
@@ -199,7 +199,7 @@ class ShardTotals(NamedTuple):
     unreachable: list[int]
 
 
-async def count_shards(stats: ClusterStats) -> ShardTotals:
+async def read_shard_totals(stats: ClusterStats) -> ShardTotals:
     core = stats.local.core
     gids = range(1, core.host.roster.shard_count + 1)
     rows, unreachable = await _query_totals(stats, gids)
@@ -229,7 +229,11 @@ async def _query_totals(stats: ClusterStats, gids: Iterable[int]) -> ShardRows:
     bounds: dict[int, list[int]] = {}
     for gid in gids:
         uids = () if gid in core.shards else core.metadata.topology.uids_in(gid)
-        bounds[gid] = [0, *sorted(islice(uids, COUNTED_MAX, None, COUNTED_MAX)), ALL_UIDS.stop]
+        bounds[gid] = [
+            0,
+            *sorted(islice(uids, SUMMED_PER_QUERY_MAX, None, SUMMED_PER_QUERY_MAX)),
+            ALL_UIDS.stop,
+        ]
     while bounds:
         rows, unreachable = await stats.query_shards(
             bounds, lambda shards: ShardVhosts(shards, {str(gid): bounds[gid][:2] for gid in shards})

@@ -8,23 +8,23 @@ from itertools import groupby, islice
 from operator import attrgetter, itemgetter
 from typing import Any, Final
 
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 from node.core import NodeCore
-from node.management.stats.capacity import look_forever
+from node.management.stats.capacity import sample_capacity_forever
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.history import STEP_S, History, Row
 from node.management.stats.local import HistoryRows, LocalStats, OwnTotals
-from node.management.stats.queue_reader import Lengths, add_lengths, count_shards
-from node.management.stats.time_series import PROCESS, SAMPLE_S, Samples, Values
+from node.management.stats.queue_reader import Lengths, add_lengths, read_shard_totals
+from node.management.stats.time_series import PROCESS_COLUMNS, SAMPLE_S, Samples, Values
 from node.session.monitoring.counters import Traffic
 from node.system.cooperative import yield_if_due
 
 BATCH_SERIES: Final = 50
 """Series recorded between two checks of the time slice."""
-SAMPLING_SHARE: Final = 0.1
+SAMPLING_TIME_SHARE: Final = 0.1
 """Of the time. A node that needs more, because it is busy and has many queues, leaves out samples."""
 EXTRA_PAUSE_S_MAX: Final = 60
-FETCH_ATTEMPTS_MAX: Final = 30
+HISTORY_FETCHES_MAX: Final = 30
 """Attempts of a new process to fetch its peers' history. It stops once all have responded."""
 
 
@@ -32,7 +32,7 @@ async def record(core: NodeCore, stats: ClusterStats, update_copied: Callable[[]
     """Sample the cluster's totals, and each queue, exchange and vhost, until cancelled."""
     async with asyncio.TaskGroup() as tasks:
         tasks.create_task(sample_forever(core, stats.local))
-        tasks.create_task(look_forever(core, stats.local.samples))
+        tasks.create_task(sample_capacity_forever(core, stats.local.samples))
         await _record_totals(core, stats, update_copied)
 
 
@@ -40,7 +40,7 @@ async def _record_totals(
     core: NodeCore, stats: ClusterStats, update_copied: Callable[[], Awaitable[None]]
 ) -> None:
     history = stats.local.history
-    left, due_s = FETCH_ATTEMPTS_MAX, 0.0
+    left, due_s = HISTORY_FETCHES_MAX, 0.0
     shards: dict[int, Lengths] = {}
     counted_at: list[int] = []  # what each group had applied before the last complete count
     while True:
@@ -49,7 +49,7 @@ async def _record_totals(
         totals = (await stats.queries.ask_all(OwnTotals())).rows
         applied = [handle.applied for handle in core.host.handles.values()]
         if (began_s := time.monotonic()) >= due_s and (applied != counted_at or not core.host.rest.is_deep):
-            counted = await count_shards(stats)
+            counted = await read_shard_totals(stats)
             due_s = 0 if counted.unreachable else began_s + _extra_pause_s(began_s)
             shards |= counted.by_shard  # a shard that is out of reach still has its messages
             counted_at = [] if counted.unreachable else applied
@@ -86,17 +86,17 @@ async def sample_forever(core: NodeCore, local: LocalStats) -> None:
 
 def _extra_pause_s(began_s: float) -> float:
     """Beyond the usual pause."""
-    return min((time.monotonic() - began_s) / SAMPLING_SHARE, EXTRA_PAUSE_S_MAX) - SAMPLE_S
+    return min((time.monotonic() - began_s) / SAMPLING_TIME_SHARE, EXTRA_PAUSE_S_MAX) - SAMPLE_S
 
 
 async def sample(core: NodeCore, local: LocalStats, now_s: int) -> None:
     """One sampling round; cooperative."""
     samples, counters = local.samples, core.frontend.counters
     if not samples.begin(now_s):
-        local.sampled_groups, local.sampled_traffic = {}, None
+        local.last_sampled_levels, local.sampled_traffic = {}, None
     with suppress(OSError):  # no descriptor is left to read /proc with; the node's series restarts
         process, churn = local.describe_process(), counters.churn.read(counters.churn)
-        samples.record("node", [(process["name"], (*[process[name] for name in PROCESS], *churn))])
+        samples.record("node", [(process["name"], (*[process[name] for name in PROCESS_COLUMNS], *churn))])
     counters.collect()
     await _record_counters(samples, "vhost", counters.vhosts)
     await _record_counters(samples, "exchange", counters.exchanges)
@@ -117,16 +117,16 @@ async def _record_counters(samples: Samples, kind: str, counted: Mapping[Any, Tr
 
 
 async def _sample_lengths(core: NodeCore, local: LocalStats) -> None:
-    samples, before, vhosts = local.samples, local.sampled_groups, core.metadata.vhosts.names()
-    groups = local.sampled_groups = {
+    samples, before, vhosts = local.samples, local.last_sampled_levels, core.metadata.vhosts.names()
+    groups = local.last_sampled_levels = {
         gid: await local.levels.of(gid, machine) for gid, machine in list(core.queues.items())
     }
-    if all(owner_of(gid) or groups.get(gid) is before.get(gid) for gid in groups | before):
+    if all(transient_owner_of(gid) or groups.get(gid) is before.get(gid) for gid in groups | before):
         samples.repeat("replicated queue")
         samples.repeat("shard vhost")
-        groups = {gid: levels for gid, levels in groups.items() if owner_of(gid)}
+        groups = {gid: levels for gid, levels in groups.items() if transient_owner_of(gid)}
     for gid, levels in groups.items():
-        is_first, is_exclusive = gid not in before, bool(owner_of(gid))
+        is_first, is_exclusive = gid not in before, bool(transient_owner_of(gid))
         rows = zip(levels.uids, zip(levels.ready, levels.unacked, strict=True), strict=True)
         await _record(
             samples, "exclusive queue" if is_exclusive else "replicated queue", rows, is_first=is_first

@@ -7,17 +7,17 @@ from itertools import chain, islice
 from typing import Any, Final, NamedTuple
 
 from node.broker.queues.books_summary import BooksSummary
-from node.broker.queues.levels import consumers_if_idle
+from node.broker.queues.levels import consumer_count_if_idle
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
-from node.management.stats.keys import read_fairness, read_held_by
-from node.management.stats.shard_levels import ShardLevels
+from node.management.stats.keys import read_fairness, read_hold_reason
+from node.management.stats.shard_levels import BacklogLevelCache
 from node.management.stats.shard_queries import ShardQuery
 from node.management.stats.streams import read_cursors, read_publishers, read_readers, read_stream
-from node.management.stats.time_series import LENGTHS, Samples, key_of
+from node.management.stats.time_series import LENGTH_COLUMNS, Samples, key_of
 
 
 class QueueStats(NamedTuple):
@@ -38,7 +38,7 @@ class QueueStats(NamedTuple):
         books: see `BooksSummary`. They are read only for the queues that are shown.
         priorities: see `count_by_priority`. They are read with the books.
         dedup: see `DedupSummary`.
-        held_by, fairness: see `read_held_by` and `FairSummary`.
+        held_by, fairness: see `read_hold_reason` and `FairSummary`.
     """
 
     ready: int = 0
@@ -77,7 +77,7 @@ def read_queue_stats(
 ) -> QueueStats:
     books = _read_books(core, machine, uid) if has_books else None
     rates = samples.rates(("replicated queue", uid))
-    if not rates and (consumers := consumers_if_idle(machine, uid)) is not None:
+    if not rates and (consumers := consumer_count_if_idle(machine, uid)) is not None:
         sole, capacity = (
             (machine.sole_consumer(uid), read_capacity(samples, machine, uid)) if consumers else (None, None)
         )
@@ -108,7 +108,7 @@ def read_queue_stats(
         read_capacity(samples, machine, uid),
         ready_bytes=ready_bytes,
         unacked_bytes=unacked_bytes,
-        held_by=read_held_by(core, machine, uid),
+        held_by=read_hold_reason(core, machine, uid),
         fairness=read_fairness(machine, uid),
         unique_ids=machine.unique_id_count(uid),
         losses=machine.losses(uid, core.cluster_ms()),
@@ -137,7 +137,7 @@ def read_oldest_s(core: NodeCore, machine: QueueMachine, group: int, uid: int) -
 
 
 def length_rates(rates: Mapping[str, float]) -> tuple[float, float]:
-    return rates.get(LENGTHS[0], 0.0), rates.get(LENGTHS[1], 0.0)
+    return rates.get(LENGTH_COLUMNS[0], 0.0), rates.get(LENGTH_COLUMNS[1], 0.0)
 
 
 class ShardQueues(ShardQuery, about="queues"):
@@ -184,7 +184,7 @@ class ShardSamples(ShardQuery, about="lengths"):
     times: list[int]
 
 
-def register_queries(queries: Queries, core: NodeCore, samples: Samples, levels: ShardLevels) -> None:
+def register_queries(queries: Queries, core: NodeCore, samples: Samples, levels: BacklogLevelCache) -> None:
     def answer(read: Callable[[_Replicas, Any], Iterator[Any]], query: ShardQuery) -> Iterator[Any]:
         replicas = _Replicas(core, samples, levels, query.shards)
         return chain([list(replicas.machines)], read(replicas, query))
@@ -200,7 +200,9 @@ def register_queries(queries: Queries, core: NodeCore, samples: Samples, levels:
 class _Replicas:
     """The replicas that one query is about. They stay readable if the node gives them up meanwhile."""
 
-    def __init__(self, core: NodeCore, samples: Samples, levels: ShardLevels, gids: Sequence[int]) -> None:
+    def __init__(
+        self, core: NodeCore, samples: Samples, levels: BacklogLevelCache, gids: Sequence[int]
+    ) -> None:
         self._core = core
         self._samples = samples
         self._levels = levels

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from itertools import compress
 from typing import Final
 
-from node.broker.queues.levels import Level, read_levels
+from node.broker.queues.levels import QueueCounts, read_queue_counts
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.system.cooperative import yield_if_due
@@ -14,12 +14,12 @@ ALL_UIDS: Final = range(1 << 64)
 
 
 @dataclass(slots=True, eq=False)
-class Levels:
+class BacklogLevels:
     """Of one group.
 
     Args:
         uids, ready, unacked: columns, with a row for each queue.
-        special: the uids of those that are not plain; see `read_levels`.
+        special: the uids of those that are not plain; see `read_queue_counts`.
         by_vhost: ready, unacked, consumers, and messages in streams. A uid stands for the vhost of a queue that this
             node's metadata does not have.
     """
@@ -30,35 +30,37 @@ class Levels:
     special: list[int] = field(default_factory=list)
     by_vhost: dict[str | int, list[int]] = field(default_factory=dict)
 
-    def notable(self) -> set[int]:
+    def backlog_or_loss_uids(self) -> set[int]:
         """The uids of all that may hold a message, or may have lost one."""
         return {*compress(self.uids, self.ready), *compress(self.uids, self.unacked), *self.special}
 
 
-GroupLevels = list[tuple[int, QueueMachine, Levels]]
+GroupLevels = list[tuple[int, QueueMachine, BacklogLevels]]
 """Some groups, each with its replica."""
 
 
-class ShardLevels:
+class BacklogLevelCache:
     """Keeps the last count of each shard. A transient group has no log to tell of a change, and is always counted."""
 
     def __init__(self, core: NodeCore) -> None:
         self._core = core
-        self._cached_levels: dict[int, tuple[object, Levels]] = {}
+        self._cached_levels: dict[int, tuple[object, BacklogLevels]] = {}
 
-    async def of(self, gid: int, machine: QueueMachine) -> Levels:
+    async def of(self, gid: int, machine: QueueMachine) -> BacklogLevels:
         for levels in self.steps(gid, machine):
             if levels is not None:
                 return levels
             await yield_if_due()
         raise AssertionError("the last step has the result")
 
-    async def of_led(self) -> GroupLevels:
+    async def of_led_groups(self) -> GroupLevels:
         """Of the groups that this node leads. Each queue of the cluster is reported by one node."""
         led = [each for each in self._core.queues.items() if self._core.host.directory[each[0]].leads]
         return [(gid, machine, await self.of(gid, machine)) for gid, machine in led]
 
-    def steps(self, gid: int, machine: QueueMachine, wanted: range = ALL_UIDS) -> Iterator[Levels | None]:
+    def steps(
+        self, gid: int, machine: QueueMachine, wanted: range = ALL_UIDS
+    ) -> Iterator[BacklogLevels | None]:
         """None wherever the caller may pause, and then the result."""
         core, groups = self._core, self._core.host.groups
         is_kept = wanted == ALL_UIDS and core.shards.get(gid) is machine and gid in groups
@@ -68,18 +70,18 @@ class ShardLevels:
         if gid in self._cached_levels and self._cached_levels[gid][0] == state:
             yield self._cached_levels[gid][1]
             return
-        levels = Levels()
-        for plain, others in read_levels(machine):
+        levels = BacklogLevels()
+        for plain, others in read_queue_counts(machine):
             if wanted != ALL_UIDS or core.frontend.moves.has_work:
                 plain = [
                     each
                     for each in plain
-                    if each[0] in wanted and self._counts_in(gid, each[0], is_here=True)
+                    if each[0] in wanted and self._is_counted_in(gid, each[0], is_here=True)
                 ]
             self._add(levels, plain, 0)
             yield None
             for uid in filter(wanted.__contains__, others):
-                if self._counts_in(gid, uid, is_here=machine.has_queue(uid)):
+                if self._is_counted_in(gid, uid, is_here=machine.has_queue(uid)):
                     levels.special.append(uid)
                     self._add(levels, [(uid, *machine.counts(uid))], 0 if machine.stream(uid) is None else 3)
                 yield None
@@ -90,7 +92,7 @@ class ShardLevels:
             self._cached_levels[gid] = state, levels
         yield levels
 
-    def _counts_in(self, gid: int, uid: int, *, is_here: bool) -> bool:
+    def _is_counted_in(self, gid: int, uid: int, *, is_here: bool) -> bool:
         """During a cutover, two shards have a queue. The source counts it until the target has taken over."""
         core = self._core
         if not core.frontend.moves.is_moving(uid):
@@ -100,7 +102,7 @@ class ShardLevels:
         is_switched = has_arrived and uid in core.metadata.topology.uids_in(move.target)
         return gid == (move.target if is_switched else move.source)
 
-    def _add(self, levels: Levels, rows: list[Level], ready_column: int) -> None:
+    def _add(self, levels: BacklogLevels, rows: list[QueueCounts], ready_column: int) -> None:
         for column, values in zip(
             (levels.uids, levels.ready, levels.unacked), zip(*rows, strict=True), strict=False
         ):

@@ -46,7 +46,9 @@ async def query_shards(
     while asked:
         by_node: dict[int, list[int]] = {}
         for gid, nodes in list(asked.items()):
-            node = next((each for each in _holders(core, gid) if each not in nodes and each not in silent), 0)
+            node = next(
+                (each for each in _replica_nodes(core, gid) if each not in nodes and each not in silent), 0
+            )
             if node:
                 nodes.add(node)
                 by_node.setdefault(node, []).append(gid)
@@ -57,7 +59,7 @@ async def query_shards(
     return ShardRows(rows, sorted(unreachable))
 
 
-def _holders(core: NodeCore, gid: int) -> list[int]:
+def _replica_nodes(core: NodeCore, gid: int) -> list[int]:
     """The nodes in reach that may have a replica, the best first. The leader has all that a gateway has seen."""
     host = core.host
     handle = host.handles[gid]

@@ -7,11 +7,11 @@ import asyncio
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 from node.broker.metadata.records import QueueRecord
 from node.management.queries import Queries
 from node.management.stats.local import ClientsOfQueues
-from node.management.stats.queue_reader import QUEUES_MAX, QueueReader
+from node.management.stats.queue_reader import QUEUES_PER_QUERY_MAX, QueueStatsReader
 from node.session.clients.client import Row
 from node.system.cooperative import map_cooperatively
 
@@ -30,14 +30,14 @@ class SoleClients(NamedTuple):
 
 
 async def find_sole_clients(
-    queries: Queries, reader: QueueReader, records: Iterable[QueueRecord]
+    queries: Queries, reader: QueueStatsReader, records: Iterable[QueueRecord]
 ) -> dict[int, SoleClients]:
     """By uid, for the queues that have any. `reader` has loaded them."""
     found: dict[int, SoleClients] = {}
     wanted: dict[int, list[tuple[int, int | None]]] = {}  # by node
 
     def note(record: QueueRecord) -> None:
-        if node := owner_of(record.group):
+        if node := transient_owner_of(record.group):
             wanted.setdefault(node, []).append((record.uid, None))
         elif consumer := reader.sole_consumer(record):
             found[record.uid] = SoleClients(consumer)
@@ -48,8 +48,10 @@ async def find_sole_clients(
             uid, consumer_id, tag, owner = row
             found[uid] = SoleClients(None if consumer_id is None else (node, consumer_id), tag, owner)
 
-        for start in range(0, len(wanted[node]), QUEUES_MAX):
-            rows = await queries.ask(node, ClientsOfQueues(wanted[node][start : start + QUEUES_MAX]))
+        for start in range(0, len(wanted[node]), QUEUES_PER_QUERY_MAX):
+            rows = await queries.ask(
+                node, ClientsOfQueues(wanted[node][start : start + QUEUES_PER_QUERY_MAX])
+            )
             if rows is None:
                 return
             await map_cooperatively(take, rows)

@@ -26,7 +26,7 @@ def answer_stream_clients(stats: LocalStats, query: StreamClients) -> Iterator[R
         if query.connection is not None and stats.name_of(session.conn) != query.connection:
             continue
         rows = list(session.publisher_rows() if query.role == "publishers" else session.subscription_rows())
-        if rows and (socket := stats.socket_of(session.conn)):
+        if rows and (socket := stats.socket_stats_of(session.conn)):
             peer = {name: socket[name] for name in ("name", "peer_host", "peer_port")}
             details = {**peer, **stats.origin, "user": session.user}
             for row in rows:

@@ -20,18 +20,18 @@ BUDGET_BYTES: Final = 16 * 1024 * 1024
 GROWTH_AGES_S: Final = (60, 45, 30, 15, 0)
 """The samples that decide whether a queue grows. With closer ones, every ripple would count as a fall."""
 
-LENGTHS: Final = ("messages_ready", "messages_unacknowledged")
-PROCESS: Final = ("mem_used", "fd_used", "sockets_used", "proc_used", "disk_free", "gc_num", "cpu_ms")
+LENGTH_COLUMNS: Final = ("messages_ready", "messages_unacknowledged")
+PROCESS_COLUMNS: Final = ("mem_used", "fd_used", "sockets_used", "proc_used", "disk_free", "gc_num", "cpu_ms")
 COLUMNS: Final[dict[str, tuple[str, ...]]] = {
     "queue": Traffic.kinds,
     "exchange": Traffic.kinds,
     "vhost": Traffic.kinds,
-    "node": (*PROCESS, *Churn.kinds),
-    "replicated queue": LENGTHS,
-    "replicated vhost": LENGTHS,  # only asked for: the sum of the next kind over all shards
-    "shard vhost": LENGTHS,
-    "exclusive queue": LENGTHS,
-    "exclusive vhost": LENGTHS,
+    "node": (*PROCESS_COLUMNS, *Churn.kinds),
+    "replicated queue": LENGTH_COLUMNS,
+    "replicated vhost": LENGTH_COLUMNS,  # only asked for: the sum of the next kind over all shards
+    "shard vhost": LENGTH_COLUMNS,
+    "exclusive queue": LENGTH_COLUMNS,
+    "exclusive vhost": LENGTH_COLUMNS,
 }
 """The values in each kind of series. Each replica has all of a replicated one, and each node its part of the others."""
 
@@ -45,11 +45,11 @@ Series = bytes
 
 It is immutable, so the queues of a fleet, whose numbers go alike, share one.
 """
-SHARED_MAX: Final = 256
+INTERNED_SERIES_MAX: Final = 256
 """So many of a round's new series are remembered, to be shared."""
 
-_TIME: Final = Struct("q")
-_VALUES: Final = {kind: Struct(f"{len(columns)}q") for kind, columns in COLUMNS.items()}
+_TIME_STRUCT: Final = Struct("q")
+_VALUE_STRUCTS: Final = {kind: Struct(f"{len(columns)}q") for kind, columns in COLUMNS.items()}
 
 
 def _times(kind: str, series: Series) -> Sequence[int]:
@@ -57,8 +57,8 @@ def _times(kind: str, series: Series) -> Sequence[int]:
 
 
 def _values_at(kind: str, series: Series, at_s: int) -> Values:
-    index, values = max(bisect_right(_times(kind, series), at_s) - 1, 0), _VALUES[kind]
-    return values.unpack_from(series, index * (_TIME.size + values.size) + _TIME.size)
+    index, values = max(bisect_right(_times(kind, series), at_s) - 1, 0), _VALUE_STRUCTS[kind]
+    return values.unpack_from(series, index * (_TIME_STRUCT.size + values.size) + _TIME_STRUCT.size)
 
 
 def _downsample(kind: str, series: Series, now_s: int, points_max: int) -> Series:
@@ -67,7 +67,7 @@ def _downsample(kind: str, series: Series, now_s: int, points_max: int) -> Serie
     for index, at_s in enumerate(_times(kind, series)):
         step_s = next((step_s for age_s, step_s in RETENTION if now_s - at_s <= age_s), None)
         last_in[-(-at_s // step_s) * step_s if step_s else 0] = index
-    kept, size = sorted({0, *last_in.values()})[-points_max:], _TIME.size + _VALUES[kind].size
+    kept, size = sorted({0, *last_in.values()})[-points_max:], _TIME_STRUCT.size + _VALUE_STRUCTS[kind].size
     return b"".join([series[index * size : (index + 1) * size] for index in kept])
 
 
@@ -88,38 +88,38 @@ class Samples:
         # By the former series and the new values.
         self._interned_series: dict[tuple[Series, bytes], Series] = {}
         self._now_s = 0  # of the round that runs
-        self._complete_s = (0, 0)  # of the last two rounds that have ended
+        self._last_two_rounds_s = (0, 0)  # of the last two rounds that have ended
 
     def begin(self, now_s: int) -> bool:
         """Begin a round, and return whether it follows one. If the clock was set back, all series are dropped."""
         if now_s < self._now_s:
-            self._series, self._complete_s = {kind: {} for kind in COLUMNS}, (0, 0)
+            self._series, self._last_two_rounds_s = {kind: {} for kind in COLUMNS}, (0, 0)
         self._now_s, self._seen_keys, self._interned_series = now_s, {kind: [] for kind in COLUMNS}, {}
-        return bool(self._complete_s[1])
+        return bool(self._last_two_rounds_s[1])
 
     def record(self, kind: str, rows: Iterable[tuple[Hashable, Values]], *, is_first: bool = False) -> None:
         """`is_first`: the last round could not see these, as in a replica that has just arrived."""
-        table, seen, layout = self._series[kind], self._seen_keys[kind], _VALUES[kind]
-        zeros, size = (0,) * len(COLUMNS[kind]), _TIME.size + layout.size
+        table, seen, layout = self._series[kind], self._seen_keys[kind], _VALUE_STRUCTS[kind]
+        zeros, size = (0,) * len(COLUMNS[kind]), _TIME_STRUCT.size + layout.size
         share = self._budget_bytes // (sum(map(len, self._series.values())) or 1) // size
         points_max = max(POINTS_MIN, min(POINTS_MAX, share))
         # What the first round finds has not grown from nothing: it was there before the node started.
-        last_s = 0 if is_first else self._complete_s[1]
-        start = _TIME.pack(last_s) + layout.pack(*zeros) if last_s else b""
+        last_s = 0 if is_first else self._last_two_rounds_s[1]
+        start = _TIME_STRUCT.pack(last_s) + layout.pack(*zeros) if last_s else b""
         for name, values in rows:
             if name in table or values != zeros:
                 seen.append(name)
                 series, packed = table.get(name, start), layout.pack(*values)
                 if not series.endswith(packed) or len(series) > points_max * size:
-                    table[name] = self._interned_series.get((series, packed)) or self._extend(
+                    table[name] = self._interned_series.get((series, packed)) or self._append_point(
                         kind, series, packed, points_max
                     )
 
-    def _extend(self, kind: str, series: Series, packed: bytes, points_max: int) -> Series:
-        longer = series if series.endswith(packed) else series + _TIME.pack(self._now_s) + packed
+    def _append_point(self, kind: str, series: Series, packed: bytes, points_max: int) -> Series:
+        longer = series if series.endswith(packed) else series + _TIME_STRUCT.pack(self._now_s) + packed
         if len(_times(kind, longer)) > points_max:
             longer = _downsample(kind, longer, self._now_s, max(POINTS_MIN, points_max * 9 // 10))
-        if len(self._interned_series) >= SHARED_MAX:
+        if len(self._interned_series) >= INTERNED_SERIES_MAX:
             self._interned_series.clear()
         self._interned_series[series, packed] = longer
         return longer
@@ -139,14 +139,16 @@ class Samples:
             for name in table.keys() - seen if len(seen) != len(table) else ():
                 del table[name]
         self._seen_keys, self._interned_series = {}, {}
-        self._complete_s = (self._complete_s[1], self._now_s)
+        self._last_two_rounds_s = (self._last_two_rounds_s[1], self._now_s)
 
     def rates(self, key: Key) -> dict[str, float]:
         """By how much the values have changed in a second, between the last two rounds; only those that have."""
-        series, (before_s, last_s) = self._find(key), self._complete_s
+        series, (before_s, last_s) = self._find(key), self._last_two_rounds_s
         if series is None or before_s == last_s or _times(key[0], series)[-1] <= before_s:
             return {}
-        changes = _changes(key, _values_at(key[0], series, before_s), _values_at(key[0], series, last_s))
+        changes = _column_deltas(
+            key, _values_at(key[0], series, before_s), _values_at(key[0], series, last_s)
+        )
         return {name: change / (last_s - before_s) for name, change in changes.items()}
 
     def growth(self, key: Key, total: int) -> int:
@@ -158,7 +160,9 @@ class Samples:
         series = self._find(key)
         if series is None:
             return 0
-        totals = [sum(_values_at(key[0], series, self._complete_s[1] - age_s)) for age_s in GROWTH_AGES_S]
+        totals = [
+            sum(_values_at(key[0], series, self._last_two_rounds_s[1] - age_s)) for age_s in GROWTH_AGES_S
+        ]
         is_steady = 0 < totals[0] < totals[len(totals) // 2] < totals[-1] and totals == sorted(totals)
         return max(total - totals[0], 0) if is_steady else 0
 
@@ -170,7 +174,7 @@ class Samples:
         before: Sequence[int] = (0,) * len(COLUMNS[key[0]])
         for index, at_s in enumerate(times_s):
             values = _values_at(key[0], series, at_s)
-            if changes := _changes(key, before, values):
+            if changes := _column_deltas(key, before, values):
                 yield index, changes
             before = values
 
@@ -184,6 +188,6 @@ def key_of(kind: str, name: Any) -> Key:
     return kind, tuple(name) if isinstance(name, list) else name
 
 
-def _changes(key: Key, before: Sequence[int], after: Sequence[int]) -> dict[str, int]:
+def _column_deltas(key: Key, before: Sequence[int], after: Sequence[int]) -> dict[str, int]:
     pairs = zip(COLUMNS[key[0]], before, after, strict=True)
     return {name: new - old for name, old, new in pairs if new != old}

@@ -8,10 +8,10 @@ from cluster.types import transient_group_of
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
 from node.management.stats.message_stats import add, message_stats
-from node.management.stats.shard_levels import GroupLevels, Levels, ShardLevels
+from node.management.stats.shard_levels import BacklogLevelCache, BacklogLevels, GroupLevels
 
-RATES: Final = ("publish", "deliver_get", "ack")
-COLUMNS: Final = (*RATES, "messages_ready", "messages_unacknowledged")
+RATE_COLUMNS: Final = ("publish", "deliver_get", "ack")
+COLUMNS: Final = (*RATE_COLUMNS, "messages_ready", "messages_unacknowledged")
 """Rates in a second, and numbers of messages."""
 Queues = Iterator[tuple[QueueMachine, int]]
 """The replica of each queue, and its uid."""
@@ -31,7 +31,9 @@ def led_queues(core: NodeCore) -> Queues:
     return queues_in(core, [group for group in core.queues if core.host.directory[group].leads])
 
 
-def queues_among(core: NodeCore, groups: GroupLevels, choose: Callable[[Levels], Iterable[int]]) -> Queues:
+def select_queues(
+    core: NodeCore, groups: GroupLevels, choose: Callable[[BacklogLevels], Iterable[int]]
+) -> Queues:
     """Some queues of each group, unless they are deleted."""
     for gid, machine, levels in groups:
         for uid in filter(core.metadata.topology.uids_in(gid).__contains__, choose(levels)):
@@ -46,27 +48,27 @@ def queues_in(core: NodeCore, groups: Iterable[int]) -> Queues:
                 yield machine, uid
 
 
-def count(core: NodeCore, groups: GroupLevels) -> Totals:
+def sum_groups(core: NodeCore, groups: GroupLevels) -> Totals:
     """Without the messages of streams."""
     counted, queues = [], 0
     for gid, _, levels in groups:
         counted += [each for place, each in levels.by_vhost.items() if isinstance(place, str)]
         queues += len(core.metadata.topology.uids_in(gid))
-    return total(counted)._replace(queues=queues)
+    return sum_queue_counts(counted)._replace(queues=queues)
 
 
-def total(counted: Sequence[Sequence[int]]) -> Totals:
+def sum_queue_counts(counted: Sequence[Sequence[int]]) -> Totals:
     """Add what queues hold. Args: counted: ready, unacked and consumers of each."""
     ready, unacked, consumers = [sum(map(itemgetter(column), counted)) for column in range(3)]
     return Totals(ready, unacked, consumers, len(counted))
 
 
-async def own_totals(core: NodeCore, levels: ShardLevels) -> list[float]:
+async def own_totals(core: NodeCore, levels: BacklogLevelCache) -> list[float]:
     """`COLUMNS` for what only this node knows: its clients' traffic and its transient queues."""
     now_ms = core.now_ms()
     stats = message_stats(
         add([traffic.counted(now_ms) for traffic in core.frontend.counters.vhosts.values()])
     )
     machine = core.queues[gid := transient_group_of(core.node_id)]
-    held = count(core, [(gid, machine, await levels.of(gid, machine))])
-    return [*[stats[f"{name}_details"]["rate"] for name in RATES], held.ready, held.unacked]
+    held = sum_groups(core, [(gid, machine, await levels.of(gid, machine))])
+    return [*[stats[f"{name}_details"]["rate"] for name in RATE_COLUMNS], held.ready, held.unacked]

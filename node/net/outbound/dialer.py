@@ -12,8 +12,8 @@ from typing import Final
 
 from cluster.pacer import Pacer
 from cluster.transport.resolver import Resolver, is_ip_address
-from node.auth.client_address import OUTSIDER
-from node.config.link_targets import LinkTargets, reached_address
+from node.auth.client_address import UNTRUSTED_LOOPBACK_IP
+from node.config.link_targets import LinkTargets, effective_address
 from node.links.interfaces import Receiver, Socket
 from node.links.uri import Uri
 from node.net.outbound.local_socket import LocalSocket
@@ -21,7 +21,7 @@ from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.remote_socket import RemoteSocket
 from node.net.outbound.tls_options import ClientTls, client_tls
 
-STEP_S: Final = 10.0
+STEP_TIMEOUT_S: Final = 10.0
 """For each of DNS, TCP and TLS. It is less than a link waits for its login, so that the reason names the step."""
 
 
@@ -30,14 +30,14 @@ class NetworkDialer:
 
     def __init__(self, targets: LinkTargets, accept: Callable[[str], asyncio.Protocol], pacer: Pacer) -> None:
         self._pacer = pacer
-        self._targets = targets
-        self._accept = accept
+        self._allowed_targets = targets
+        self._accept_local = accept
         self._sockets: set[RemoteSocket] = set()
-        self._lookups: dict[str, tuple[Resolver, asyncio.Event]] = {}  # those that run, by host
+        self._dns_lookups: dict[str, tuple[Resolver, asyncio.Event]] = {}  # those that run, by host
 
     def dial(self, uri: Uri, receiver: Receiver) -> Socket:
         if uri.is_local:
-            return LocalSocket(self._accept(uri.protocol), receiver, self._pacer)
+            return LocalSocket(self._accept_local(uri.protocol), receiver, self._pacer)
         return RemoteSocket(partial(self._connect, uri), receiver, self._sockets, self._pacer)
 
     def close(self) -> None:
@@ -48,45 +48,45 @@ class NetworkDialer:
     async def _connect(self, uri: Uri, protocol: asyncio.Protocol) -> None:
         addresses = await self._allowed_addresses(uri)
         tls = await asyncio.to_thread(client_tls, uri) if uri.has_tls else None
-        await _attach(await _first_to_answer(addresses, uri), protocol, tls)
+        await _attach_transport(await _connect_first_reachable(addresses, uri), protocol, tls)
 
     async def _allowed_addresses(self, uri: Uri) -> list[str]:
-        if refusal := self._targets.refusal(uri.host, uri.port):
+        if refusal := self._allowed_targets.refusal(uri.host, uri.port):
             raise DialError(refusal)
         addresses = [uri.host] if is_ip_address(uri.host) else await self._resolve(uri.host)
-        refusals = {each: self._targets.refusal(uri.host, uri.port, each) for each in addresses}
+        refusals = {each: self._allowed_targets.refusal(uri.host, uri.port, each) for each in addresses}
         if all(refusals.values()):
             raise DialError(refusals[addresses[0]])
         return [each for each in addresses if not refusals[each]]
 
     async def _resolve(self, host: str) -> list[str]:
-        if host not in self._lookups:
-            resolver = Resolver(host, partial(self._on_answer, host))
+        if host not in self._dns_lookups:
+            resolver = Resolver(host, partial(self._on_dns_answer, host))
             resolver.refresh()
-            self._lookups[host] = (resolver, asyncio.Event())
-        resolver, answered = self._lookups[host]
+            self._dns_lookups[host] = (resolver, asyncio.Event())
+        resolver, answered = self._dns_lookups[host]
         try:
-            async with asyncio.timeout(STEP_S):
+            async with asyncio.timeout(STEP_TIMEOUT_S):
                 await answered.wait()
         except TimeoutError:
-            raise DialError(f"DNS has not answered in {STEP_S:.0f} s") from None
+            raise DialError(f"DNS has not answered in {STEP_TIMEOUT_S:.0f} s") from None
         if not resolver.addresses:
             raise DialError(
                 "DNS knows no such host" if resolver.is_absent else f"DNS has failed: {resolver.error}"
             )
         return resolver.addresses
 
-    def _on_answer(self, host: str) -> None:
-        _, answered = self._lookups.pop(host)
+    def _on_dns_answer(self, host: str) -> None:
+        _, answered = self._dns_lookups.pop(host)
         answered.set()
 
 
-async def _first_to_answer(addresses: Sequence[str], uri: Uri) -> socket.socket:
+async def _connect_first_reachable(addresses: Sequence[str], uri: Uri) -> socket.socket:
     reasons = []
     for address in addresses:
         try:
-            async with asyncio.timeout(STEP_S / len(addresses)):
-                return await (_open_as_outsider if uri.is_outsider else _open)(address, uri.port)
+            async with asyncio.timeout(STEP_TIMEOUT_S / len(addresses)):
+                return await (_open_as_nonlocal if uri.is_outsider else _open)(address, uri.port)
         except DialError as error:
             reasons.append(str(error))
         except TimeoutError:
@@ -96,14 +96,14 @@ async def _first_to_answer(addresses: Sequence[str], uri: Uri) -> socket.socket:
     raise DialError("; ".join(dict.fromkeys(reasons)))
 
 
-async def _open_as_outsider(address: str, port: int) -> socket.socket:
+async def _open_as_nonlocal(address: str, port: int) -> socket.socket:
     """Raises DialError for the loopback of IPv6, which has no second address."""
-    reached = reached_address(address)
+    reached = effective_address(address)
     if not reached.is_loopback:
         return await _open(address, port)
     if reached.version == 6:
         raise DialError("only an administrator's link may connect to ::1: use 127.0.0.1")
-    return await _open(str(reached), port, OUTSIDER)
+    return await _open(str(reached), port, UNTRUSTED_LOOPBACK_IP)
 
 
 async def _open(address: str, port: int, source: str = "") -> socket.socket:
@@ -121,10 +121,10 @@ async def _open(address: str, port: int, source: str = "") -> socket.socket:
     return opened
 
 
-async def _attach(opened: socket.socket, protocol: asyncio.Protocol, tls: ClientTls | None) -> None:
+async def _attach_transport(opened: socket.socket, protocol: asyncio.Protocol, tls: ClientTls | None) -> None:
     context, name = tls or (None, None)
     try:
-        async with asyncio.timeout(STEP_S):
+        async with asyncio.timeout(STEP_TIMEOUT_S):
             await asyncio.get_running_loop().create_connection(
                 lambda: protocol, sock=opened, ssl=context, server_hostname=name
             )

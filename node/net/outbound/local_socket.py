@@ -11,7 +11,7 @@ from typing import Any, Final
 from cluster.pacer import Pacer
 from node.links.interfaces import Receiver
 from node.net.byte_queue import ByteQueue
-from node.net.client_socket import BEHIND_BYTES, LINGER_S, READ_BYTES_MAX
+from node.net.client_socket import LINGER_S, READ_BYTES_MAX, WRITE_HIGH_WATER_BYTES
 from node.net.internal_transport import InternalTransport
 from node.net.outbound.receiver import GuardedReceiver
 from node.session.interfaces import LINK
@@ -45,9 +45,9 @@ class _LinkTransport(InternalTransport):
         self._receiver = GuardedReceiver(receiver, self.abort)
         self._unread = ByteQueue()
         self._is_receiving = True
-        self._is_behind = False  # the node was told to pause writing
+        self._is_writing_paused = False  # the node was told to pause writing
         self._is_scheduled = False
-        self._linger: asyncio.TimerHandle | None = None
+        self._linger_timer: asyncio.TimerHandle | None = None
         super().__init__(peer, LINK_HOST, LINK)
 
     # The link's side
@@ -62,8 +62,8 @@ class _LinkTransport(InternalTransport):
 
     def hang_up(self) -> None:
         self._receiver.detach()
-        if self._linger is None and not self._is_closed:
-            self._linger = self._loop.call_later(LINGER_S, self.abort)
+        if self._linger_timer is None and not self._is_closed:
+            self._linger_timer = self._loop.call_later(LINGER_S, self.abort)
             self.set_receiving(is_receiving=True)
 
     # The node's side
@@ -71,7 +71,8 @@ class _LinkTransport(InternalTransport):
     def writelines(self, list_of_data: Iterable[Any]) -> None:
         for data in list_of_data:
             self._unread.add(data)
-        self._report_lag()  # at once, as a socket does: the node may write to further links before they can read
+        # At once, as a socket does: the node may write to further links before they can read.
+        self._pause_or_resume_writing()
         self._on_ready()
 
     def get_write_buffer_size(self) -> int:
@@ -79,8 +80,8 @@ class _LinkTransport(InternalTransport):
 
     def _on_abort(self) -> None:
         super()._on_abort()
-        if self._linger is not None:
-            self._linger.cancel()
+        if self._linger_timer is not None:
+            self._linger_timer.cancel()
         self._on_ready()
 
     # Between them
@@ -109,12 +110,12 @@ class _LinkTransport(InternalTransport):
             self._receiver.lost("this node has closed the connection")
         if self._is_closed:
             return
-        self._report_lag()
+        self._pause_or_resume_writing()
         self._feed(READ_BYTES)
         if not (self._receiver.is_attached or self._unsent.size_bytes):
             self.abort()
 
-    def _report_lag(self) -> None:
-        if self._is_behind != (self._unread.size_bytes > BEHIND_BYTES):
-            self._is_behind = not self._is_behind
-            (self._protocol.pause_writing if self._is_behind else self._protocol.resume_writing)()
+    def _pause_or_resume_writing(self) -> None:
+        if self._is_writing_paused != (self._unread.size_bytes > WRITE_HIGH_WATER_BYTES):
+            self._is_writing_paused = not self._is_writing_paused
+            (self._protocol.pause_writing if self._is_writing_paused else self._protocol.resume_writing)()

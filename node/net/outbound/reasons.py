@@ -5,11 +5,11 @@ import os
 import ssl
 from typing import Final
 
-_CLOSED: Final = "the broker has closed the connection"
-_WORDS: Final = {
+_CLOSED_TEXT: Final = "the broker has closed the connection"
+_TEXT_BY_ERRNO: Final = {
     errno.ECONNREFUSED: "connection refused: is the broker up, and is this its port?",
     errno.ECONNRESET: "the broker has reset the connection",
-    errno.EPIPE: _CLOSED,
+    errno.EPIPE: _CLOSED_TEXT,
     errno.EMFILE: "this node has no file descriptor left: raise its limit",
 }
 _VERIFY_ADVICE: Final = {
@@ -33,5 +33,5 @@ def reason_of(error: Exception | None) -> str:
     if isinstance(error, TimeoutError):
         return "no answer in time"
     if isinstance(error, OSError) and error.errno:
-        return _WORDS.get(error.errno) or os.strerror(error.errno).lower()
-    return _CLOSED
+        return _TEXT_BY_ERRNO.get(error.errno) or os.strerror(error.errno).lower()
+    return _CLOSED_TEXT

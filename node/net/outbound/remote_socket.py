@@ -10,7 +10,7 @@ from node.net.client_socket import LINGER_S, READ_BYTES_MAX
 from node.net.outbound.reasons import DialError, reason_of
 from node.net.outbound.receiver import GuardedReceiver
 
-GRACE_S: Final = 1.0
+CLOSE_GRACE_S: Final = 1.0
 """After `close`, the broker has so long for the last acks before the stream ends, which it may take for a crash."""
 
 
@@ -32,9 +32,9 @@ class RemoteSocket(asyncio.Protocol):
         self._transport: asyncio.Transport | None = None
         self._unsent: list[bytes | memoryview] = []  # until it is open
         self._is_reading = True
-        self._has_answered = False
+        self._has_received_data = False
         self._read_bytes = 0  # since others last had their turn
-        self._timer: asyncio.TimerHandle | None = None
+        self._close_timer: asyncio.TimerHandle | None = None
         self._connect_task = self._loop.create_task(self._open(connect))
         sockets.add(self)
 
@@ -61,13 +61,13 @@ class RemoteSocket(asyncio.Protocol):
         if self._receiver.is_attached:
             self.set_reading(is_reading=True)
             self._receiver.detach()
-            self._timer = self._loop.call_later(GRACE_S, self._end_stream)
+            self._close_timer = self._loop.call_later(CLOSE_GRACE_S, self._half_close)
 
     def abort(self) -> None:
         self._connect_task.cancel()
         self._sockets.discard(self)
-        if self._timer is not None:
-            self._timer.cancel()
+        if self._close_timer is not None:
+            self._close_timer.cancel()
         if self._transport is not None:
             self._transport.abort()
 
@@ -84,8 +84,8 @@ class RemoteSocket(asyncio.Protocol):
             may_read = self._is_reading and not self._unread
             (self._transport.resume_reading if may_read else self._transport.pause_reading)()
 
-    def _end_stream(self) -> None:
-        self._timer = self._loop.call_later(LINGER_S, self.abort)
+    def _half_close(self) -> None:
+        self._close_timer = self._loop.call_later(LINGER_S, self.abort)
         if self._transport is None:
             self.abort()
         elif not self._transport.is_closing():
@@ -104,8 +104,8 @@ class RemoteSocket(asyncio.Protocol):
         self._unsent = []
 
     def data_received(self, data: bytes) -> None:
-        if not self._has_answered:
-            self._has_answered = True
+        if not self._has_received_data:
+            self._has_received_data = True
             # Not earlier: uvloop would ignore it, or hold back the end of the handshake.
             if not self._is_reading:
                 self._pause_or_resume_reading()
@@ -133,7 +133,9 @@ class RemoteSocket(asyncio.Protocol):
         has_tls = self._transport.get_extra_info("sslcontext") is not None
         need = "a client certificate (certfile, keyfile)" if has_tls else "TLS"
         advice = (
-            "" if self._has_answered else f", without an answer: check the port, and whether it needs {need}"
+            ""
+            if self._has_received_data
+            else f", without an answer: check the port, and whether it needs {need}"
         )
         self._deliver_input()
         self._end(reason_of(exc) + advice)

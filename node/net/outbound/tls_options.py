@@ -6,7 +6,7 @@ from functools import lru_cache
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from node.config.pem import as_file, clean_pem
+from node.config.pem import as_memory_file, clean_pem
 from node.links.uri import Uri
 from node.net.outbound.reasons import DialError
 
@@ -78,13 +78,13 @@ def _context(
         context.load_default_certs()
     else:
         try:
-            with as_file(ca) as path:
+            with as_memory_file(ca) as path:
                 context.load_verify_locations(path)
         except ssl.SSLError:
             raise DialError("the cacertfile has no certificate") from None
     if identity:
         try:
-            with as_file(identity) as path:
+            with as_memory_file(identity) as path:
                 context.load_cert_chain(path, password=password)
         except (OSError, ValueError):
             raise DialError(

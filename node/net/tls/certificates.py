@@ -7,7 +7,7 @@ from pathlib import Path
 
 from cryptography import x509
 
-from node.config.pem import as_file, read_pem
+from node.config.pem import as_memory_file, read_pem
 from node.config.textfile import TextError
 
 WARN_DAYS = 14
@@ -46,18 +46,18 @@ class CertificateFiles:
 
 
 @dataclass(slots=True, frozen=True)
-class Suites:
+class TlsPolicy:
     """What a client may negotiate. `ciphers` are those of TLS 1.2: Python cannot choose those of 1.3."""
 
     version_min: str = "1.2"
     ciphers: str = ""
 
 
-DEFAULT_SUITES = Suites()
+DEFAULT_TLS_POLICY = TlsPolicy()
 
 
 def make_context(
-    files: CertificateFiles, suites: Suites = DEFAULT_SUITES, *, is_required: bool = False
+    files: CertificateFiles, suites: TlsPolicy = DEFAULT_TLS_POLICY, *, is_required: bool = False
 ) -> ssl.SSLContext:
     """The server context: TLS 1.2 or 1.3, and no renegotiation.
 
@@ -83,15 +83,15 @@ def make_context(
     context.num_tickets = 1  # each costs time and memory, and a client gets a new one whenever it resumes
     certificate, key, ca = read_files(files)
     try:
-        with as_file(certificate) as certificate_path, as_file(key) as key_path:
+        with as_memory_file(certificate) as certificate_path, as_memory_file(key) as key_path:
             # Without a password given, OpenSSL would ask for one at the terminal.
             context.load_cert_chain(certificate_path, key_path, password="")
     except (OSError, ValueError) as error:
-        reason = "the key belongs to another certificate" if _is_mismatch(error) else _reason(error)
+        reason = "the key belongs to another certificate" if _is_key_mismatch(error) else _reason(error)
         raise CertificateError(f"cannot use {files.certificate} with the key {files.key}: {reason}") from None
     if files.ca is not None:
         try:
-            with as_file(ca) as ca_path:
+            with as_memory_file(ca) as ca_path:
                 context.load_verify_locations(ca_path)
         except OSError as error:
             raise CertificateError(f"cannot use {files.ca}: {_reason(error)}") from None
@@ -106,7 +106,7 @@ def _read(path: Path) -> bytes:
         raise CertificateError(str(error)) from None
 
 
-def _is_mismatch(error: Exception) -> bool:
+def _is_key_mismatch(error: Exception) -> bool:
     return isinstance(error, ssl.SSLError) and error.reason == "KEY_VALUES_MISMATCH"
 
 
@@ -126,13 +126,13 @@ def find_first_to_expire(files: CertificateFiles) -> list[tuple[Path, x509.Certi
     Every certificate of the node's chain is needed. Of the client CAs, the one that is valid for longest is enough:
     an old one stays in the file until all clients are renewed.
     """
-    certificates = [(files.certificate, min(_read_all(files.certificate), key=_expiry_of))]
+    certificates = [(files.certificate, min(_read_certificates(files.certificate), key=_expiry_of))]
     if files.ca is not None:
-        certificates.append((files.ca, max(_read_all(files.ca), key=_expiry_of)))
+        certificates.append((files.ca, max(_read_certificates(files.ca), key=_expiry_of)))
     return certificates
 
 
-def _read_all(path: Path) -> list[x509.Certificate]:
+def _read_certificates(path: Path) -> list[x509.Certificate]:
     try:
         return x509.load_pem_x509_certificates(_read(path))
     except ValueError:
@@ -143,7 +143,7 @@ def _expiry_of(certificate: x509.Certificate) -> dt.datetime:
     return certificate.not_valid_after_utc
 
 
-def expiry(certificate: x509.Certificate, now: dt.datetime) -> str | None:
+def expiry_warning(certificate: x509.Certificate, now: dt.datetime) -> str | None:
     """The alarm text for a certificate, without its subject; None while it is valid for long enough."""
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     if now >= end:

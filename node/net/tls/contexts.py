@@ -13,20 +13,20 @@ from node.net.layer import ProtocolFactory
 from node.net.tls.certificates import (
     CertificateError,
     CertificateFiles,
-    Suites,
-    expiry,
+    TlsPolicy,
+    expiry_warning,
     find_first_to_expire,
     make_context,
     read_files,
 )
-from node.net.tls.handshakes import Handshakes
+from node.net.tls.handshakes import HandshakePool
 from node.net.tls.peer_check import find_faults
 from node.net.tls.transport import TlsTransport
 from node.net.tls.user_names import NameRule, certified_user
 
 logger = logging.getLogger(__name__)
 
-CONNECTION_BYTES = 40 << 10
+CONNECTION_MEMORY_BYTES = 40 << 10
 """What OpenSSL takes for a connection: more in the handshake, less afterwards."""
 
 
@@ -66,7 +66,7 @@ class _WatchedFiles:
         if self._error is not None:
             return self._error
         now = dt.datetime.now(dt.UTC)
-        texts = [f"{path} {text}" for path, each in self.certificates if (text := expiry(each, now))]
+        texts = [f"{path} {text}" for path, each in self.certificates if (text := expiry_warning(each, now))]
         return "; ".join(texts) or None
 
 
@@ -74,7 +74,7 @@ class TlsContexts:
     """Connections that begin after a change of the files get the new certificate. Open ones are not affected.
 
     Attributes:
-        for_peers: the certificate for other nodes; None: the nodes speak without TLS.
+        peer_certificate: the certificate for other nodes; None: the nodes speak without TLS.
         has_user: whether the cluster has a user of this name. The node sets it before it takes clients.
 
     Raises:
@@ -83,11 +83,11 @@ class TlsContexts:
 
     def __init__(self, config: Config) -> None:
         self.has_user: Callable[[str], bool] = lambda _name: False
-        self._handshakes = Handshakes()
+        self._handshakes = HandshakePool()
         self._watched_files: list[_WatchedFiles] = []
-        self.for_peers: PeerCertificate | None = None
-        self._peer_fault: str | None = None
-        self._of_clients: _WatchedFiles | None = None
+        self.peer_certificate: PeerCertificate | None = None
+        self._peer_certificate_error: str | None = None
+        self._client_port_files: _WatchedFiles | None = None
         self.configure_clients(config)
         certificate, key, ca = (
             config.cluster_certificate_file,
@@ -110,17 +110,19 @@ class TlsContexts:
             watched = _WatchedFiles(files, partial(self._install_for_clients, config))
             self._watched_files = [
                 watched,
-                *(each for each in self._watched_files if each is not self._of_clients),
+                *(each for each in self._watched_files if each is not self._client_port_files),
             ]
-            self._of_clients = watched
-        self._rule = NameRule(config.tls_login_from, config.tls_login_san_type, config.tls_login_san_index)
+            self._client_port_files = watched
+        self._user_name_rule = NameRule(
+            config.tls_login_from, config.tls_login_san_type, config.tls_login_san_index
+        )
 
     def _install_for_clients(self, config: Config, files: CertificateFiles) -> None:
-        suites = Suites(config.tls_version_min, config.tls_ciphers)
+        suites = TlsPolicy(config.tls_version_min, config.tls_ciphers)
         clients = make_context(files, suites, is_required=config.tls_client_certificate == "required")
         # A browser would ask its user for a certificate.
         http = make_context(CertificateFiles(files.certificate, files.key), suites)
-        self._clients, self._http = clients, http
+        self._client_port_context, self._http_context = clients, http
 
     def _install_for_peers(self, files: CertificateFiles) -> None:
         make_context(files)  # only to validate them: gRPC's errors are less clear
@@ -129,25 +131,27 @@ class TlsContexts:
         fault = (
             f"gRPC cannot use {files.certificate} between the nodes: {'; '.join(faults)}" if faults else None
         )
-        if fault and self.for_peers is not None and not self._peer_fault:
+        if fault and self.peer_certificate is not None and not self._peer_certificate_error:
             raise CertificateError(fault)
         # At the start there is no better one, and a node that is alone works with it.
-        self._peer_fault = fault
-        if self.for_peers is None:
-            self.for_peers = PeerCertificate(*contents)
+        self._peer_certificate_error = fault
+        if self.peer_certificate is None:
+            self.peer_certificate = PeerCertificate(*contents)
         else:
-            self.for_peers.replace(*contents)
+            self.peer_certificate.replace(*contents)
 
-    def _name_of(self, session: ssl.SSLObject) -> str:
-        return certified_user(session, self._rule, self.has_user)
+    def _certified_user_of(self, session: ssl.SSLObject) -> str:
+        return certified_user(session, self._user_name_rule, self.has_user)
 
-    def for_clients(self, factory: ProtocolFactory) -> ProtocolFactory:
+    def wrap_for_clients(self, factory: ProtocolFactory) -> ProtocolFactory:
         """Wrap a protocol factory in TLS."""
-        return lambda: TlsTransport(factory, self._clients, self._name_of, self._handshakes)
+        return lambda: TlsTransport(
+            factory, self._client_port_context, self._certified_user_of, self._handshakes
+        )
 
-    def for_http(self, factory: ProtocolFactory) -> ProtocolFactory:
-        """As `for_clients`, but no client certificate is requested."""
-        return lambda: TlsTransport(factory, self._http, _nobody, self._handshakes)
+    def wrap_for_http(self, factory: ProtocolFactory) -> ProtocolFactory:
+        """As `wrap_for_clients`, but no client certificate is requested."""
+        return lambda: TlsTransport(factory, self._http_context, _no_certified_user, self._handshakes)
 
     def reload(self) -> None:
         """Load the certificates whose files have changed."""
@@ -156,7 +160,7 @@ class TlsContexts:
 
     def alarm(self) -> str | None:
         """The text of the certificate alarm; None if it is off."""
-        texts = [self._peer_fault, *[watched.alarm() for watched in self._watched_files]]
+        texts = [self._peer_certificate_error, *[watched.alarm() for watched in self._watched_files]]
         return "; ".join(filter(None, texts)) or None
 
     def expiries(self) -> list[tuple[Path, dt.datetime]]:
@@ -170,12 +174,12 @@ class TlsContexts:
     @property
     def held_bytes(self) -> int:
         """The memory of all connections with TLS, roughly."""
-        return self._handshakes.connections * CONNECTION_BYTES
+        return self._handshakes.connections * CONNECTION_MEMORY_BYTES
 
     def close(self) -> None:
         """Abort the handshakes in flight."""
         self._handshakes.close()
 
 
-def _nobody(_session: ssl.SSLObject) -> str:
+def _no_certified_user(_session: ssl.SSLObject) -> str:
     return ""

@@ -48,7 +48,7 @@ class Handshake(Protocol):
     def on_step_done(self, result: bool | Exception) -> None: ...
 
 
-class Handshakes:
+class HandshakePool:
     """`connections` counts all open TLS connections, during and after their handshakes."""
 
     def __init__(self) -> None:
@@ -59,32 +59,32 @@ class Handshakes:
             late="its handshake takes longer than {seconds} s",
         )
         threads = max(1, min(THREADS_MAX, (os.cpu_count() or 1) // 2))
-        self._threads = ThreadPoolExecutor(threads, "tls")
-        self._steps = HandshakeQueue[Handshake]()
+        self._executor = ThreadPoolExecutor(threads, "tls")
+        self._queued_steps = HandshakeQueue[Handshake]()
         self._free_threads = threads
 
     def close(self) -> None:
         """Abort the waiting clients, and cancel the steps that have not begun."""
         self.unfinished.close()
-        self._steps = HandshakeQueue()
-        self._threads.shutdown(wait=False, cancel_futures=True)
+        self._queued_steps = HandshakeQueue()
+        self._executor.shutdown(wait=False, cancel_futures=True)
 
-    def compute(self, address: str, handshake: Handshake) -> None:
+    def schedule_step(self, address: str, handshake: Handshake) -> None:
         """Have a thread take the next step. `address` is the client's, without the port."""
-        if not self._steps:
+        if not self._queued_steps:
             asyncio.get_running_loop().call_soon(self._dispatch)
-        self._steps.add(address, handshake)
+        self._queued_steps.add(address, handshake)
 
     def discard(self, handshake: Handshake) -> None:
-        self._steps.discard(handshake)
+        self._queued_steps.discard(handshake)
 
     def _dispatch(self) -> None:
-        steps = self._steps
+        steps = self._queued_steps
         while self._free_threads and steps:
             taken = [steps.take() for _ in range(min(-(-len(steps) // self._free_threads), BATCH_STEPS_MAX))]
             batch = [each for each in taken if not each.is_abandoned()]
             self._free_threads -= 1
-            self._threads.submit(self._compute_batch, batch, asyncio.get_running_loop())
+            self._executor.submit(self._compute_batch, batch, asyncio.get_running_loop())
 
     def _compute_batch(self, batch: list[Handshake], loop: asyncio.AbstractEventLoop) -> None:
         results = [each.compute_step() for each in batch]

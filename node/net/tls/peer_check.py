@@ -15,8 +15,8 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, PublicKeyAlgorithmOID, Si
 
 from node.net.tls.certificates import X509_ERRORS
 
-_NODE_KEYS: Final = ("RSA", "P-256", "P-384")
-_CA_KEYS: Final = (*_NODE_KEYS, "P-224", "P-521", "Ed25519")
+_NODE_KEY_TYPES: Final = ("RSA", "P-256", "P-384")
+_CA_KEY_TYPES: Final = (*_NODE_KEY_TYPES, "P-224", "P-521", "Ed25519")
 _KEY_TYPES: Final = {
     PublicKeyAlgorithmOID.RSAES_PKCS1_v1_5: "RSA",
     PublicKeyAlgorithmOID.RSASSA_PSS: "RSA-PSS",
@@ -54,7 +54,7 @@ def find_faults(certificate: bytes, ca: bytes) -> list[str]:
 
 
 def _node_faults(certificate: x509.Certificate) -> Iterator[str]:
-    if (key_type := _key_type(certificate)) not in _NODE_KEYS:
+    if (key_type := _key_type(certificate)) not in _NODE_KEY_TYPES:
         yield f"its key is {key_type}, and must be RSA, P-256 or P-384"
     usage = _key_usage(certificate)
     if usage is not None and not usage.digital_signature:
@@ -66,7 +66,7 @@ def _chain_faults(own: list[x509.Certificate], trusted: Sequence[x509.Certificat
     current, *intermediates = own
     name = "it"
     while current not in trusted:
-        yield from (f"{name} {fault}" for fault in _signed_faults(current))
+        yield from (f"{name} {fault}" for fault in _chain_member_faults(current))
         issuer = next((each for each in (*trusted, *intermediates) if each.subject == current.issuer), None)
         if issuer is None:
             yield (
@@ -76,25 +76,25 @@ def _chain_faults(own: list[x509.Certificate], trusted: Sequence[x509.Certificat
             return
         current, name = issuer, f"its CA {issuer.subject.rfc4514_string()!r}"
         intermediates = [each for each in intermediates if each != issuer]
-        if (key_type := _key_type(issuer)) not in _CA_KEYS:
-            yield f"{name} has a key that is {key_type}, and must have one of {', '.join(_CA_KEYS)}"
+        if (key_type := _key_type(issuer)) not in _CA_KEY_TYPES:
+            yield f"{name} has a key that is {key_type}, and must have one of {', '.join(_CA_KEY_TYPES)}"
         usage = _key_usage(issuer)
         if usage is not None and not usage.key_cert_sign:
             yield f"{name} lacks the key usage keyCertSign"
 
 
-def _signed_faults(certificate: x509.Certificate) -> Iterator[str]:
+def _chain_member_faults(certificate: x509.Certificate) -> Iterator[str]:
     for extension in certificate.extensions:
         if isinstance(extension.value, x509.ExtendedKeyUsage):
             if missing := [name for oid, name in _PURPOSES.items() if oid not in extension.value]:
                 yield f"lacks the extended key usage {' and '.join(missing)} (each node is server and client)"
         elif extension.critical and isinstance(extension.value, x509.UnrecognizedExtension):
             yield f"has the unknown critical extension {extension.oid.dotted_string}"
-    if not _has_usual_signature(certificate):
+    if not _has_supported_signature(certificate):
         yield "is signed in a way that gRPC cannot verify (use SHA-256, and with PSS a salt of 32 bytes)"
 
 
-def _has_usual_signature(certificate: x509.Certificate) -> bool:
+def _has_supported_signature(certificate: x509.Certificate) -> bool:
     try:
         digest, parameters = certificate.signature_hash_algorithm, certificate.signature_algorithm_parameters
     except UnsupportedAlgorithm:

@@ -8,8 +8,8 @@ from typing import Final
 
 _RECORD_HEAD_BYTES: Final = 5
 _SESSION_ID_AT: Final = _RECORD_HEAD_BYTES + 4 + 2 + 32  # behind the head, version and random of ClientHello
-_SERVER_NAME: Final = bytes(2)
-_HOST: Final = re.compile(rb"[A-Za-z0-9._-]{1,255}")
+_SNI_EXTENSION_TYPE: Final = bytes(2)
+_HOST_PATTERN: Final = re.compile(rb"[A-Za-z0-9._-]{1,255}")
 
 
 def server_name(received: bytes) -> str | None:
@@ -18,17 +18,19 @@ def server_name(received: bytes) -> str | None:
         return None
     at = _SESSION_ID_AT
     for length_bytes in (1, 2, 1):  # the session id, the cipher suites, the compression methods
-        _, at = _vector(received, at, length_bytes)
-    extensions, at = _vector(received, at, 2)[0], 0
+        _, at = _read_vector(received, at, length_bytes)
+    extensions, at = _read_vector(received, at, 2)[0], 0
     while at < len(extensions):
-        kind, (content, at) = extensions[at : at + 2], _vector(extensions, at + 2, 2)
-        if kind == _SERVER_NAME:
-            name, _ = _vector(content, 3, 2)  # behind the length of the list, and the type of its one name
-            return name.decode() if _HOST.fullmatch(name) else ""
+        kind, (content, at) = extensions[at : at + 2], _read_vector(extensions, at + 2, 2)
+        if kind == _SNI_EXTENSION_TYPE:
+            name, _ = _read_vector(
+                content, 3, 2
+            )  # behind the length of the list, and the type of its one name
+            return name.decode() if _HOST_PATTERN.fullmatch(name) else ""
     return ""
 
 
-def _vector(data: bytes, at: int, length_bytes: int) -> tuple[bytes, int]:
+def _read_vector(data: bytes, at: int, length_bytes: int) -> tuple[bytes, int]:
     """The bytes behind a length, and where they end. One that is cut off is empty."""
     start = at + length_bytes
     end = start + int.from_bytes(data[at:start])

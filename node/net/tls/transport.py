@@ -11,10 +11,10 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from node.net.layer import Layer, ProtocolFactory
-from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
+from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY_TEXT
 from node.net.socketless import LOST_SOCKET
 from node.net.sockets import has_peer_closed
-from node.net.tls.handshakes import Handshakes, describe
+from node.net.tls.handshakes import HandshakePool, describe
 from node.net.tls.server_name import server_name
 from node.net.unfinished_handshakes import peer_of
 
@@ -23,7 +23,7 @@ TlsWrapper = Callable[[ProtocolFactory], ProtocolFactory]
 RECORD_BYTES = 16 << 10
 """What is encrypted or decrypted at once, the most that a record of TLS holds. A buffer of OpenSSL never shrinks: with
 larger pieces, each connection would keep the memory of its largest message."""
-ANSWERS_BYTES_MAX = 1 << 10
+CONTROL_REPLY_BYTES_MAX = 1 << 10
 """Limit for TLS's own replies, such as key updates, to a client that does not read."""
 HANDSHAKE_RECORD = 0x16
 """Everything that speaks TLS begins with this byte."""
@@ -33,19 +33,19 @@ class TlsTransport(Layer):
     """`name_of` finds the user whom the client's certificate names."""
 
     __slots__ = (
+        "_certified_user_of",
         "_context",
+        "_handshake_waited_s",
         "_handshakes",
         "_has_eof",
-        "_hello",
         "_incoming",
-        "_is_computing",
-        "_name_of",
+        "_is_step_pending",
         "_outgoing",
+        "_partial_hello",
         "_server_name",
         "_ticket_bytes",
         "_tls",
         "_user",
-        "_waited_s",
     )
 
     def __init__(
@@ -53,21 +53,21 @@ class TlsTransport(Layer):
         factory: ProtocolFactory,
         context: ssl.SSLContext,
         name_of: Callable[[ssl.SSLObject], str],
-        handshakes: Handshakes,
+        handshakes: HandshakePool,
     ) -> None:
         super().__init__(factory, handshakes.unfinished)
         self._context = context
-        self._name_of = name_of
+        self._certified_user_of = name_of
         self._handshakes = handshakes
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls: ssl.SSLObject | None = None  # made as late as possible: it takes much memory
         self._user = ""
-        self._is_computing = False  # a step of the handshake waits for a thread, or has one
+        self._is_step_pending = False  # a step of the handshake waits for a thread, or has one
         self._has_eof = False  # it came during that step
-        self._hello = b""  # what has come of the first record, until that is whole
+        self._partial_hello = b""  # what has come of the first record, until that is whole
         self._server_name: str | None = None
         self._ticket_bytes = 0  # in `_outgoing`, which wait for the first write
-        self._waited_s = 0.0  # for the client, in the steps of the handshake so far
+        self._handshake_waited_s = 0.0  # for the client, in the steps of the handshake so far
 
     # asyncio.Protocol, towards the socket
 
@@ -83,25 +83,25 @@ class TlsTransport(Layer):
         elif self._socket is not LOST_SOCKET:
             waited_s = self._unfinished.remove(self)
             if self._tls is not None:  # before its first step, the client may have waited to be admitted
-                self._waited_s += waited_s
+                self._handshake_waited_s += waited_s
             if self._tls is None and data[0] != HANDSHAKE_RECORD:
                 without = "it speaks without TLS, and this port is for TLS only"
-                self._refuse(UNTRUSTED_PROXY if data.startswith(PROXY_SIGNATURES) else without)
+                self._refuse(UNTRUSTED_PROXY_TEXT if data.startswith(PROXY_SIGNATURES) else without)
                 return
             if self._server_name is None:
-                self._server_name = server_name(hello := self._hello + data)
-                self._hello = hello if self._server_name is None else b""
+                self._server_name = server_name(hello := self._partial_hello + data)
+                self._partial_hello = hello if self._server_name is None else b""
             self._socket.pause_reading()  # nobody else may touch `_incoming` while a thread reads it
             self._incoming.write(data)
-            self._is_computing = True
-            self._handshakes.compute(peer_of(self).host, self)
+            self._is_step_pending = True
+            self._handshakes.schedule_step(peer_of(self).host, self)
 
     def eof_received(self) -> bool:
         """Many clients close without a close_notify."""
         if self._client is not None:
             self._client.eof_received()
         self._has_eof = True
-        return self._is_computing
+        return self._is_step_pending
 
     def _on_lost(self) -> None:
         self._handshakes.connections -= 1
@@ -125,7 +125,7 @@ class TlsTransport(Layer):
             if self._tls is None:
                 self._tls = self._context.wrap_bio(self._incoming, self._outgoing, server_side=True)
             self._tls.do_handshake()
-            self._user = self._name_of(self._tls)
+            self._user = self._certified_user_of(self._tls)
         except ssl.SSLWantReadError:
             return False
         except Exception as error:  # noqa: BLE001 - it is raised in the event loop
@@ -133,7 +133,7 @@ class TlsTransport(Layer):
         return True
 
     def on_step_done(self, result: bool | Exception) -> None:
-        self._is_computing = False
+        self._is_step_pending = False
         if self._socket is LOST_SOCKET:
             return
         match result:
@@ -151,8 +151,8 @@ class TlsTransport(Layer):
         if result:
             self._read(self._serve(), b"")  # the client may have sent more with its last step
         else:
-            self._unfinished.add(self, self._waited_s)
-            self._unfinished.note_begun(self)
+            self._unfinished.add(self, self._handshake_waited_s)
+            self._unfinished.note_partly_received(self)
         if self._has_eof and not self.is_closing():
             self.eof_received()
             self._socket.close()
@@ -198,7 +198,7 @@ class TlsTransport(Layer):
         answer_bytes = self._outgoing.pending - self._ticket_bytes
         if answer_bytes and not self.get_write_buffer_size():
             self._flush()
-        elif answer_bytes > ANSWERS_BYTES_MAX:
+        elif answer_bytes > CONTROL_REPLY_BYTES_MAX:
             self._refuse("it asks for new keys again and again, and does not read the answers")
             return
         if chunks:

@@ -80,10 +80,10 @@ def certified_user(session: ssl.SSLObject, rule: NameRule, has_user: Callable[[s
 
 def _distinguished_name(subject: x509.Name) -> str:
     """Last part first, without blanks: `O=example,CN=alice` for /CN=alice/O=example."""
-    return ",".join("+".join(map(_attribute, part)) for part in reversed(subject.rdns))
+    return ",".join("+".join(map(_format_attribute, part)) for part in reversed(subject.rdns))
 
 
-def _attribute(attribute: x509.NameAttribute[str | bytes]) -> str:
+def _format_attribute(attribute: x509.NameAttribute[str | bytes]) -> str:
     r"""Each byte of UTF-8 beyond ASCII is escaped by itself: `CN=J\C3\BCrgen`."""
     value = attribute.value
     pieces = [_ESCAPES.get(byte, chr(byte)) for byte in (value.encode() if isinstance(value, str) else value)]

@@ -14,7 +14,7 @@ _MASK_BYTES: Final = 4
 _SHORT_MAX: Final = 125
 """The longest payload whose length fits in the second byte. Control frames, which must stay whole, are no longer."""
 _LENGTH_BYTES: Final = {126: 2, 127: 8}
-_SHORT_HEADER, _MEDIUM, _LONG_HEADER = (
+_SHORT_HEADER, _MEDIUM_HEADER, _LONG_HEADER = (
     struct.Struct(">BB4s"),
     struct.Struct(">BBH4s"),
     struct.Struct(">BBQ4s"),
@@ -67,5 +67,5 @@ class Fragmenter:
         if size <= _SHORT_MAX:
             return _SHORT_HEADER.pack(first_byte, _MASKED | size, mask) + payload
         if size < 1 << 16:
-            return _MEDIUM.pack(first_byte, _MASKED | 126, size, mask) + payload
+            return _MEDIUM_HEADER.pack(first_byte, _MASKED | 126, size, mask) + payload
         return _LONG_HEADER.pack(first_byte, _MASKED | 127, size, mask) + payload

@@ -12,7 +12,7 @@ from websockets.protocol import Protocol, Side, State
 from node.auth.failed_logins import RejectionLog
 from node.net.client_socket import LINGER_S
 from node.net.layer import Layer, ProtocolFactory
-from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY
+from node.net.proxy_header import PROXY_SIGNATURES, UNTRUSTED_PROXY_TEXT
 from node.net.tls.transport import HANDSHAKE_RECORD
 from node.net.unfinished_handshakes import UnfinishedHandshakes
 from node.net.websocket.endpoint import Endpoint
@@ -47,13 +47,13 @@ class WebSocketTransport(Layer):
     __slots__ = (
         "_endpoint",
         "_fragmenter",
-        "_frames",
-        "_is_behind",
+        "_frame_protocol",
         "_is_remote",
+        "_is_slow_reader",
         "_linger_timer",
         "_parse_pause_timer",
         "_parse_s",
-        "_pong",
+        "_pending_pong",
         "_request",
     )
 
@@ -64,12 +64,12 @@ class WebSocketTransport(Layer):
         self._endpoint = endpoint
         self._request = b""
         self._fragmenter = Fragmenter()
-        self._frames = Protocol(Side.SERVER, max_size=None, logger=LIBRARY_LOG)
+        self._frame_protocol = Protocol(Side.SERVER, max_size=None, logger=LIBRARY_LOG)
         self._is_remote = True
         self._parse_pause_timer: asyncio.TimerHandle | None = None  # see `PARSE_S_MAX`
         self._parse_s = 0.0
-        self._is_behind = False  # True: the client does not read as fast as it is written to
-        self._pong = b""  # waits while the client is behind
+        self._is_slow_reader = False  # True: the client does not read as fast as it is written to
+        self._pending_pong = b""  # waits while the client is behind
         self._linger_timer: asyncio.TimerHandle | None = None
 
     # asyncio.Protocol, towards the socket
@@ -83,11 +83,11 @@ class WebSocketTransport(Layer):
             self._read_frames(self._client, data)
 
     def pause_writing(self) -> None:
-        self._is_behind = True
+        self._is_slow_reader = True
         super().pause_writing()
 
     def resume_writing(self) -> None:
-        self._is_behind = False
+        self._is_slow_reader = False
         super().resume_writing()
         self._send_pong()
 
@@ -95,7 +95,7 @@ class WebSocketTransport(Layer):
         for timer in (self._linger_timer, self._parse_pause_timer):
             if timer is not None:
                 timer.cancel()
-        dispose(self._frames)
+        dispose(self._frame_protocol)
 
     # The handshake
 
@@ -104,10 +104,10 @@ class WebSocketTransport(Layer):
 
     def _read_request(self, data: bytes) -> None:
         head, end, rest = (self._request + data).partition(_END_OF_REQUEST)
-        reply = _check_start(head + end, self._endpoint)
+        reply = _early_refusal(head + end, self._endpoint)
         if reply is None and not end:
             self._request = head
-            self._unfinished.note_begun(self)
+            self._unfinished.note_partly_received(self)
             return
         self._request = b""
         self._unfinished.remove(self)
@@ -115,7 +115,7 @@ class WebSocketTransport(Layer):
         self._socket.write(reply.response)
         if reply.refusal:
             self._unfinished.log(self, reply.refusal)
-            self._end_stream()
+            self._half_close()
             return
         self._is_remote = reply.is_remote
         client = self._serve()
@@ -126,11 +126,11 @@ class WebSocketTransport(Layer):
 
     def _read_frames(self, client: asyncio.Protocol, data: bytes) -> None:
         """Pass the payloads of one read to the protocol in one call: a packet may span frames, and share one."""
-        began_s, frames = perf_counter(), self._frames
+        began_s, frames = perf_counter(), self._frame_protocol
         frames.receive_data(self._fragmenter.cut(data))
         payloads, is_refused = [], False
         for frame in cast("list[Frame]", frames.events_received()):
-            if is_refused := frame.opcode is Opcode.TEXT and not self._endpoint.has_text:
+            if is_refused := frame.opcode is Opcode.TEXT and not self._endpoint.allows_text_frames:
                 break
             if frame.opcode in DATA_OPCODES:
                 payloads.append(frame.data)
@@ -146,15 +146,15 @@ class WebSocketTransport(Layer):
         if received := b"".join(payloads):
             client.data_received(received)
         if frames.state is not State.OPEN:
-            self._end_stream(b"".join(answers[-2:]))  # the close frame, and the library's mark for the end
+            self._half_close(b"".join(answers[-2:]))  # the close frame, and the library's mark for the end
             self._release_client()
         elif answers:
-            self._pong = answers[-1]  # only the latest ping needs an answer (RFC 6455, 5.5.3)
+            self._pending_pong = answers[-1]  # only the latest ping needs an answer (RFC 6455, 5.5.3)
             self._send_pong()
 
     def _send_pong(self) -> None:
-        if self._pong and not self._is_behind and self._is_writable:
-            pong, self._pong = self._pong, b""
+        if self._pending_pong and not self._is_slow_reader and self._is_writable:
+            pong, self._pending_pong = self._pending_pong, b""
             self._socket.write(pong)
 
     def _charge(self, spent_s: float) -> None:
@@ -172,7 +172,7 @@ class WebSocketTransport(Layer):
         if not self._is_paused:
             self.resume_reading()
 
-    def _end_stream(self, last: bytes = b"") -> None:
+    def _half_close(self, last: bytes = b"") -> None:
         """What still comes is read and dropped: closing now would reset the connection, and `last` might be lost."""
         if self._is_writable:
             self._has_ended = True
@@ -191,23 +191,23 @@ class WebSocketTransport(Layer):
         self.writelines((data,))
 
     def writelines(self, list_of_data: Iterable[bytes | bytearray | memoryview]) -> None:
-        if self._frames.state is not State.OPEN or not self._is_writable:
+        if self._frame_protocol.state is not State.OPEN or not self._is_writable:
             return
-        if self._endpoint.has_text:
+        if self._endpoint.allows_text_frames:
             for chunk in list_of_data:
                 self._send_message(bytes(chunk))
         else:
             data = b"".join(list_of_data)
             for start in range(0, len(data), FRAME_BYTES_MAX):
-                self._frames.send_binary(data[start : start + FRAME_BYTES_MAX])
-        self._socket.writelines(self._frames.data_to_send())
+                self._frame_protocol.send_binary(data[start : start + FRAME_BYTES_MAX])
+        self._socket.writelines(self._frame_protocol.data_to_send())
 
     def _send_message(self, data: bytes) -> None:
         """A browser closes the connection at a text message that is not UTF-8."""
-        send = self._frames.send_text if _is_utf8(data) else self._frames.send_binary
+        send = self._frame_protocol.send_text if _is_utf8(data) else self._frame_protocol.send_binary
         for start in range(0, len(data), FRAME_BYTES_MAX):
             end = start + FRAME_BYTES_MAX
-            (self._frames.send_continuation if start else send)(data[start:end], end >= len(data))
+            (self._frame_protocol.send_continuation if start else send)(data[start:end], end >= len(data))
 
     def get_extra_info(self, name: str, default: Any = None) -> Any:
         """As of any transport, and `is_remote`: see `upgrade.Answer`."""
@@ -220,9 +220,9 @@ class WebSocketTransport(Layer):
 
     def write_eof(self) -> None:
         """Send a close frame and FIN. Further input is dropped."""
-        if self._frames.state is State.OPEN:
-            self._frames.send_close(CloseCode.NORMAL_CLOSURE)
-            self._end_stream(b"".join(self._frames.data_to_send()))
+        if self._frame_protocol.state is State.OPEN:
+            self._frame_protocol.send_close(CloseCode.NORMAL_CLOSURE)
+            self._half_close(b"".join(self._frame_protocol.data_to_send()))
 
     def close(self) -> None:
         self.write_eof()
@@ -237,14 +237,14 @@ def _is_utf8(data: bytes) -> bool:
     return True
 
 
-def _check_start(request: bytes, endpoint: Endpoint) -> Answer | None:
+def _early_refusal(request: bytes, endpoint: Endpoint) -> Answer | None:
     """The refusal of what cannot become a request, however it goes on."""
     if request.startswith(PROXY_SIGNATURES) or request == _END_OF_REQUEST:  # so begins version 2
-        return Answer(b"", UNTRUSTED_PROXY)
+        return Answer(b"", UNTRUSTED_PROXY_TEXT)
     if request[0] == HANDSHAKE_RECORD:
         return Answer(b"", f"it speaks TLS, and this port does not: see the setting {endpoint.tls_setting}")
-    if request.startswith(endpoint.first_bytes):
-        settings = " and ".join(endpoint.plain_settings)
+    if request.startswith(endpoint.raw_protocol_prefixes):
+        settings = " and ".join(endpoint.tcp_port_settings)
         return Answer(b"", f"it speaks {endpoint.protocol} without WebSocket: see the settings {settings}")
     if len(request) > REQUEST_BYTES_MAX:
         reason = f"its request is longer than {REQUEST_BYTES_MAX >> 10} KiB"

@@ -73,7 +73,7 @@ def _answer(server: ServerProtocol, head: bytes, endpoint: Endpoint) -> Answer:
         if response.status_code == HTTPStatus.BAD_REQUEST:
             return refuse(HTTPStatus.BAD_REQUEST, reason)
         return Answer(response.serialize(), reason)  # with the headers that its status needs
-    reply = _check_page(request.headers, server.origin, endpoint, response.serialize())
+    reply = _check_origin(request.headers, server.origin, endpoint, response.serialize())
     is_forwarded = any(map(is_forwarding_header, _HEADER_NAME.findall(head.decode("latin-1"))))
     return reply._replace(is_remote=reply.is_remote or is_forwarded)
 
@@ -86,7 +86,7 @@ def refuse(status: HTTPStatus, reason: str) -> Answer:
     return Answer(response.serialize(), reason)
 
 
-def _check_page(headers: Headers, origin: str | None, endpoint: Endpoint, response: bytes) -> Answer:
+def _check_origin(headers: Headers, origin: str | None, endpoint: Endpoint, response: bytes) -> Answer:
     """The owner of a DNS name can point it to 127.0.0.1 (DNS rebinding), and then Origin and Host agree.
 
     So a client is of this machine only if it calls the node by a name that DNS has no say in.
@@ -94,7 +94,7 @@ def _check_page(headers: Headers, origin: str | None, endpoint: Endpoint, respon
     hosts = headers.get_all("Host")
     if len(hosts) != 1 or not (host := _host_of(f"//{hosts[0]}")):
         return refuse(HTTPStatus.BAD_REQUEST, "its request needs one valid header Host")
-    if origin is None or _host_of(origin) == host or _is_listed(origin, endpoint.origins):
+    if origin is None or _host_of(origin) == host or _is_allowed_origin(origin, endpoint.origins):
         return Answer(response, is_remote=host != "localhost")
     if ANY_ORIGIN in endpoint.origins:
         return Answer(response, is_remote=True)
@@ -114,7 +114,7 @@ def _host_of(url: str) -> str:
     return "localhost" if host.endswith(".localhost") or is_loopback(host) else host
 
 
-def _is_listed(origin: str, origins: Collection[str]) -> bool:
+def _is_allowed_origin(origin: str, origins: Collection[str]) -> bool:
     with contextlib.suppress(ValueError):
         return origin != ANY_ORIGIN and parse_origin(origin) in origins
     return False

@@ -13,7 +13,7 @@ class Header(NamedTuple):
         published_ms: when that interval began, since 1970. 0: there is none, or it has not begun, as for a will.
         scan_id: -1, except for a copy of a retained message for one subscription: then the subscription's
             identifier, or 0.
-        share_uid: the queue of the shared subscription that has handed the message to this session; 0: none has.
+        share_queue_uid: the queue of the shared subscription that has handed the message to this session; 0: none has.
     """
 
     topic: str
@@ -23,7 +23,7 @@ class Header(NamedTuple):
     expiry_s: int = -1
     published_ms: int = 0
     scan_id: int = -1
-    share_uid: int = 0
+    share_queue_uid: int = 0
 
     def is_expired(self, now_ms: int) -> bool:
         """Whether the interval has passed. One of 0 lasts a second, so that connected subscribers get the message."""

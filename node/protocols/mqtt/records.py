@@ -15,9 +15,9 @@ from urllib.parse import unquote
 from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of, routing_key_of, topic_of
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
-from node.message.content_header import DELIVERY_TIME, DIRECTIVE_HEADERS
+from node.message.content_header import DELIVERY_TIME_HEADER, DIRECTIVE_HEADERS
 from node.message.field_types import FieldValue, Long, LongstrBytes, Table, encode_shortstr
-from node.message.properties import ORIGINAL_HEADER, BasicProperties, decode_header, encode_header
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, decode_header, encode_header
 from node.message.records import read_record
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import (
@@ -38,28 +38,28 @@ from node.protocols.mqtt.wire.properties import (
 from node.protocols.mqtt.wire.reasons import PacketError
 
 EXCHANGE: Final = "amq.topic"
-CACHED_MAX: Final = 4096
+CACHED_HEADERS_MAX: Final = 4096
 """Headers whose mapping is cached, in each direction."""
-CACHED_BYTES_MAX: Final = 512
+CACHED_HEADER_BYTES_MAX: Final = 512
 """The topic and properties of the longest of them."""
 
-_QOS, _RETAIN, _SCAN_ID = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
-_PUBLISHED_MS, _PROPERTIES = "x-mqtt-published-ms", "x-mqtt-properties"
-_WILL_USER = "x-mqtt-will-user"
+_QOS_HEADER, _RETAIN_HEADER, _REPLAY_ID_HEADER = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
+_PUBLISHED_MS_HEADER, _PROPERTIES_HEADER = "x-mqtt-published-ms", "x-mqtt-properties"
+_WILL_USER_HEADER = "x-mqtt-will-user"
 _UNMAPPED_PROPERTIES_HEADER = "x-mqtt-unmapped-properties"
 """In place of all others, if a frame has no space for the properties in both forms."""
 _REPLY_TO_TOPIC, _CORRELATION_ID = "x-reply-to-topic", "x-correlation-id"
 
-_NO_USER_PROPERTIES: Final = frozenset(
+_RESERVED_HEADERS: Final = frozenset(
     (
         _REPLY_TO_TOPIC,
         _CORRELATION_ID,
         "x-delivery-count",
-        *(name.decode() for name in DIRECTIVE_HEADERS - {DELIVERY_TIME}),
+        *(name.decode() for name in DIRECTIVE_HEADERS - {DELIVERY_TIME_HEADER}),
     )
 )
 """Headers that mean something to the broker. They cross in neither direction, like those that begin with x-mqtt-."""
-_NO_HEADER_PREFIXES: Final = ("x-mqtt-", "x-death", "x-first-death-", "x-last-death-")
+_RESERVED_HEADER_PREFIXES: Final = ("x-mqtt-", "x-death", "x-first-death-", "x-last-death-")
 
 _TOPIC_ADDRESS: Final = f"/exchanges/{EXCHANGE}/"
 _EXCHANGE_FIELD: Final = encode_shortstr(EXCHANGE)
@@ -72,8 +72,8 @@ _LENGTHS = struct.Struct(">II")
 
 
 def pack_records(header: Header, payloads: Sequence[bytes]) -> bytes:
-    is_small = len(header.topic) + len(header.properties) <= CACHED_BYTES_MAX
-    before, after = _head_cached(header) if is_small else _head(header)
+    is_small = len(header.topic) + len(header.properties) <= CACHED_HEADER_BYTES_MAX
+    before, after = _record_head_cached(header) if is_small else _record_head(header)
     head_bytes = len(before) + 8 + len(after)
     parts: list[bytes] = []
     start, size = b"", -1
@@ -95,16 +95,16 @@ def pack_will(header: Header, payload: bytes, user: str | None) -> bytes:
     """One record, in which a header names the stored user whose permissions count when the will is due."""
     if user is None:
         return pack_records(header, [payload])
-    before, after = _head(header)
+    before, after = _record_head(header)
     amqp = decode_header(_CLASS_AND_WEIGHT + bytes(8) + after)[1]
-    amqp.headers = {**(amqp.headers or {}), _WILL_USER: user}
+    amqp.headers = {**(amqp.headers or {}), _WILL_USER_HEADER: user}
     head = before + len(payload).to_bytes(8) + encode_header(0, amqp)[12:]
     return _LENGTHS.pack(len(head), len(payload)) + head + payload
 
 
 def user_of_will(record: bytes) -> str | None:
     """None for the will of a token, whose scopes do not change, and for one that release 0.4.0 has stored."""
-    user = _bytes((read_record(record, 0)[0].properties.headers or {}).get(_WILL_USER))
+    user = _bytes((read_record(record, 0)[0].properties.headers or {}).get(_WILL_USER_HEADER))
     return None if user is None else user.decode(errors="surrogateescape")
 
 
@@ -123,7 +123,7 @@ def unpack_records(data: bytes, offset: int, count: int) -> list[tuple[Header, l
             start = data[offset:body_at]
             key_at = 9 + start[8]
             key_end = key_at + 1 + start[key_at]
-            decode = _header_cached if head_bytes <= CACHED_BYTES_MAX else _header
+            decode = _mqtt_header_cached if head_bytes <= CACHED_HEADER_BYTES_MAX else _mqtt_header
             header = decode(start[key_at + 1 : key_end], start[key_end + 12 :])
             if not items or items[-1][0] != header:
                 payloads = []
@@ -136,7 +136,7 @@ def unpack_records(data: bytes, offset: int, count: int) -> list[tuple[Header, l
 # To AMQP
 
 
-def _head(header: Header) -> tuple[bytes, bytes]:
+def _record_head(header: Header) -> tuple[bytes, bytes]:
     """The head of a record: before and after the size of its body."""
     key = record_key_of(header.topic)
     before = _EXCHANGE_FIELD + encode_shortstr(key) + _CLASS_AND_WEIGHT
@@ -144,29 +144,31 @@ def _head(header: Header) -> tuple[bytes, bytes]:
     if topic_of(key) != header.topic:
         extras[TOPIC_HEADER] = header.topic
     if header.qos == 2:
-        extras[_QOS] = 2
+        extras[_QOS_HEADER] = 2
     if header.retain:
-        extras[_RETAIN] = True
+        extras[_RETAIN_HEADER] = True
     if header.scan_id >= 0:
-        extras[_SCAN_ID] = header.scan_id
+        extras[_REPLAY_ID_HEADER] = header.scan_id
     if header.expiry_s >= 0:
-        extras[_PUBLISHED_MS] = Long(header.published_ms)
+        extras[_PUBLISHED_MS_HEADER] = Long(header.published_ms)
     if not extras and not header.properties:
         return before, _PLAIN_PROPERTIES[header.qos]
     mapped = _to_amqp(header.properties)
     is_exact = _to_mqtt(mapped) == header.properties
-    encoded = _encode(header, mapped, extras if is_exact else {**extras, _PROPERTIES: header.properties})
+    encoded = _encode_amqp_header(
+        header, mapped, extras if is_exact else {**extras, _PROPERTIES_HEADER: header.properties}
+    )
     if len(encoded) + _FRAME_OVERHEAD_BYTES > FRAME_MAX_BYTES_DEFAULT:
-        encoded = _encode(
+        encoded = _encode_amqp_header(
             header, BasicProperties(), {**extras, _UNMAPPED_PROPERTIES_HEADER: header.properties}
         )
     return before, encoded[12:]
 
 
-_head_cached = lru_cache(CACHED_MAX)(_head)
+_record_head_cached = lru_cache(CACHED_HEADERS_MAX)(_record_head)
 
 
-def _encode(header: Header, amqp: BasicProperties, extras: Table) -> bytes:
+def _encode_amqp_header(header: Header, amqp: BasicProperties, extras: Table) -> bytes:
     amqp.headers = {**(amqp.headers or {}), **extras} or None
     amqp.delivery_mode = 2 if header.qos else 1
     if header.expiry_s >= 0:
@@ -181,7 +183,7 @@ def _to_amqp(properties: bytes) -> BasicProperties:
     headers: Table = {}
     amqp = BasicProperties(headers=headers)
     for name, value in user_properties:
-        is_reserved = name in _NO_USER_PROPERTIES or name.startswith(_NO_HEADER_PREFIXES)
+        is_reserved = name in _RESERVED_HEADERS or name.startswith(_RESERVED_HEADER_PREFIXES)
         if not is_reserved and len(name.encode()) <= NAME_BYTES_MAX:
             headers.setdefault(name, value)
     if CONTENT_TYPE in values and len(values[CONTENT_TYPE].encode()) <= NAME_BYTES_MAX:
@@ -190,7 +192,7 @@ def _to_amqp(properties: bytes) -> BasicProperties:
         headers[_REPLY_TO_TOPIC] = routing_key_of(values[RESPONSE_TOPIC])
     if CORRELATION_DATA in values:
         correlation = values[CORRELATION_DATA]
-        if len(correlation) <= NAME_BYTES_MAX and _string(correlation) is not None:
+        if len(correlation) <= NAME_BYTES_MAX and _valid_mqtt_string(correlation) is not None:
             amqp.correlation_id = correlation.decode()
         else:
             headers[_CORRELATION_ID] = LongstrBytes(correlation)
@@ -200,7 +202,7 @@ def _to_amqp(properties: bytes) -> BasicProperties:
 # To MQTT
 
 
-def _header(key_bytes: bytes, properties: bytes) -> Header:
+def _mqtt_header(key_bytes: bytes, properties: bytes) -> Header:
     key = key_bytes.decode(errors="surrogateescape")
     if properties in _PLAIN_PROPERTIES:
         return Header(topic_of(key), _PLAIN_PROPERTIES.index(properties))
@@ -210,19 +212,19 @@ def _header(key_bytes: bytes, properties: bytes) -> Header:
         amqp = BasicProperties()
     headers = amqp.headers or {}
     topic = _topic(key, headers.get(TOPIC_HEADER))
-    qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS), 2) == 2 else 1
-    retain = headers.get(_RETAIN) is True
-    scan_id = _number(headers.get(_SCAN_ID), VARINT_MAX)
+    qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS_HEADER), 2) == 2 else 1
+    retain = headers.get(_RETAIN_HEADER) is True
+    scan_id = _number(headers.get(_REPLAY_ID_HEADER), VARINT_MAX)
     share_uid = max(_number(headers.get(SHARE_HEADER), 1 << 62), 0)
     return Header(topic, qos, retain, _forwarded_properties(amqp), *_expiry(amqp), scan_id, share_uid)
 
 
-_header_cached = lru_cache(CACHED_MAX)(_header)
+_mqtt_header_cached = lru_cache(CACHED_HEADERS_MAX)(_mqtt_header)
 
 
 def _topic(key: str, claimed: FieldValue) -> str:
     """Permissions were checked for the routing key. So a topic in a header counts only if it has that key."""
-    encoded = _string(claimed) if isinstance(claimed, str) else None
+    encoded = _valid_mqtt_string(claimed) if isinstance(claimed, str) else None
     if encoded is not None:
         with suppress(PacketError):
             topic = decode_name(encoded, "the topic")
@@ -234,7 +236,7 @@ def _topic(key: str, claimed: FieldValue) -> str:
 
 def _expiry(amqp: BasicProperties) -> tuple[int, int]:
     """The interval and its start. A dead letter has lost its expiration, and so does not expire again."""
-    published_ms = _number((amqp.headers or {}).get(_PUBLISHED_MS), 1 << 62)
+    published_ms = _number((amqp.headers or {}).get(_PUBLISHED_MS_HEADER), 1 << 62)
     text = amqp.expiration or ""
     if published_ms < 0 or not (text.isascii() and text.isdigit()):
         return -1, 0
@@ -244,16 +246,16 @@ def _expiry(amqp: BasicProperties) -> tuple[int, int]:
 def _forwarded_properties(amqp: BasicProperties) -> bytes:
     """The properties as their MQTT publisher sent them, and headers added since. Else those that AMQP's map to."""
     headers = amqp.headers or {}
-    if ORIGINAL_HEADER in headers:
+    if AMQP10_ORIGINAL_HEADER in headers:
         return _to_mqtt(_from_amqp10(amqp, headers))
-    original = headers.get(_PROPERTIES, headers.get(_UNMAPPED_PROPERTIES_HEADER))
+    original = headers.get(_PROPERTIES_HEADER, headers.get(_UNMAPPED_PROPERTIES_HEADER))
     if not isinstance(original, bytes):
         return _to_mqtt(amqp)
     try:
         expected = _to_amqp(original)
     except PacketError:
         return _to_mqtt(amqp)
-    if _PROPERTIES not in headers:
+    if _PROPERTIES_HEADER not in headers:
         expected = BasicProperties()
     known = expected.headers or {}
     if (
@@ -284,8 +286,8 @@ def _to_mqtt(amqp: BasicProperties) -> bytes:
     reply_key = headers.get(_REPLY_TO_TOPIC)
     correlation = _bytes(headers.get(_CORRELATION_ID) if amqp.correlation_id is None else amqp.correlation_id)
     values = (
-        (CONTENT_TYPE, _string(amqp.content_type)),
-        (RESPONSE_TOPIC, _string(topic_of(reply_key)) if isinstance(reply_key, str) else None),
+        (CONTENT_TYPE, _valid_mqtt_string(amqp.content_type)),
+        (RESPONSE_TOPIC, _valid_mqtt_string(topic_of(reply_key)) if isinstance(reply_key, str) else None),
         (CORRELATION_DATA, correlation if len(correlation or b"") <= STRING_BYTES_MAX else None),
     )
     parts = [
@@ -298,16 +300,16 @@ def _user_properties(headers: Table) -> bytes:
     """Numbers and booleans become text. Arrays, tables, and what is no valid string of MQTT are left out."""
     parts = []
     for name, value in headers.items():
-        if name in _NO_USER_PROPERTIES or name.startswith("x-mqtt-"):
+        if name in _RESERVED_HEADERS or name.startswith("x-mqtt-"):
             continue
-        key = _string(name)
-        text = _string(str(value).lower() if isinstance(value, int | float) else value)
+        key = _valid_mqtt_string(name)
+        text = _valid_mqtt_string(str(value).lower() if isinstance(value, int | float) else value)
         if key is not None and text is not None:
             parts.append(USER_PROPERTY.to_bytes() + encode_binary(key) + encode_binary(text))
     return b"".join(parts)
 
 
-def _string(value: FieldValue) -> bytes | None:
+def _valid_mqtt_string(value: FieldValue) -> bytes | None:
     """The bytes of a value that is a valid string of MQTT."""
     encoded = _bytes(value)
     if encoded is None or len(encoded) > STRING_BYTES_MAX or b"\0" in encoded:

@@ -15,7 +15,7 @@ Value = TypeVar("Value", bytes, int)
 def rejected_count(answer: bytes) -> int:
     """How many spans a partial success names as rejected. 0 for anything else."""
     try:
-        return _field(_field(answer, 1, bytes), 1, int)
+        return _protobuf_field(_protobuf_field(answer, 1, bytes), 1, int)
     except DecodeError:
         return 0
 
@@ -24,8 +24,8 @@ def retry_info_ms(status: bytes) -> int | None:
     """The delay of the `RetryInfo` among the details of a `google.rpc.Status`. None: it has none."""
     try:
         for detail in _fields(status, 3, bytes):
-            if _field(detail, 1, bytes).endswith(b"/google.rpc.RetryInfo"):
-                delay = Duration.FromString(_field(_field(detail, 2, bytes), 1, bytes))
+            if _protobuf_field(detail, 1, bytes).endswith(b"/google.rpc.RetryInfo"):
+                delay = Duration.FromString(_protobuf_field(_protobuf_field(detail, 2, bytes), 1, bytes))
                 return max(0, 1000 * delay.seconds + delay.nanos // 1_000_000)
     except DecodeError:
         pass
@@ -36,12 +36,12 @@ def retry_after_ms(retry_after: str, *, date: str) -> int:
     """The delay in HTTP's header, which has seconds or a time. `date` is the header with the collector's own time."""
     if retry_after.isdecimal():
         return 1000 * int(retry_after[:9])
-    if (due := _time(retry_after)) is None:
+    if (due := _parse_http_date(retry_after)) is None:
         return 0
-    return max(0, round(1000 * (due - (_time(date) or datetime.now(UTC))).total_seconds()))
+    return max(0, round(1000 * (due - (_parse_http_date(date) or datetime.now(UTC))).total_seconds()))
 
 
-def _time(text: str) -> datetime | None:
+def _parse_http_date(text: str) -> datetime | None:
     try:
         time = parsedate_to_datetime(text)
     except (ValueError, OverflowError):
@@ -49,7 +49,7 @@ def _time(text: str) -> datetime | None:
     return time if time.tzinfo else time.replace(tzinfo=UTC)
 
 
-def _field(message: bytes, number: int, kind: type[Value]) -> Value:
+def _protobuf_field(message: bytes, number: int, kind: type[Value]) -> Value:
     """As in protobuf, a missing field is empty or 0."""
     return next(iter(_fields(message, number, kind)), kind())
 

@@ -25,11 +25,11 @@ from node.session.tracing.tracer import Tracer
 
 logger = logging.getLogger(__name__)
 
-WAITING_MAX = 8192
+WAITING_SPANS_MAX = 8192
 """Spans that wait for the collector. Further ones are dropped."""
 BATCH_MAX: Final = 128
 """A request is encoded within one turn."""
-DELAY_S = 1.0
+BATCH_DELAY_S = 1.0
 """So long a batch may fill."""
 RETRY_MS_MAX = 600_000
 """A batch is dropped if it still fails after delays of this sum. Jitter takes up to half of it away."""
@@ -37,9 +37,9 @@ THROTTLE_MS_MAX: Final = 3_600_000
 """The longest delay that a collector can ask for."""
 BACKOFF_MS_MIN = 1_000
 BACKOFF_MS_MAX: Final = 30_000
-CLOSE_S = 0.5
+CLOSE_TIMEOUT_S = 0.5
 """At shutdown, the longest wait for the last spans."""
-REPORT_S: Final = 60
+WARNING_INTERVAL_S: Final = 60
 """Between two warnings."""
 
 
@@ -70,7 +70,7 @@ class Exporter:
         self._unexported_spans: deque[TraceNote] = deque()  # a span stays here until its request has ended
         self._has_work, self._closing = asyncio.Event(), asyncio.Event()
         self._backoff = Backoff(BACKOFF_MS_MIN, BACKOFF_MS_MAX)
-        self._throttled_until_s = self._report_s = 0.0
+        self._throttled_until_s = self._next_warning_s = 0.0
         self._has_warned = False
         self._task = asyncio.create_task(self._run())
         tracer.subscribe(self._add, settings.share)
@@ -83,7 +83,7 @@ class Exporter:
         self._closing.set()
         self._has_work.set()
         if not self._backoff.delay_ms:
-            await asyncio.wait([self._task], timeout=CLOSE_S)
+            await asyncio.wait([self._task], timeout=CLOSE_TIMEOUT_S)
         self._task.cancel()
         await asyncio.wait([self._task])
         await self._transport.close()
@@ -97,7 +97,7 @@ class Exporter:
     def _add(self, note: TraceNote) -> None:
         if not is_sampled(note):
             return
-        if len(self._unexported_spans) < WAITING_MAX:
+        if len(self._unexported_spans) < WAITING_SPANS_MAX:
             self._unexported_spans.append(note)
             self._has_work.set()
         else:
@@ -109,7 +109,7 @@ class Exporter:
         while waiting or not self._closing.is_set():
             await self._has_work.wait()
             if len(waiting) < BATCH_MAX:
-                await pause(self._closing, DELAY_S)
+                await pause(self._closing, BATCH_DELAY_S)
             batch = list(islice(waiting, BATCH_MAX))
             try:
                 taken = await self._export(batch) if batch else 0
@@ -158,8 +158,8 @@ class Exporter:
 
     def _warn(self, reason: str) -> None:
         now_s = self._task.get_loop().time()
-        if now_s >= self._report_s:
-            self._report_s, self._has_warned = now_s + REPORT_S, True
+        if now_s >= self._next_warning_s:
+            self._next_warning_s, self._has_warned = now_s + WARNING_INTERVAL_S, True
             logger.warning(
                 "the collector at %s does not take all spans (%d dropped so far): %s",
                 self._settings.address,

@@ -21,7 +21,7 @@ TIMEOUT_MS_DEFAULT: Final = 10_000
 TIMEOUT_MS_MAX: Final = (1 << 31) - 1
 """Stands for no timeout."""
 _SAMPLERS: Final = ("always_on", "always_off", "traceidratio")
-_HEADER: Final = re.compile(r"[\w.-]+=[ -~]*", re.ASCII)
+_HEADER_PATTERN: Final = re.compile(r"[\w.-]+=[ -~]*", re.ASCII)
 """What both HTTP and gRPC take."""
 
 
@@ -64,7 +64,7 @@ def read_settings(environment: Mapping[str, str]) -> OtlpSettings | None:
         return None
     if "otlp" not in exporters:
         raise UnusableSettings("Warren has only the exporter otlp: name it in OTEL_TRACES_EXPORTER")
-    if not (share := _share(variables)):
+    if not (share := _sample_ratio(variables)):
         return None
     is_grpc = variables.choice(variables.otlp("PROTOCOL"), "http/protobuf", "grpc") == "grpc"
     url, address = _endpoint(variables, is_grpc=is_grpc)
@@ -78,7 +78,8 @@ def read_settings(environment: Mapping[str, str]) -> OtlpSettings | None:
         is_grpc=is_grpc,
         is_gzip=variables.choice(variables.otlp("COMPRESSION"), "none", "gzip") == "gzip",
         headers={
-            key.lower(): text for key, text in variables.pairs(variables.otlp("HEADERS"), _HEADER).items()
+            key.lower(): text
+            for key, text in variables.pairs(variables.otlp("HEADERS"), _HEADER_PATTERN).items()
         },
         timeout_ms=timeout_ms or TIMEOUT_MS_MAX,
         ca_file=variables.file("CERTIFICATE"),
@@ -132,7 +133,7 @@ class _Variables:
         return pairs
 
 
-def _share(variables: _Variables) -> float:
+def _sample_ratio(variables: _Variables) -> float:
     """Each span of the broker has a parent, so a sampler that is based on the parent takes all that are sampled."""
     by_parent = [f"parentbased_{each}" for each in _SAMPLERS]
     sampler = variables.choice("OTEL_TRACES_SAMPLER", *by_parent, *_SAMPLERS)

@@ -21,11 +21,11 @@ _OPERATIONS: Final = {
 }
 """For each kind of span, the first word of its name and its kind in OTLP."""
 _STATUS_ERROR: Final = 2
-_FAILURES: Final = ("nacked", "refused")
+_ERROR_OUTCOMES: Final = ("nacked", "refused")
 """Outcomes that are errors, beside the losses."""
-_TEMPORARY: Final = ("amq.gen-", "mqtt-subscription-")
+_TEMPORARY_QUEUE_PREFIXES: Final = ("amq.gen-", "mqtt-subscription-")
 """Such names of queues stay out of the names of spans, by which backends group them."""
-_VARINT, _FIXED64, _BYTES = 0, 1, 2
+_VARINT, _FIXED64, _LENGTH_DELIMITED = 0, 1, 2
 _NS_PER_MS: Final = 1_000_000
 
 
@@ -58,15 +58,18 @@ def _span(note: TraceNote) -> bytes:
         "warren.outcome": note.event,
     }
     _, trace_id, parent_id, _ = map(bytes.fromhex, ids.traceparent.split("-"))
-    is_error = note.is_loss or note.event in _FAILURES
+    is_error = note.is_loss or note.event in _ERROR_OUTCOMES
     fields = (
         _field(1, trace_id),
         _field(2, span.id),
         _field(4, parent_id),
-        _field(5, operation if destination.startswith(_TEMPORARY) else f"{operation} {destination}"),
+        _field(
+            5,
+            operation if destination.startswith(_TEMPORARY_QUEUE_PREFIXES) else f"{operation} {destination}",
+        ),
         _field(6, kind),
-        _time(7, span.since_ms),
-        _time(8, max(note.at_ms, span.since_ms)),
+        _time_field(7, span.since_ms),
+        _time_field(8, max(note.at_ms, span.since_ms)),
         _attributes(9, attributes),
         _field(15, _field(2, note.event) + _field(3, _STATUS_ERROR)) if is_error else b"",
     )
@@ -75,19 +78,19 @@ def _span(note: TraceNote) -> bytes:
 
 def _attributes(number: int, attributes: Attributes) -> bytes:
     pairs = [
-        _field(1, name) + _field(2, _field(_value_number(value), value))
+        _field(1, name) + _field(2, _field(_value_field_number(value), value))
         for name, value in attributes.items()
         if value != ""
     ]
     return b"".join([_field(number, pair) for pair in pairs])
 
 
-def _value_number(value: str | int | bool) -> int:
+def _value_field_number(value: str | int | bool) -> int:
     """The number of the field that holds a value of this type."""
     return 1 if isinstance(value, str) else 2 if isinstance(value, bool) else 3
 
 
-def _time(number: int, time_ms: int) -> bytes:
+def _time_field(number: int, time_ms: int) -> bytes:
     return _varint(number << 3 | _FIXED64) + struct.pack("<Q", time_ms * _NS_PER_MS)
 
 
@@ -96,7 +99,7 @@ def _field(number: int, value: bytes | str | int) -> bytes:
         return _varint(number << 3 | _VARINT) + _varint(value % (1 << 64))
     # A collector refuses the whole request if one string is not UTF-8.
     data = shown_text(value).encode() if isinstance(value, str) else value
-    return _varint(number << 3 | _BYTES) + _varint(len(data)) + data
+    return _varint(number << 3 | _LENGTH_DELIMITED) + _varint(len(data)) + data
 
 
 def _varint(number: int) -> bytes:

@@ -8,7 +8,7 @@ import aiohttp
 import grpc
 
 from node import __version__
-from node.auth.remote.backend import client_context
+from node.auth.remote.backend import client_tls_context
 from node.config.pem import read_pem
 from node.config.settings import ConfigError
 from node.runtime.otlp.answers import retry_after_ms, retry_info_ms
@@ -25,7 +25,7 @@ _TRANSIENT_CODES: Final = (
     "UNAVAILABLE",
     "DATA_LOSS",
 )
-_METHOD: Final = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
+_GRPC_EXPORT_METHOD: Final = "/opentelemetry.proto.collector.trace.v1.TraceService/Export"
 
 
 class ExportFailed(Exception):
@@ -108,7 +108,9 @@ class GrpcTransport:
             self._channel = grpc.aio.secure_channel(target, credentials, options, compression)
         else:
             self._channel = grpc.aio.insecure_channel(target, options, compression)
-        self._export: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(_METHOD)
+        self._export: grpc.aio.UnaryUnaryMultiCallable[bytes, bytes] = self._channel.unary_unary(
+            _GRPC_EXPORT_METHOD
+        )
         self._metadata = tuple(
             (name, text.encode() if name.endswith("-bin") else text)
             for name, text in settings.headers.items()
@@ -133,7 +135,7 @@ class GrpcTransport:
 def _tls_context(settings: OtlpSettings) -> ssl.SSLContext:
     """Raises UnusableSettings."""
     try:
-        return client_context(
+        return client_tls_context(
             "", ca=settings.ca_file, certificate=settings.certificate_file, key=settings.key_file
         )
     except ConfigError as error:

@@ -11,7 +11,7 @@ from node import __version__
 from node.config.settings import Config
 from node.storage.data_directory import StartupError
 
-ORDERS_VARIABLE = "_WARREN_ORDERS"
+ORDERS_FD_VARIABLE = "_WARREN_ORDERS"
 """Marks a supervised process, and names the descriptor of its orders. Both outlive an exec."""
 MESSAGE_BYTES_MAX = 64 << 10
 REASON_CHARACTERS_MAX = 250
@@ -38,11 +38,11 @@ class Orders:
         return file
 
 
-def read_orders() -> Orders | None:
+def read_start_orders() -> Orders | None:
     """None unless a supervisor has started this process. Raises StartupError."""
-    if ORDERS_VARIABLE not in os.environ:
+    if ORDERS_FD_VARIABLE not in os.environ:
         return None
-    file = int(os.environ[ORDERS_VARIABLE])
+    file = int(os.environ[ORDERS_FD_VARIABLE])
     version, _, pickled = os.pread(file, os.fstat(file).st_size, 0).partition(b"\n")
     if version.decode() != __version__:
         raise StartupError(f"Warren {__version__} was installed while this node ran: start the node again")

@@ -12,7 +12,7 @@ from functools import partial
 from cluster.backoff import Backoff
 from cluster.roster import member_name
 from node.config.settings import Config
-from node.runtime.processes.channel import ORDERS_VARIABLE, Orders, Report, make_channel
+from node.runtime.processes.channel import ORDERS_FD_VARIABLE, Orders, Report, make_channel
 
 PR_SET_PDEATHSIG = 1
 RESTARTS_MAX = 4
@@ -33,8 +33,8 @@ def die_with_parent(parent: int, number: signal.Signals) -> None:
 @dataclass(slots=True)
 class Child:
     """Args:
-    heard_s: when it last reported; None while it starts.
-    due_s: it does not start earlier.
+    last_report_s: when it last reported; None while it starts.
+    start_due_s: it does not start earlier.
     """
 
     config: Config
@@ -42,9 +42,9 @@ class Child:
     process: subprocess.Popen[bytes] | None = None
     channel: socket.socket | None = None
     report: Report = field(default_factory=Report)
-    heard_s: float | None = None
-    due_s: float = 0.0
-    _peer_socket: socket.socket | None = (
+    last_report_s: float | None = None
+    start_due_s: float = 0.0
+    _child_end_socket: socket.socket | None = (
         None  # stays open, or `channel` would be readable while the process exits
     )
     _started_s: float = 0.0
@@ -57,14 +57,14 @@ class Child:
 
     def start(self, lock: int, now_s: float) -> None:
         """Run the command of this process again, with orders. Raises OSError."""
-        self.channel, self._peer_socket = make_channel()
-        channel = self._peer_socket.fileno()
+        self.channel, self._child_end_socket = make_channel()
+        channel = self._child_end_socket.fileno()
         orders = Orders(self.config, self.number, channel, lock).write()
         try:
             self.process = subprocess.Popen(  # noqa: S603 - the very same command
                 [sys.executable, *sys.orig_argv[1:]],
                 stdin=subprocess.DEVNULL,
-                env=os.environ | {ORDERS_VARIABLE: str(orders)},
+                env=os.environ | {ORDERS_FD_VARIABLE: str(orders)},
                 pass_fds=(orders, channel, lock),
                 # Safe between fork and exec: it needs no lock that the only other thread, the log's, can hold.
                 preexec_fn=partial(die_with_parent, os.getpid(), signal.SIGKILL),  # noqa: PLW1509
@@ -81,10 +81,10 @@ class Child:
         """The exit code, once, if the process has ended. It is negative for a signal."""
         if self.process is None or (code := self.process.poll()) is None:
             return None
-        assert self.channel is not None and self._peer_socket is not None
+        assert self.channel is not None and self._child_end_socket is not None
         self.channel.close()
-        self._peer_socket.close()
-        self.process, self.channel, self.heard_s = None, None, None
+        self._child_end_socket.close()
+        self.process, self.channel, self.last_report_s = None, None, None
         self.report = Report("has ended", is_done=True)
         return code
 
@@ -95,6 +95,6 @@ class Child:
             self._backoff.reset()
         if self._restarts == RESTARTS_MAX:
             return False
-        self.due_s = now_s + self._backoff.grow() / 1000 if self._restarts else now_s
+        self.start_due_s = now_s + self._backoff.grow() / 1000 if self._restarts else now_s
         self._restarts += 1
         return True

@@ -6,16 +6,16 @@ import re
 import shutil
 from pathlib import Path
 
-from cluster.roster import Departure
+from cluster.roster import LeaveReason
 from node.storage import fsync
-from node.storage.data_directory import IDENTITY
+from node.storage.data_directory import IDENTITY_FILE
 from node.storage.roster_file import read_roster
 
 logger = logging.getLogger(__name__)
 
 PREFIX = "warren.process-"
 """Older releases tolerate unknown files only if their names begin with `warren.`."""
-_NAME = re.compile(re.escape(PREFIX) + r"([2-9]|[1-9][0-9]+)")
+_DIRECTORY_PATTERN = re.compile(re.escape(PREFIX) + r"([2-9]|[1-9][0-9]+)")
 _TRASH = "warren.trash"
 
 
@@ -29,13 +29,15 @@ def stored_processes(data: Path) -> list[int]:
         names = os.listdir(data)
     except OSError:
         return []  # the start reports it, unless the directory is only new
-    return sorted([int(found[1]) for found in map(_NAME.fullmatch, names) if found])
+    return sorted([int(found[1]) for found in map(_DIRECTORY_PATTERN.fullmatch, names) if found])
 
 
 def is_member(directory: Path) -> bool:
     """Whether the process of a directory belongs to a cluster, for all that it knows."""
     stored = read_roster(directory)
-    return (directory / IDENTITY).exists() if stored is None else not stored.roster.has_removed(stored.node)
+    return (
+        (directory / IDENTITY_FILE).exists() if stored is None else not stored.roster.has_removed(stored.node)
+    )
 
 
 def retire(data: Path, process: int) -> None:
@@ -46,7 +48,7 @@ def retire(data: Path, process: int) -> None:
     directory = directory_of(data, process)
     stored = read_roster(directory)
     tombstone = stored.roster.tombstone(stored.node) if stored is not None else None
-    is_copied = tombstone is not None and tombstone.departure is not Departure.LOST
+    is_copied = tombstone is not None and tombstone.departure is not LeaveReason.LOST
     if all(is_copied and each.name == "store" for each in directory.glob("store*")):
         empty_trash(data)
         fsync.rename(directory, data / _TRASH)  # half a directory would look like a member's damaged one

@@ -18,12 +18,12 @@ from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
 
 POLL_S = 0.1
-VERSION = Behaviour.RELEASE_0_4
+MULTI_PROCESS_VERSION = Behaviour.RELEASE_0_4
 """Further processes join from this version on: an earlier planner would take them for nodes."""
 
 
 @dataclass(slots=True)
-class Participant:
+class SupervisedProcess:
     """Args: on_failure: is told if a port cannot be bound."""
 
     config: Config
@@ -49,7 +49,7 @@ class Participant:
                     Report(
                         reason,
                         is_running=True,
-                        may_admit=self._may_admit,
+                        may_admit=self._may_admit_siblings,
                         connections=frontend.connection_count,
                         channels=frontend.channel_count,
                     )
@@ -67,18 +67,18 @@ class Participant:
         with contextlib.suppress(TimeoutError):
             async with asyncio.timeout(timeout_s):
                 while self.host.membership.member is not None:
-                    if self._is_idle and self.siblings.report_done():
+                    if self._is_all_applied and self.siblings.report_done():
                         return
                     await asyncio.sleep(POLL_S)
 
     @property
-    def _is_idle(self) -> bool:
+    def _is_all_applied(self) -> bool:
         return all(group.pipeline.applied == group.pipeline.submitted for group in self.host.handles.values())
 
     @property
-    def _may_admit(self) -> bool:
+    def _may_admit_siblings(self) -> bool:
         member = self.host.membership.member
-        has_version = self.host.groups[METADATA_GROUP].machine.version >= VERSION
+        has_version = self.host.groups[METADATA_GROUP].machine.version >= MULTI_PROCESS_VERSION
         return has_version and member is not None and member.state is State.ACTIVE
 
     def _should_listen(self, *, is_ready: bool) -> bool:

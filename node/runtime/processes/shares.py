@@ -36,7 +36,7 @@ def address_of(config: Config, first: Address, process: int) -> Address:
     return Address(first.host, first.port + (process - 1) * config.cluster_port_step)
 
 
-def share_of(config: Config, process: int) -> Config:
+def with_process_limits(config: Config, process: int) -> Config:
     """The settings with a process's share of the node's limits."""
     count = max(config.processes, process)  # a surplus process is only there until it is drained
     store_bytes = _store_bytes(config, process, count)
@@ -63,7 +63,7 @@ def _store_bytes(config: Config, process: int, count: int) -> int:
     return size_bytes
 
 
-def further_process(config: Config, process: int, first: Address, *, has_cluster: bool) -> Config:
+def sibling_config(config: Config, process: int, first: Address, *, has_cluster: bool) -> Config:
     """The settings of a process other than the first. It never founds a cluster, and serves no HTTP.
 
     Args:

@@ -7,10 +7,10 @@ from dataclasses import replace
 
 from cluster.roster import member_name
 from node.config.settings import Config
-from node.runtime.address_book import advertised_address, telling_hosts
+from node.runtime.address_book import advertised_address, route_hint_hosts
 from node.runtime.processes.channel import REASON_CHARACTERS_MAX, Orders, Report, Reports, receive, send
 from node.runtime.processes.directories import directory_of
-from node.runtime.processes.shares import further_process, share_of
+from node.runtime.processes.shares import sibling_config, with_process_limits
 from node.storage.data_directory import stored_cluster_id
 from node.storage.roster_file import read_roster
 
@@ -19,12 +19,12 @@ REPORT_S = 1.0
 
 def process_config(orders: Orders) -> Config:
     """The settings of a supervised process."""
-    config = share_of(orders.config, orders.process)
+    config = with_process_limits(orders.config, orders.process)
     if orders.process == 1:
         return config
     first = asyncio.run(advertised_address(config, _known_hosts(config)))
     has_cluster = bool(stored_cluster_id(directory_of(config.data, orders.process)))
-    return further_process(config, orders.process, first, has_cluster=has_cluster)
+    return sibling_config(config, orders.process, first, has_cluster=has_cluster)
 
 
 def _known_hosts(config: Config) -> list[str]:
@@ -34,7 +34,7 @@ def _known_hosts(config: Config) -> list[str]:
         return seeds
     members = sorted(stored.roster.members.values(), key=lambda member: member.id != stored.node)
     hosts = [each.profile.address.rpartition(":")[0].strip("[]") for each in members if each.profile.store]
-    return telling_hosts(stored.roster, hosts) + seeds
+    return route_hint_hosts(stored.roster, hosts) + seeds
 
 
 class Siblings:
@@ -45,9 +45,9 @@ class Siblings:
         self.is_supervised = orders is not None
         self.process = orders.process if orders is not None else 1
         self.pid = os.getppid() if orders is not None else os.getpid()
-        self.node_data = orders.config.data if orders is not None else None
-        self._report = Report()
-        self._reports: Reports = {}
+        self.node_directory = orders.config.data if orders is not None else None
+        self._own_report = Report()
+        self._sibling_reports: Reports = {}
         # A copy, because the inherited descriptor must stay open for a restart by exec.
         self._channel = socket.socket(fileno=os.dup(orders.channel)) if orders is not None else None
 
@@ -60,34 +60,36 @@ class Siblings:
         if self._channel is not None:
             self._channel.setblocking(False)
             asyncio.get_running_loop().add_reader(self._channel, self._receive, self._channel)
-            self._repeat()
+            self._report_periodically()
 
-    def _repeat(self) -> None:
+    def _report_periodically(self) -> None:
         self._send()
-        asyncio.get_running_loop().call_later(REPORT_S, self._repeat)
+        asyncio.get_running_loop().call_later(REPORT_S, self._report_periodically)
 
     def _send(self) -> None:
         if self._channel is not None:
-            send(self._channel, {self.process: self._report})
+            send(self._channel, {self.process: self._own_report})
 
     def _receive(self, channel: socket.socket) -> None:
         if (reports := receive(channel)) is not None:
-            self._reports = {number: each for number, each in reports.items() if number != self.process}
+            self._sibling_reports = {
+                number: each for number, each in reports.items() if number != self.process
+            }
 
     def report(self, report: Report) -> None:
         reason = report.unready_reason
         report = replace(report, unready_reason=reason and reason[:REASON_CHARACTERS_MAX])
-        if report != self._report:
-            self._report = report
+        if report != self._own_report:
+            self._own_report = report
             self._send()
 
     @property
     def is_any_ready(self) -> bool:
-        return any(each.unready_reason is None for each in self._reports.values())
+        return any(each.unready_reason is None for each in self._sibling_reports.values())
 
     def clients(self) -> tuple[int, int]:
         """The connections and the channels of the others. Only the first process speaks for the node."""
-        reports = list(self._reports.values()) if self.is_first else []
+        reports = list(self._sibling_reports.values()) if self.is_first else []
         return sum([each.connections for each in reports]), sum([each.channels for each in reports])
 
     def unready_reason(self) -> str | None:
@@ -96,13 +98,13 @@ class Siblings:
             return None
         config = self._orders.config
         for number in range(1, config.processes + 1):
-            reason = self._reports.get(number, Report()).unready_reason
+            reason = self._sibling_reports.get(number, Report()).unready_reason
             if number != self.process and reason is not None:
                 return f"waits for its process {member_name(config.name, number)}: {reason}"
         return None
 
     def report_done(self) -> bool:
         """Returns whether all the others are done too."""
-        self._report = replace(self._report, is_done=True)
+        self._own_report = replace(self._own_report, is_done=True)
         self._send()
-        return all(each.is_done for each in self._reports.values())
+        return all(each.is_done for each in self._sibling_reports.values())

@@ -14,7 +14,7 @@ import socket
 import time
 from types import FrameType
 
-from cluster.roster import Departure
+from cluster.roster import LeaveReason
 from node.config.addresses import Address, Member
 from node.config.settings import Config
 from node.net.sockets import listen
@@ -92,50 +92,50 @@ class Supervisor:
 
     def __init__(self, config: Config, numbers: list[int], lock: int) -> None:
         self._config = config
-        self._lock = lock
+        self._directory_lock_fd = lock
         self._children = {number: Child(config, number) for number in numbers}
-        self._code: int | None = None  # the exit code, once the node stops
+        self._exit_code: int | None = None  # the exit code, once the node stops
         self.must_restart = False  # the node becomes a standby, for which all its processes must have ended
         self._now_s = 0.0  # does not count the times when the supervisor itself stood still
-        self._published_reports: Reports = {}
-        self._publish_s = 0.0
-        self._wakeup, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
+        self._last_sent_reports: Reports = {}
+        self._next_broadcast_s = 0.0
+        self._wakeup_fd, wake = os.pipe2(os.O_NONBLOCK | os.O_CLOEXEC)
         signal.set_wakeup_fd(wake, warn_on_full_buffer=False)
 
     def run(self) -> int:
         for number in (signal.SIGTERM, signal.SIGINT, signal.SIGCHLD):
             signal.signal(number, self._on_signal)
         try:
-            while self._code is None:
+            while self._exit_code is None:
                 for child in list(self._children.values()):
                     self._supervise_child(child)
                 self._exchange_reports()
         finally:
             self._stop_all()
-        return self._code
+        return self._exit_code
 
     def _on_signal(self, number: int, _frame: FrameType | None) -> None:
         if number != signal.SIGCHLD:
-            self._code, self.must_restart = self._code or 0, False
+            self._exit_code, self.must_restart = self._exit_code or 0, False
 
     def _supervise_child(self, child: Child) -> None:
-        if (code := child.reap()) is not None and self._code is None:
+        if (code := child.reap()) is not None and self._exit_code is None:
             self._on_exit(child, code)
-        if self._code is not None:
+        if self._exit_code is not None:
             return
         is_surplus = child.number > self._config.processes
         if child.process is None:
             if is_surplus and not is_member(directory_of(self._config.data, child.number)):
                 self._retire(child)
-            elif self._now_s >= child.due_s and self._may_start(child):
+            elif self._now_s >= child.start_due_s and self._may_start(child):
                 self._start(child)
-        elif child.heard_s is not None and self._now_s - child.heard_s > SILENT_S_MAX:
+        elif child.last_report_s is not None and self._now_s - child.last_report_s > SILENT_S_MAX:
             logger.error("process %s has not responded for %d s, and is killed", child.name, SILENT_S_MAX)
             child.send_signal(signal.SIGKILL)
-            child.heard_s = None
-        elif child.heard_s is not None and self._now_s - child.heard_s > UNREADY_S:
+            child.last_report_s = None
+        elif child.last_report_s is not None and self._now_s - child.last_report_s > UNREADY_S:
             child.report = Report("does not respond")
-        elif is_surplus and child.heard_s is None and self._has_left(child):
+        elif is_surplus and child.last_report_s is None and self._has_left_cluster(child):
             # The process has learned that at its start, and would wait to be let in again.
             child.send_signal(signal.SIGTERM)
 
@@ -149,31 +149,35 @@ class Supervisor:
 
     def _start(self, child: Child) -> None:
         try:
-            child.start(self._lock, self._now_s)
+            child.start(self._directory_lock_fd, self._now_s)
         except OSError as error:
             raise StartupError(f"cannot start process {child.name}: {describe(error)}") from error
 
     def _on_exit(self, child: Child, code: int) -> None:
         """A process that exits with an error has said why, and as on a node of one process, that ends the node."""
         if child.number == 1 and is_leaving(self._config.data):
-            self._code, self.must_restart = 0, True
+            self._exit_code, self.must_restart = 0, True
         elif code > 0:
             logger.error("process %s has failed, so node %s stops", child.name, self._config.name)
-            self._code = code
-        elif code == 0 and self._has_left(child) and child.number == 1:
-            self._code = 0
-        elif not self._has_left(child) or child.number == 1:
+            self._exit_code = code
+        elif code == 0 and self._has_left_cluster(child) and child.number == 1:
+            self._exit_code = 0
+        elif not self._has_left_cluster(child) or child.number == 1:
             if child.back_off(self._now_s):
-                logger.warning("process %s has ended %s, and is started again", child.name, _how(code))
+                logger.warning(
+                    "process %s has ended %s, and is started again", child.name, _describe_exit(code)
+                )
             else:
-                logger.error("process %s has ended %s once more, so its node stops", child.name, _how(code))
-                self._code = 1
+                logger.error(
+                    "process %s has ended %s once more, so its node stops", child.name, _describe_exit(code)
+                )
+                self._exit_code = 1
 
-    def _has_left(self, child: Child) -> bool:
+    def _has_left_cluster(self, child: Child) -> bool:
         """Whether it was drained or given up. One that was removed for being dead joins again by itself."""
         stored = read_roster(directory_of(self._config.data, child.number))
         tombstone = stored.roster.tombstone(stored.node) if stored is not None else None
-        return tombstone is not None and tombstone.departure is not Departure.DEAD
+        return tombstone is not None and tombstone.departure is not LeaveReason.DEAD
 
     def _retire(self, child: Child) -> None:
         del self._children[child.number]
@@ -191,19 +195,19 @@ class Supervisor:
             child.channel.fileno(): child for child in self._children.values() if child.channel is not None
         }
         before_s = time.monotonic()
-        readable = select.select([self._wakeup, *channels], [], [], POLL_S)[0]
+        readable = select.select([self._wakeup_fd, *channels], [], [], POLL_S)[0]
         self._now_s += min(time.monotonic() - before_s, POLL_S)
-        if self._wakeup in readable:
-            os.read(self._wakeup, 4096)
+        if self._wakeup_fd in readable:
+            os.read(self._wakeup_fd, 4096)
         for child in channels.values():
             if child.channel is not None and (received := receive(child.channel)) is not None:
                 child.report = received[child.number]
-                child.heard_s = self._now_s if child.report.is_running else None
+                child.last_report_s = self._now_s if child.report.is_running else None
 
     def _publish(self) -> None:
         reports = {number: child.report for number, child in self._children.items()}
-        if reports != self._published_reports or self._now_s >= self._publish_s:
-            self._published_reports, self._publish_s = reports, self._now_s + POLL_S
+        if reports != self._last_sent_reports or self._now_s >= self._next_broadcast_s:
+            self._last_sent_reports, self._next_broadcast_s = reports, self._now_s + POLL_S
             for child in self._children.values():
                 if child.channel is not None:
                     send(child.channel, reports)
@@ -216,16 +220,16 @@ class Supervisor:
         while running := [child for child in children if child.process is not None]:
             for child in running:
                 if (code := child.reap()) is not None and code > 0:
-                    self._code = self._code or code
+                    self._exit_code = self._exit_code or code
                 elif code is None and self._now_s > deadline_s:
                     logger.error("process %s has not stopped in %d s, and is killed", child.name, STOP_S_MAX)
                     child.send_signal(signal.SIGKILL)
-                    self._code = self._code or 1
+                    self._exit_code = self._exit_code or 1
             if any(child.process is not None for child in running):
                 self._exchange_reports()
 
 
-def _how(code: int) -> str:
+def _describe_exit(code: int) -> str:
     return f"by signal {-code}" if code else "by itself"
 
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from node.session.clients.client import SessionFactory
 
 
-def amqp_sessions(config: Config, *, is_internal: bool = False) -> "SessionFactory":
+def amqp_session_factory(config: Config, *, is_internal: bool = False) -> "SessionFactory":
     from node.protocols.amqp091.session.session import AmqpSession  # noqa: PLC0415
 
     return partial(AmqpSession, options=amqp_options(config, is_internal=is_internal))
@@ -42,5 +42,5 @@ def amqp_options(config: Config, *, is_internal: bool = False) -> "AmqpOptions":
 AMQP: Final = ClientProtocol(
     "AMQP",
     (ClientPort("amqp", "amqp"), ClientPort("amqps", "amqp/ssl", has_tls=True)),
-    lambda config, _core, port: amqp_sessions(config, is_internal=port.is_internal),
+    lambda config, _core, port: amqp_session_factory(config, is_internal=port.is_internal),
 )

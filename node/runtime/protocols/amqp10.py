@@ -19,7 +19,7 @@ They need 4.2 for direct replies, 4.3 for retries and the active receiver, and 4
 """
 
 
-def amqp10_sessions(config: Config, node_name: str) -> "SessionFactory":
+def amqp10_session_factory(config: Config, node_name: str) -> "SessionFactory":
     from node.protocols.amqp10.connection.handshake import Amqp10Options  # noqa: PLC0415
     from node.protocols.amqp10.session.session import Amqp10Session  # noqa: PLC0415
 
@@ -48,6 +48,6 @@ def amqp10_sessions(config: Config, node_name: str) -> "SessionFactory":
 AMQP10: Final = ClientProtocol(
     "AMQP 1.0",
     (),
-    lambda config, core, _port: amqp10_sessions(config, core.node_name),
+    lambda config, core, _port: amqp10_session_factory(config, core.node_name),
     shares=SharedPorts(AMQP.ports, headers=tuple(b"AMQP%c\x01\x00\x00" % layer for layer in (0, 2, 3))),
 )

@@ -41,11 +41,11 @@ def web_endpoint(config: Config) -> Endpoint:
         "MQTT",
         subprotocols=("mqtt", "mqttv3.1"),
         origins=config.web_mqtt_origins,
-        first_bytes=(b"\x10",),  # CONNECT
+        raw_protocol_prefixes=(b"\x10",),  # CONNECT
         logs_in_by_certificate=config.mqtt_certificate_login,
         origins_setting="web_mqtt_origins",
         tls_setting="web_mqtts",
-        plain_settings=("mqtt", "mqtts"),
+        tcp_port_settings=("mqtt", "mqtts"),
     )
 
 

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from node.core import NodeCore
     from node.session.clients.client import SessionFactory
 
-SERVER: Final = f"RabbitMQ/{RABBITMQ_VERSION} Warren/{__version__}"
+SERVER_HEADER: Final = f"RabbitMQ/{RABBITMQ_VERSION} Warren/{__version__}"
 """Libraries choose their dialect by it. stomp-php and stompjms ask only RabbitMQ for a durable subscription."""
 
 
@@ -22,7 +22,7 @@ def _sessions(config: Config, _core: "NodeCore", port: ClientPort) -> "SessionFa
 
     user = config.stomp_anonymous_user
     options = StompOptions(
-        server=SERVER,
+        server=SERVER_HEADER,
         is_websocket=port.websocket is not None,
         body_bytes_max=config.message_size_bytes_max,
         anonymous_login=(user, config.stomp_anonymous_password) if user else None,
@@ -39,12 +39,12 @@ def web_endpoint(config: Config) -> Endpoint:
         "STOMP",
         subprotocols=("v12.stomp", "v11.stomp", "v10.stomp"),
         origins=config.web_stomp_origins,
-        first_bytes=(b"CONNECT", b"STOMP"),
+        raw_protocol_prefixes=(b"CONNECT", b"STOMP"),
         logs_in_by_certificate=config.stomp_certificate_login,
         origins_setting="web_stomp_origins",
         tls_setting="web_stomps",
-        plain_settings=("stomp", "stomps"),
-        has_text=True,
+        tcp_port_settings=("stomp", "stomps"),
+        allows_text_frames=True,
         needs_subprotocol=False,
     )
 

@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import Final
 
 from node.auth.remote.ldap_queries import read_query, read_tag_queries
-from node.config.auth_backends import REMOTE_BACKENDS, BackendPair, parse_step
+from node.config.auth_backends import REMOTE_BACKENDS, BackendPair, parse_backend_pair
 from node.config.settings import ConfigError
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys
@@ -17,7 +17,7 @@ from node.runtime.rabbitmq_compat.keys import Keys
 TIMEOUT_MS_MAX: Final = 60_000
 
 _TLS_FILES: Final = {"cacertfile": "ca_file", "certfile": "certificate_file", "keyfile": "key_file"}
-_LDAP: Final = {
+_LDAP_SETTINGS_BY_KEY: Final = {
     "user_dn_pattern": "ldap_user_dn_pattern",
     "user_bind_pattern": "ldap_user_bind_pattern",
     "dn_lookup_attribute": "ldap_lookup_attribute",
@@ -30,13 +30,13 @@ _LDAP: Final = {
     "other_bind.user_dn": "ldap_query_bind",
     "other_bind.password": "ldap_query_password",
 }
-_QUERIES: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
+_LDAP_QUERY_SETTINGS: Final[dict[str, tuple[str, Callable[[str], object]]]] = {
     "vhost_access": ("ldap_vhost_query", read_query),
     "resource_access": ("ldap_resource_query", read_query),
     "topic_access": ("ldap_topic_query", read_query),
     "tags": ("ldap_tag_queries", read_tag_queries),
 }
-_HARMLESS: Final = re.compile(
+_IGNORABLE_LINE_PATTERN: Final = re.compile(
     r"auth_\w+\.(log|idle_timeout|(connection_)?pool_size|anon_auth|connection_timeout|authorization_failure_disclosure"
     r"|ssl_hostname_verification|servers|ssl_options(\.(verify|fail_if_no_peer_cert|hostname_verification|sni|password"
     r"|server_name_indication|customize_hostname_check.*|versions.*|ciphers.*|honor_\w+|\w+_renegotiat\w+|reuse_sessions"
@@ -53,7 +53,7 @@ class UnusableBackend(ConfigError):
         self.backend = backend
 
 
-class Backends:
+class BackendTranslator:
     """`unusable` are those to skip, each with the reason."""
 
     def __init__(self, keys: Keys, unusable: Mapping[str, str]) -> None:
@@ -64,7 +64,7 @@ class Backends:
         """`entries` are those of `auth_backends`. Returns the backends in use. Raises UnusableBackend."""
         if entries[-1].name.startswith("rabbit."):  # a list in Erlang terms replaces the whole chain
             entries = [entry for entry in entries if entry.source == entries[-1].source]
-        places = list(self._usable(entries))
+        places = list(self._usable_steps(entries))
         if not places:
             self._keys.put("stored_user_login", "false", entries[0])
             self._keys.notes.append(
@@ -83,12 +83,12 @@ class Backends:
             [(entry, is_cached) for step, entry, is_cached in places if set(step) & {*REMOTE_BACKENDS}]
         )
         for backend in sorted(used & {*REMOTE_BACKENDS}):
-            self._server(backend, places[0][1])
+            self._translate_remote_backend(backend, places[0][1])
         return used
 
     # The chain
 
-    def _usable(self, entries: list[ConfEntry]) -> Iterator[tuple[BackendPair, ConfEntry, bool]]:
+    def _usable_steps(self, entries: list[ConfEntry]) -> Iterator[tuple[BackendPair, ConfEntry, bool]]:
         """Each step with its entry, and whether it is cached. As RabbitMQ, it skips one whose plugin is not enabled."""
         places: dict[str, list[ConfEntry]] = {}
         for entry in entries:
@@ -98,8 +98,12 @@ class Backends:
         for number in sorted(places, key=lambda number: number.zfill(9)):
             place = places[number]
             try:
-                written = _pair(place, f"auth_backends.{number}")
-                behind = _pair(cached, prefix) if cached and "cache" in written else ("internal", "internal")
+                written = _authn_authz_pair(place, f"auth_backends.{number}")
+                behind = (
+                    _authn_authz_pair(cached, prefix)
+                    if cached and "cache" in written
+                    else ("internal", "internal")
+                )
             except ConfigError as error:
                 self._keys.notes.append(f"{place[0].origin} is skipped: {error}")
                 continue
@@ -108,10 +112,10 @@ class Backends:
             ]
             text = "+".join(dict.fromkeys(names))
             try:
-                step = parse_step(text)
+                step = parse_backend_pair(text)
             except ValueError:
                 step = None
-            obstacles = [self._obstacle(each) for each in names]
+            obstacles = [self._skip_reason(each) for each in names]
             if step is None or any(obstacles):
                 reason = next(filter(None, obstacles), f"Warren cannot use {text}")
                 self._keys.notes.append(f"{place[0].origin} is skipped: {reason}")
@@ -122,7 +126,7 @@ class Backends:
             for entry in cached if "cache" in written else ():
                 self._keys.remaining.pop(entry.key, None)
 
-    def _obstacle(self, backend: str) -> str | None:
+    def _skip_reason(self, backend: str) -> str | None:
         if backend in REMOTE_BACKENDS and _plugin_of(backend) not in self._keys.plugins:
             return f"{_plugin_of(backend)} is not enabled"
         if backend == "oauth2" and "oauth_resource_server_id" not in self._keys.settings:
@@ -139,27 +143,29 @@ class Backends:
 
     # The servers
 
-    def _server(self, backend: str, chain: ConfEntry) -> None:
+    def _translate_remote_backend(self, backend: str, chain: ConfEntry) -> None:
         try:
             if backend == "http":
-                self._http(chain)
+                self._translate_http(chain)
             else:
-                self._ldap()
+                self._translate_ldap()
         except ConfigError as error:
             raise UnusableBackend(backend, str(error)) from None
         for key, entry in self._keys.remaining.items():
-            if key.startswith(f"auth_{backend}.") and not _HARMLESS.fullmatch(f"{key}={entry.value}"):
+            if key.startswith(f"auth_{backend}.") and not _IGNORABLE_LINE_PATTERN.fullmatch(
+                f"{key}={entry.value}"
+            ):
                 raise UnusableBackend(backend, f"{entry.origin}: Warren cannot follow this key: remove it")
 
-    def _http(self, chain: ConfEntry) -> None:
+    def _translate_http(self, chain: ConfEntry) -> None:
         for path in ("user", "vhost", "resource", "topic"):
             self._keys.copy(f"auth_http.{path}_path", f"auth_http_{path}_url")
         self._keys.put("auth_http_method", "get", chain)
         self._keys.copy("auth_http.http_method", "auth_http_method")
-        self._timeout("auth_http.request_timeout")
-        self._tls("auth_http", "auth_http")
+        self._translate_timeout("auth_http.request_timeout")
+        self._translate_tls("auth_http", "auth_http")
 
-    def _ldap(self) -> None:
+    def _translate_ldap(self) -> None:
         scheme = "ldaps" if self._keys.take_flag("auth_ldap.use_ssl") else "ldap"
         port = self._keys.remaining.pop("auth_ldap.port", None)
         keys = [key for key in self._keys.remaining if key.startswith("auth_ldap.servers.")]
@@ -170,7 +176,7 @@ class Backends:
             urls = [f"{scheme}://{host}:{port.value if port else 389}" for host in hosts]
             self._keys.put("ldap_servers", ",".join(urls), servers[0])
         self._keys.copy("auth_ldap.use_starttls", "ldap_starttls")
-        for key, setting in _LDAP.items():
+        for key, setting in _LDAP_SETTINGS_BY_KEY.items():
             entry = self._keys.remaining.pop(f"auth_ldap.{key}", None)
             if entry is not None and entry.value.startswith("encrypted:"):
                 raise ConfigError(
@@ -178,17 +184,17 @@ class Backends:
                 )
             if entry is not None and (entry.value != "none" or setting.endswith("password")):
                 self._keys.put(setting, entry.value, entry)
-        for key, (setting, read) in _QUERIES.items():
+        for key, (setting, read) in _LDAP_QUERY_SETTINGS.items():
             if entry := self._keys.remaining.pop(f"auth_ldap.queries.{key}", None):
                 try:
                     read(entry.value)
                 except ValueError as error:
                     raise ConfigError(f"{entry.origin}: {error}") from None
                 self._keys.put(setting, entry.value, entry)
-        self._timeout("auth_ldap.timeout")
-        self._tls("auth_ldap", "ldap")
+        self._translate_timeout("auth_ldap.timeout")
+        self._translate_tls("auth_ldap", "ldap")
 
-    def _tls(self, key_prefix: str, prefix: str) -> None:
+    def _translate_tls(self, key_prefix: str, prefix: str) -> None:
         for key, setting in _TLS_FILES.items():
             self._keys.copy(f"{key_prefix}.ssl_options.{key}", f"{prefix}_{setting}")
         verify = self._keys.remaining.pop(f"{key_prefix}.ssl_options.verify", None)
@@ -197,7 +203,7 @@ class Backends:
                 f"{verify.origin}: Warren always verifies the server: name its CA in cacertfile beside this key"
             )
 
-    def _timeout(self, key: str) -> None:
+    def _translate_timeout(self, key: str) -> None:
         """A node has one for all servers: the longest."""
         if (entry := self._keys.remaining.pop(key, None)) is None:
             return
@@ -207,7 +213,7 @@ class Backends:
         self._keys.put("auth_timeout_ms", min(max(*self._timeouts_ms, 100), TIMEOUT_MS_MAX), entry)
 
 
-def _pair(entries: list[ConfEntry], key: str) -> tuple[str, str]:
+def _authn_authz_pair(entries: list[ConfEntry], key: str) -> tuple[str, str]:
     """The backends for authentication and for authorization. If only one is named, it serves for both."""
     names = {each.key.removeprefix(key): each.value.removeprefix("rabbit_auth_backend_") for each in entries}
     if names.keys() != {""} and not names.keys() <= {".authn", ".authz"}:

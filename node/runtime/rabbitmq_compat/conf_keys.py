@@ -39,9 +39,9 @@ class Include(NamedTuple):
     origin: str
 
 
-NODE_IP = "RABBITMQ_NODE_IP_ADDRESS"
+NODE_IP_VARIABLE = "RABBITMQ_NODE_IP_ADDRESS"
 """This variable has no key."""
-STATIC_SHOVELS = "rabbitmq_shovel.shovels"
+STATIC_SHOVELS_KEY = "rabbitmq_shovel.shovels"
 """Its entry has only the names of the shovels: their settings have passwords."""
 DEFAULT_VARIABLES = {
     "RABBITMQ_DEFAULT_USER": "default_user",
@@ -51,7 +51,7 @@ DEFAULT_VARIABLES = {
 """These count outside the image, too."""
 IMAGE_VARIABLES = DEFAULT_VARIABLES | {
     "RABBITMQ_NODE_PORT": "listeners.tcp.default",
-    "RABBITMQ_NODE_IP_ADDRESS": NODE_IP,
+    "RABBITMQ_NODE_IP_ADDRESS": NODE_IP_VARIABLE,
     # Images up to RabbitMQ 3.8 read these, and Testcontainers for Java sets them.
     "RABBITMQ_SSL_CACERTFILE": "ssl_options.cacertfile",
     "RABBITMQ_SSL_CERTFILE": "ssl_options.certfile",
@@ -65,10 +65,12 @@ _LINE = re.compile(
     r"""(?P<key>[^\s=#]+)\s*=\s*(?:'(?P<quoted>.*?)'\s*(?:\#.*)?|(?P<plain>[^#]*?)\s*(?:\#.*)?)"""
 )
 _INCLUDE = re.compile(r"include\s+([^\s=#\0][^#\0]*?)\s*(?:\#.*)?")
-_LINES = re.compile(r"""^([^\s=#]+)[ \t]*=[ \t]*'''[ \t\r]*(\n.*?)'''""", re.MULTILINE | re.DOTALL)
+_MULTILINE_VALUE_PATTERN = re.compile(
+    r"""^([^\s=#]+)[ \t]*=[ \t]*'''[ \t\r]*(\n.*?)'''""", re.MULTILINE | re.DOTALL
+)
 """A value of several lines, such as an LDAP query."""
 _ERLANG_COMMENT = re.compile(r'("(?:\\.|[^"\\])*")|%.*')
-_REFERENCE = re.compile(r"\$\((\w+)\)")
+_VARIABLE_PATTERN = re.compile(r"\$\((\w+)\)")
 _UNITS = {"": 1, "k": 1 << 10, "m": 1 << 20, "g": 1 << 30, "t": 1 << 40}
 _ERLANG_KEYS = {
     "rabbit.tcp_listeners": "listeners.tcp",
@@ -120,7 +122,9 @@ def from_conf(text: str, source: str, variables: Mapping[str, str]) -> Iterator[
     Raises:
         ConfigError: RabbitMQ would not start with this file either. The line is not quoted: it may hold a password.
     """
-    for number, line in enumerate(_LINES.sub(_on_one_line, text).split("\n"), start=1):
+    for number, line in enumerate(
+        _MULTILINE_VALUE_PATTERN.sub(_join_multiline_value, text).split("\n"), start=1
+    ):
         if not line.strip() or line.lstrip().startswith("#"):
             continue
         if included := _INCLUDE.fullmatch(line.strip()):
@@ -131,7 +135,7 @@ def from_conf(text: str, source: str, variables: Mapping[str, str]) -> Iterator[
             raise ConfigError(f"{source}: line {number} is not key = value")
         value = match["plain"] if match["quoted"] is None else match["quoted"]
         try:
-            value = _REFERENCE.sub(lambda name: variables[name[1]], value)
+            value = _VARIABLE_PATTERN.sub(lambda name: variables[name[1]], value)
         except KeyError as error:
             raise ConfigError(f"{source}: line {number} needs the variable {error.args[0]}") from None
         yield ConfEntry(match["key"], value, source, match["key"])
@@ -139,12 +143,12 @@ def from_conf(text: str, source: str, variables: Mapping[str, str]) -> Iterator[
 
 def from_erlang_config(text: str, source: str) -> Iterator[ConfEntry]:
     """Read advanced.config or rabbitmq.config. Raises ConfigError."""
-    applications = _pairs(_parsed(text, source))
+    applications = _proplist_pairs(_parse_erlang_term(text, source))
     if applications is None:
         raise ConfigError(f"{source}: is not a list of applications with their settings")
     for application, settings in applications:
         if settings:
-            yield from _flattened(str(application), settings, source)
+            yield from _flatten_term(str(application), settings, source)
 
 
 def from_erlang_flags(text: str, source: str) -> Iterator[ConfEntry]:
@@ -167,18 +171,18 @@ def from_erlang_flags(text: str, source: str) -> Iterator[ConfEntry]:
                 term = parse_term(value.strip("'"))
             except ValueError:
                 term = value  # such as a path whose quotes a shell has taken
-            yield from _flattened(f"{flag[1:]}.{key}", term, source)
+            yield from _flatten_term(f"{flag[1:]}.{key}", term, source)
 
 
 def plugins_of(text: str, source: str) -> list[str]:
     """Read the file enabled_plugins. Raises ConfigError."""
-    plugins = _parsed(text, source)
+    plugins = _parse_erlang_term(text, source)
     if not isinstance(plugins, list) or not all(isinstance(each, str) for each in plugins):
         raise ConfigError(f"{source}: is not a list such as [rabbitmq_management].")
     return [str(each) for each in plugins]
 
 
-def size_of(entry: ConfEntry) -> int:
+def parse_size(entry: ConfEntry) -> int:
     """Read a number as RabbitMQ does: `1GB` is decimal, `1G` and `1GiB` are binary."""
     match = re.fullmatch(r"(\d{1,20})\s*(?:([kmgt])(ib?|b)?)?", entry.value.lower())
     if match is None:
@@ -187,13 +191,13 @@ def size_of(entry: ConfEntry) -> int:
     return int(match[1]) * int(1000 ** (unit.bit_length() // 10) if match[3] == "b" else unit)
 
 
-def _on_one_line(entry: re.Match[str]) -> str:
+def _join_multiline_value(entry: re.Match[str]) -> str:
     """The later lines keep their numbers. A comment of Erlang ends with its line, so it goes."""
     lines = [_ERLANG_COMMENT.sub(r"\1", line).strip() for line in entry[2].split("\n")]
     return f"{entry[1]} = '{' '.join(lines).strip()}'" + "\n" * (len(lines) - 1)
 
 
-def _parsed(text: str, source: str) -> Term:
+def _parse_erlang_term(text: str, source: str) -> Term:
     if not re.sub(r"%.*", "", text).strip():
         return []
     try:
@@ -202,19 +206,19 @@ def _parsed(text: str, source: str) -> Term:
         raise ConfigError(f"{source}: is not an Erlang term: {error}") from None
 
 
-def _pairs(term: Term) -> list[tuple[Term, Term]] | None:
+def _proplist_pairs(term: Term) -> list[tuple[Term, Term]] | None:
     """The keys and values of a list such as `[{a, 1}, {b, 2}]`; None for any other term."""
     pairs = [(each[0], each[1]) for each in term if isinstance(each, tuple) and len(each) == 2]
     return pairs if isinstance(term, list) and len(pairs) == len(term) else None
 
 
-def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
+def _flatten_term(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
     renamed = (new + name.removeprefix(old) for old, new in _ERLANG_PREFIXES.items() if name.startswith(old))
     key = _ERLANG_KEYS.get(name) or next(renamed, name)
     if key.startswith("auth_ldap.queries."):
         yield ConfEntry(key, format_term(term), source, name)
-    elif key == STATIC_SHOVELS:
-        names = [each for each, _ in _pairs(term) or () if isinstance(each, str)]
+    elif key == STATIC_SHOVELS_KEY:
+        names = [each for each, _ in _proplist_pairs(term) or () if isinstance(each, str)]
         yield ConfEntry(key, ", ".join(names), source, name)
     elif isinstance(term, str):
         yield ConfEntry(key, str(term), source, name)
@@ -223,10 +227,10 @@ def _flattened(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
     elif (listed := _list_entries(key, term)) is not None:
         yield from (ConfEntry(f"{key}{ending}", str(value), source, name) for ending, value in listed)
     elif key.endswith(".ip") and isinstance(term, tuple):
-        yield ConfEntry(key, _host(term), source, name)
-    elif pairs := _pairs(term):
+        yield ConfEntry(key, _host_text(term), source, name)
+    elif pairs := _proplist_pairs(term):
         for inner, value in pairs:
-            yield from _flattened(f"{name}.{inner}", value, source)
+            yield from _flatten_term(f"{name}.{inner}", value, source)
     else:
         yield ConfEntry(key, "", source, name)
 
@@ -245,14 +249,16 @@ def _list_entries(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | N
     if key in ("vm_memory_high_watermark", "disk_free_limit") and len(items) == 2:
         return [(f".{str(items[0]).removeprefix('mem_')}", items[1])]
     if key == "auth_backends":
-        return [(at + role, backend) for at, each in numbered for role, backend in _roles(each)]
+        return [(at + role, backend) for at, each in numbered for role, backend in _backends_by_role(each)]
     if key == "auth_cache.cached_backend":
-        return _roles(tuple(items))
+        return _backends_by_role(tuple(items))
     if key in ("auth_ldap.dn_lookup_bind", "auth_ldap.other_bind"):
         texts = [each if isinstance(each, str) else "encrypted:" for each in items]
         return list(zip((".user_dn", ".password"), texts, strict=False))
     if key.startswith(("listeners.", "mqtt.listeners.", "stomp.listeners.", "stream.listeners.")):
-        return [(at, each if isinstance(each, str) else ":".join(map(_host, each))) for at, each in numbered]
+        return [
+            (at, each if isinstance(each, str) else ":".join(map(_host_text, each))) for at, each in numbered
+        ]
     is_list = key in (
         "auth_mechanisms",
         "auth_ldap.servers",
@@ -262,14 +268,14 @@ def _list_entries(key: str, items: Sequence[Term]) -> list[tuple[str, Term]] | N
     return numbered if is_list or key.endswith((".versions", ".ciphers")) else None
 
 
-def _roles(backend: Term) -> list[tuple[str, Term]]:
+def _backends_by_role(backend: Term) -> list[tuple[str, Term]]:
     """Of a pair, the first one checks logins, and the second one permissions."""
     if isinstance(backend, tuple):
         return list(zip((".authn", ".authz"), backend, strict=False))
     return [("", backend)]
 
 
-def _host(term: Term) -> str:
+def _host_text(term: Term) -> str:
     """Erlang writes an IP address as a tuple of numbers: four for IPv4, eight for IPv6."""
     if not isinstance(term, tuple):
         return str(term)

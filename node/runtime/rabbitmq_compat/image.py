@@ -16,7 +16,7 @@ from node.system.local_secret import addresses_file, renew_secret
 
 logger = logging.getLogger(__name__)
 
-RUNTIME = "dev/shm"
+RUNTIME_DIRECTORY = "dev/shm"
 """The one folder that every user can write, also in a container with a read-only file system."""
 
 
@@ -52,7 +52,7 @@ def local_login(config: Config, node_data: Path | None) -> LocalLogin | None:
     return LocalLogin(node_data or config.data, config.http.host) if is_image() else None
 
 
-def announce_start(config: Config) -> None:
+def log_startup_complete(config: Config) -> None:
     """Write the lines of RabbitMQ's log that Testcontainers and many scripts wait for."""
     if is_image():
         if config.amqps is not None:
@@ -61,11 +61,11 @@ def announce_start(config: Config) -> None:
         logger.info("Server startup complete")
 
 
-def joined_keys(files: Sequence[ConfEntry], root: Path) -> Path:
+def join_signing_keys(files: Sequence[ConfEntry], root: Path) -> Path:
     """One file with all public keys for tokens. Raises ConfigError."""
     if len(files) == 1:
         return Path(files[0].value)
-    joined = root / RUNTIME / "warren-signing-keys.pem"
+    joined = root / RUNTIME_DIRECTORY / "warren-signing-keys.pem"
     try:
         _replace(joined, "\n".join(read_text(Path(entry.value)) for entry in files))
     except (TextError, OSError) as error:

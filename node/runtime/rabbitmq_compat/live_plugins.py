@@ -12,7 +12,7 @@ from collections.abc import Awaitable, Callable
 from contextlib import closing
 from importlib import import_module
 
-from node.config.rabbitmq_plugins import PLUGINS_OF
+from node.config.rabbitmq_plugins import PLUGINS_BY_PROTOCOL
 from node.config.settings import Config, ConfigError
 from node.net.tls.certificates import CertificateError
 from node.runtime.protocols import PROTOCOLS
@@ -22,17 +22,20 @@ from node.system.local_secret import plugins_socket
 
 logger = logging.getLogger(__name__)
 
-_ERRORS = (ConfigError, StartupError, CertificateError, OSError)
+_RELOAD_ERRORS = (ConfigError, StartupError, CertificateError, OSError)
 
 
 class LivePlugins:
-    """`reload` reads the settings. `apply` serves their ports, or raises one of `_ERRORS` and changes nothing."""
+    """`reload` reads the settings.
+
+    `apply` serves their ports, or raises one of `_RELOAD_ERRORS` and changes nothing.
+    """
 
     def __init__(
         self, config: Config, reload: Callable[[], Config], apply: Callable[[Config], Awaitable[None]]
     ) -> None:
         self._config = config
-        self._reload = reload
+        self._reload_config = reload
         self._apply = apply
         self._lock = asyncio.Lock()
         self._server: asyncio.Server | None = None
@@ -46,7 +49,7 @@ class LivePlugins:
             path.chmod(0o600)
             if read_plugins(os.environ) != self._config.plugins:
                 await self._apply_plugin_changes()
-        except _ERRORS as error:
+        except _RELOAD_ERRORS as error:
             logger.warning("changes of the plugins may need a restart: %s", error)
 
     def close(self) -> None:
@@ -57,7 +60,7 @@ class LivePlugins:
         with closing(writer):
             try:
                 notes, reason = await self._apply_plugin_changes(), ""
-            except _ERRORS as error:
+            except _RELOAD_ERRORS as error:
                 logger.warning("the plugins stay as they were: %s", error)
                 notes, reason = [], str(error)
             if not writer.is_closing():
@@ -77,8 +80,8 @@ class LivePlugins:
 
     def _load(self) -> Config:
         """On the event loop, the import of a protocol would hold up peers and clients."""
-        fresh = self._reload()
-        for protocol, plugins in PLUGINS_OF.items():
+        fresh = self._reload_config()
+        for protocol, plugins in PLUGINS_BY_PROTOCOL.items():
             if fresh.plugins.intersection(plugins):
                 import_module(f"node.protocols.{protocol}.session.session")
         return fresh
@@ -87,7 +90,7 @@ class LivePlugins:
 def with_ports_of(config: Config, fresh: Config) -> Config:
     """A port that opens brings the settings of its protocol, and of TLS if it has that. Others need a restart."""
     names: set[str] = set()
-    for protocol in PLUGINS_OF:
+    for protocol in PLUGINS_BY_PROTOCOL:
         for port in PROTOCOLS[protocol].ports:
             if getattr(fresh, port.setting) is None:
                 names.add(port.setting)

@@ -10,16 +10,16 @@ from functools import partial
 from itertools import permutations
 from pathlib import Path
 
-from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_OF, PLUGINS_WITH_PORTS
+from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, PLUGINS_BY_PROTOCOL, PLUGINS_WITH_PORTS
 from node.config.settings import ENV_PREFIX, Config, ConfigError, load
 from node.runtime.rabbitmq_compat import image, sources, volume
 from node.runtime.rabbitmq_compat.auth_backends import UnusableBackend
-from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS, ConfEntry
+from node.runtime.rabbitmq_compat.conf_keys import STATIC_SHOVELS_KEY, ConfEntry
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
 from node.runtime.rabbitmq_compat.sources import Sources
 from node.runtime.rabbitmq_compat.translation import translate
 from node.runtime.rabbitmq_compat.unenforced import warning_for
-from node.storage.data_directory import OPEN_TO_GUEST, has_data
+from node.storage.data_directory import REMOTE_GUEST_MARKER, has_data
 
 _IMAGE_ADDRESSES = {
     "amqp": "0.0.0.0:5672",
@@ -27,7 +27,7 @@ _IMAGE_ADDRESSES = {
     "metrics": "0.0.0.0:15692",
     "cluster": "0.0.0.0:7672",
 }
-_ONCE_IGNORED = {"stomp": "STOMP", "stream": "the stream protocol"}
+_BEST_EFFORT_PROTOCOLS = {"stomp": "STOMP", "stream": "the stream protocol"}
 """Earlier releases ignored the plugins of these protocols and their keys, so a fault in those must not stop a node."""
 _BACKEND_PREFIXES = {"http": "auth_http_", "ldap": "ldap_"}
 
@@ -43,25 +43,29 @@ def load_settings(file: Path | None, flags: Mapping[str, str], root: Path = Path
     rabbitmq = sources.read_all(os.environ, root / "etc/rabbitmq") if is_image else _read_variables(own)
     if not is_image and not rabbitmq.entries:
         return own.with_notes(rabbitmq.notes)
-    config_of = partial(_translated, own, file=file, flags=flags, root=root)
+    config_of = partial(_translated_config, own, file=file, flags=flags, root=root)
     return config_of(_without_faulty_plugins(rabbitmq, config_of)).with_plugins(rabbitmq.plugins)
 
 
 def _without_faulty_plugins(rabbitmq: Sources, config_of: Callable[[Sources], Config]) -> Sources:
-    """Admits the protocols of `_ONCE_IGNORED` one by one, so that a fault in one does not close another."""
+    """Admits the protocols of `_BEST_EFFORT_PROTOCOLS` one by one, so that a fault in one does not close another."""
 
     def without(protocols: list[str]) -> Sources:
-        off = {name for protocol in protocols for name in PLUGINS_OF[protocol]}
+        off = {name for protocol in protocols for name in PLUGINS_BY_PROTOCOL[protocol]}
         plugins = {name: source for name, source in rabbitmq.plugins.items() if name not in off}
         return replace(rabbitmq, plugins=plugins)
 
-    wanted = [protocol for protocol in _ONCE_IGNORED if rabbitmq.plugins.keys() & PLUGINS_OF[protocol]]
+    wanted = [
+        protocol
+        for protocol in _BEST_EFFORT_PROTOCOLS
+        if rabbitmq.plugins.keys() & PLUGINS_BY_PROTOCOL[protocol]
+    ]
     faults: dict[str, str] = {}
     for index, protocol in enumerate(wanted):
         try:
             _check_ports(config_of(without([*faults, *wanted[index + 1 :]])), protocol)
         except ConfigError as error:
-            faults[protocol] = f"the plugins for {_ONCE_IGNORED[protocol]} stay off: {error}"
+            faults[protocol] = f"the plugins for {_BEST_EFFORT_PROTOCOLS[protocol]} stay off: {error}"
     return replace(without([*faults]), notes=[*rabbitmq.notes, *faults.values()])
 
 
@@ -73,7 +77,7 @@ def _check_ports(config: Config, protocol: str) -> None:
             raise ConfigError(f"port {one.port} would be both {name} and {other_name}")
 
 
-def _translated(
+def _translated_config(
     own: Config, rabbitmq: Sources, *, file: Path | None, flags: Mapping[str, str], root: Path
 ) -> Config:
     unusable: dict[str, str] = {}
@@ -82,14 +86,14 @@ def _translated(
             translation = translate(
                 rabbitmq.entries, rabbitmq.plugins, processes=own.processes, unusable=unusable
             )
-            return _merged(own, rabbitmq, translation, file=file, flags=flags, root=root)
+            return _merged_config(own, rabbitmq, translation, file=file, flags=flags, root=root)
         except UnusableBackend as error:
             if error.backend in unusable:
                 raise
             unusable[error.backend] = str(error)
 
 
-def _merged(
+def _merged_config(
     own: Config,
     rabbitmq: Sources,
     translation: Keys,
@@ -162,12 +166,16 @@ def _image_defaults(
     """What the image sets where nobody else does. Adds to the notes, and corrects the translation."""
     data = own.data
     if "data" not in explicit:
-        data, on_volume = volume.choose_data(root, os.environ)
+        data, on_volume = volume.choose_data_directory(root, os.environ)
         notes += on_volume
     notes += volume.notes_on_rabbitmq_data(root, os.environ)
     defaults = _IMAGE_ADDRESSES | {"data": str(data)}
     loopback = translation.settings.get("loopback_users")
-    if not own.peers and not own.seeds and (not has_data(data) or os.access(data / OPEN_TO_GUEST, os.F_OK)):
+    if (
+        not own.peers
+        and not own.seeds
+        and (not has_data(data) or os.access(data / REMOTE_GUEST_MARKER, os.F_OK))
+    ):
         defaults["loopback_users"] = ""
     elif (
         loopback is not None and "guest" not in loopback.value.split(",") and "loopback_users" not in explicit
@@ -180,7 +188,7 @@ def _image_defaults(
     if "definitions" in translation.settings or not own.peers:
         defaults["definitions_replace_guest"] = "true"
     if translation.signing_keys and "oauth_keys_file" not in explicit:
-        defaults["oauth_keys_file"] = str(image.joined_keys(translation.signing_keys, root))
+        defaults["oauth_keys_file"] = str(image.join_signing_keys(translation.signing_keys, root))
     unnamed = root / "etc/rabbitmq/definitions.json"
     if "definitions" not in {*translation.settings, *explicit} and os.access(unnamed, os.F_OK):
         notes.append(
@@ -192,7 +200,7 @@ def _image_defaults(
 def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str]:
     names: dict[str, dict[str, None]] = {}
     for entry in unused:
-        if entry.key == STATIC_SHOVELS and entry.value:
+        if entry.key == STATIC_SHOVELS_KEY and entry.value:
             yield (
                 f"{entry.source}: Warren does not run static shovels, so these move nothing: {entry.value}; "
                 "add them to the definitions, or with `warren links add-shovel` (docs/operations/links.md)"

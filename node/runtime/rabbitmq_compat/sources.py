@@ -11,14 +11,14 @@ from node.config.textfile import TextError, read_secret_file, read_text
 from node.runtime.rabbitmq_compat import conf_keys
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry, Include
 
-PREFIX = "RABBITMQ_"
+VARIABLE_PREFIX = "RABBITMQ_"
 DATA_VARIABLES = ("RABBITMQ_MNESIA_DIR", "RABBITMQ_MNESIA_BASE")
 INCLUDE_DEPTH_MAX = 16
 INCLUDED_FILES_MAX = 1000
 """For each file that is not included itself. A file counts as often as it is read."""
-_FILE_VALUE = re.compile(r"\$\(<\s*([^\0]+?)\s*\)")
+_FILE_REFERENCE_PATTERN = re.compile(r"\$\(<\s*([^\0]+?)\s*\)")
 # Kubernetes sets these in every pod beside a service whose name begins with "rabbitmq".
-_SERVICE_LINK = re.compile(r"\w+_(SERVICE_(HOST|PORT\w*)=.*|PORT_\d+_(TCP|UDP)\w*=.*|PORT=\w+://.*)")
+_K8S_SERVICE_VARIABLE = re.compile(r"\w+_(SERVICE_(HOST|PORT\w*)=.*|PORT_\d+_(TCP|UDP)\w*=.*|PORT=\w+://.*)")
 
 
 @dataclass(slots=True)
@@ -79,8 +79,8 @@ class _ConfReader:
         for line in conf_keys.from_conf(_read(file, self._notes), str(file), self._environment):
             if isinstance(line, Include):
                 yield from self._include(line, (*outer, file))
-            elif named := _FILE_VALUE.fullmatch(line.value):
-                yield self._with_value_of(file.parent / named[1], line)
+            elif named := _FILE_REFERENCE_PATTERN.fullmatch(line.value):
+                yield self._with_value_from_file(file.parent / named[1], line)
             else:
                 yield line
 
@@ -107,7 +107,7 @@ class _ConfReader:
                 raise ConfigError(f"{line.origin}: more than {INCLUDED_FILES_MAX} files are included")
             yield from self.read(file, outer)
 
-    def _with_value_of(self, file: Path, entry: ConfEntry) -> ConfEntry:
+    def _with_value_from_file(self, file: Path, entry: ConfEntry) -> ConfEntry:
         """For `$(<FILE)`. If that fails, the value stays as in 0.4.0: without its key, a password would be guest."""
         try:
             return entry._replace(value=read_secret_file(file).text)
@@ -121,7 +121,9 @@ def _variables(environment: Mapping[str, str]) -> dict[str, str]:
     return {
         name: value
         for name, value in sorted(environment.items())
-        if name.startswith(PREFIX) and value and not _SERVICE_LINK.fullmatch(f"{name}={value}")
+        if name.startswith(VARIABLE_PREFIX)
+        and value
+        and not _K8S_SERVICE_VARIABLE.fullmatch(f"{name}={value}")
     }
 
 

@@ -10,12 +10,12 @@ from collections.abc import Iterable, Mapping
 from urllib.parse import urlencode
 
 from node.config.origins import parse_origins
-from node.config.rabbitmq_plugins import PLUGIN_PORTS, PLUGINS_OF, WEB_PLUGIN_PORTS
+from node.config.rabbitmq_plugins import PLUGIN_PORTS, PLUGINS_BY_PROTOCOL, WEB_PLUGIN_PORTS
 from node.config.settings import ConfigError
-from node.runtime.rabbitmq_compat.auth_backends import Backends
-from node.runtime.rabbitmq_compat.conf_keys import NODE_IP, ConfEntry, size_of
+from node.runtime.rabbitmq_compat.auth_backends import BackendTranslator
+from node.runtime.rabbitmq_compat.conf_keys import NODE_IP_VARIABLE, ConfEntry, parse_size
 from node.runtime.rabbitmq_compat.keys import Keys, Setting
-from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, cannot_follow, check_restrictions
+from node.runtime.rabbitmq_compat.restrictions import TLS_PORTS, check_restrictions, unsupported_key_error
 from node.runtime.rabbitmq_compat.thresholds import translate_thresholds
 
 _ALL_INTERFACES = "0.0.0.0"  # noqa: S104 - where RabbitMQ listens unless a key names a host
@@ -31,7 +31,7 @@ _DIRECTLY_MAPPED_KEYS = {
     "ssl_cert_login_san_index": "tls_login_san_index",
 }
 """Keys whose value is that of a setting. Of two keys for one setting, the later one counts."""
-_LIMITS = {
+_LIMIT_KEYS = {
     "channel_max": ("channels_max", 65535),
     "connection_max": ("connections_max", 1 << 31),
     "max_message_size": ("message_size_bytes_max", 128 << 20),
@@ -44,15 +44,15 @@ _RETAINED_LIMIT_KEYS = {
     "mqtt.retained_message_store.max_messages": ("mqtt_retained_messages_max", (1 << 31) - 1),
     "mqtt.retained_message_store.max_size_bytes": ("mqtt_retained_bytes_max", 1 << 40),
 }
-"""As `_LIMITS`, but 0 allows none."""
-_MQTT = {
+"""As `_LIMIT_KEYS`, but 0 allows none."""
+_MQTT_LOGIN_KEYS = {
     "mqtt.vhost": "mqtt_vhost",
     "mqtt.default_user": "mqtt_anonymous_user",  # up to RabbitMQ 3.13
     "mqtt.default_pass": "mqtt_anonymous_password",
     "anonymous_login_user": "mqtt_anonymous_user",
     "anonymous_login_pass": "mqtt_anonymous_password",
 }
-_STOMP = {
+_STOMP_LOGIN_KEYS = {
     "stomp.default_vhost": "stomp_vhost",
     "stomp.default_user": "stomp_anonymous_user",
     "stomp.default_pass": "stomp_anonymous_password",
@@ -60,7 +60,7 @@ _STOMP = {
 _TLS_PREFIXES = ("ssl_options", r"management\.ssl", r"management\.listener\.ssl_opts", r"web_mqtt\.ssl")
 _EXPIRY_S_MAX = 0xFFFF_FFFF
 _MQTT_WINDOW_MAX = 2048
-_OAUTH = {
+_OAUTH_KEYS = {
     "resource_server_id": "oauth_resource_server_id",
     "resource_server_type": "oauth_resource_server_type",
     "scope_prefix": "oauth_scope_prefix",
@@ -71,7 +71,7 @@ _OAUTH = {
     "https.cacertfile": "oauth_ca_file",
     "verify_aud": "oauth_verify_audience",
 }
-_TRUE_ALREADY = re.compile(
+_DEFAULT_BEHAVIOUR_PATTERN = re.compile(
     r"log\.console=true|log\.file=false|default_user_tags\.administrator=true"
     r"|default_permissions\.(configure|read|write)=\.\*|definitions\.import_backend=local(_filesystem)?"
     r"|definitions\.skip_if_unchanged=true"
@@ -87,7 +87,7 @@ _TRUE_ALREADY = re.compile(
     r"|auth_oauth2\.(require_exp=true|scope_pattern_syntax=wildcard)"
 )
 """Lines that ask for what a node does anyway."""
-_LEVELS = {"debug": "debug", "info": "info", "notice": "info", "warning": "warning"} | dict.fromkeys(
+_LOG_LEVELS = {"debug": "debug", "info": "info", "notice": "info", "warning": "warning"} | dict.fromkeys(
     ("error", "critical", "none"), "error"
 )
 
@@ -95,7 +95,7 @@ _LEVELS = {"debug": "debug", "info": "info", "notice": "info", "warning": "warni
 def translate(
     entries: Iterable[ConfEntry], plugins: Mapping[str, str], *, processes: int, unusable: Mapping[str, str]
 ) -> Keys:
-    """Raises ConfigError for a wrong value. `plugins`: see `Keys`. `unusable`: see `Backends`."""
+    """Raises ConfigError for a wrong value. `plugins`: see `Keys`. `unusable`: see `BackendTranslator`."""
     keys = Keys(entries, plugins)
     for key, setting in _DIRECTLY_MAPPED_KEYS.items():
         keys.copy(key, setting)
@@ -121,14 +121,16 @@ def translate(
         _stomp(keys)
     if _plugin_of(keys, "stream"):
         _stream(keys)
-    _logins(keys)
+    _loopback_users(keys)
     _oauth(keys)
     _backends(keys, unusable)
     _mechanisms(keys)
     _default_user_tags(keys)
     _log(keys)
     keys.unused += [
-        entry for key, entry in keys.remaining.items() if not _TRUE_ALREADY.fullmatch(f"{key}={entry.value}")
+        entry
+        for key, entry in keys.remaining.items()
+        if not _DEFAULT_BEHAVIOUR_PATTERN.fullmatch(f"{key}={entry.value}")
     ]
     check_restrictions(keys.unused, keys.settings)
     return keys
@@ -141,9 +143,9 @@ def _limits(keys: Keys) -> None:
             keys.remaining[old] = later[0] if later else first
             if later:
                 keys.notes.append(f"{first.origin} has no effect: {later[0].name} sets the same limit later")
-    for key, (setting, maximum) in _LIMITS.items():
+    for key, (setting, maximum) in _LIMIT_KEYS.items():
         if entry := keys.remaining.pop(key, None):
-            value = 0 if entry.value == "infinity" else size_of(entry)
+            value = 0 if entry.value == "infinity" else parse_size(entry)
             keys.put(setting, min(value or maximum, maximum), entry)
     if entry := keys.take_count("ranch_connection_max"):
         other = keys.settings.get("connections_max")
@@ -161,9 +163,9 @@ def _prefetch(keys: Keys) -> None:
 def _listeners(keys: Keys) -> None:
     if entry := keys.take_none("listeners.tcp"):
         keys.put("amqp", "127.0.0.1:5672", entry)  # a node always has this port
-    _listener(keys, "amqp", keys.take(r"listeners\.tcp\..+"))
-    _address(keys, "amqp", None, keys.remaining.pop(NODE_IP, None), 5672)
-    _listener(keys, "amqps", keys.take(r"listeners\.ssl\..+"))
+    _put_listener(keys, "amqp", keys.take(r"listeners\.tcp\..+"))
+    _put_address(keys, "amqp", None, keys.remaining.pop(NODE_IP_VARIABLE, None), 5672)
+    _put_listener(keys, "amqps", keys.take(r"listeners\.ssl\..+"))
     _management_listeners(keys)
     _port_and_ip(keys, "metrics", "prometheus.tcp", 15692)
     closing = keys.take_none("prometheus.tcp.listener") or keys.remaining.get("prometheus.ssl.port")
@@ -183,7 +185,7 @@ def _management_listeners(keys: Keys) -> None:
     if "management.ssl.port" in keys.remaining or tls:
         _port_and_ip(keys, "https", "management.ssl", 15671)
     elif (host := keys.remaining.get("management.ssl.ip")) and "http" not in keys.settings:
-        raise cannot_follow(host, "management.ssl.port is missing")
+        raise unsupported_key_error(host, "management.ssl.port is missing")
     if (https := keys.settings.get("https")) and "http" not in keys.settings:
         # RabbitMQ has no plain port then. A node always has one, which the health checks ask.
         keys.put("http", f"127.0.0.1:{15673 if https.value.endswith(':15672') else 15672}", https.entry)
@@ -191,10 +193,10 @@ def _management_listeners(keys: Keys) -> None:
 
 def _port_and_ip(keys: Keys, setting: str, prefix: str, default_port: int) -> None:
     port, host = keys.remaining.pop(f"{prefix}.port", None), keys.remaining.pop(f"{prefix}.ip", None)
-    _address(keys, setting, port, host, default_port)
+    _put_address(keys, setting, port, host, default_port)
 
 
-def _address(
+def _put_address(
     keys: Keys, setting: str, port: ConfEntry | None, host: ConfEntry | None, default_port: int
 ) -> None:
     """What is not named stays as another key has set it, so a port never undoes an address."""
@@ -206,7 +208,7 @@ def _address(
         keys.put(setting, f"{host.value if host else old_host}:{port.value if port else old_port}", entry)
 
 
-def _listener(keys: Keys, setting: str, entries: list[ConfEntry]) -> None:
+def _put_listener(keys: Keys, setting: str, entries: list[ConfEntry]) -> None:
     """A node has one address for each protocol. That of a variable goes first, then that for all interfaces."""
     if entries:
         first, *others = sorted(
@@ -221,7 +223,7 @@ def _listener(keys: Keys, setting: str, entries: list[ConfEntry]) -> None:
 
 
 def _plugin_of(keys: Keys, protocol: str) -> ConfEntry | None:
-    return next((keys.plugins[name] for name in PLUGINS_OF[protocol] if name in keys.plugins), None)
+    return next((keys.plugins[name] for name in PLUGINS_BY_PROTOCOL[protocol] if name in keys.plugins), None)
 
 
 def _plugin_listeners(keys: Keys, protocol: str) -> None:
@@ -229,9 +231,9 @@ def _plugin_listeners(keys: Keys, protocol: str) -> None:
     if plugin := _plugin_of(keys, protocol):
         if not keys.take_none(f"{protocol}.listeners.tcp"):
             keys.put(protocol, f"{_ALL_INTERFACES}:{PLUGIN_PORTS[protocol]}", plugin)
-        _listener(keys, protocol, keys.take(rf"{protocol}\.listeners\.tcp\..+"))
-        _listener(keys, f"{protocol}s", keys.take(rf"{protocol}\.listeners\.ssl\..+"))
-        _plugin_proxy(keys, protocol, plugin)
+        _put_listener(keys, protocol, keys.take(rf"{protocol}\.listeners\.tcp\..+"))
+        _put_listener(keys, f"{protocol}s", keys.take(rf"{protocol}\.listeners\.ssl\..+"))
+        _check_proxy_protocol(keys, protocol, plugin)
 
 
 def _web_listeners(keys: Keys, web: str) -> None:
@@ -240,16 +242,16 @@ def _web_listeners(keys: Keys, web: str) -> None:
         if not keys.take_value(f"{web}.tcp.listener", "none"):
             keys.put(web, f"{_ALL_INTERFACES}:{web_port}", plugin)
             if web == "web_stomp":
-                _address(keys, web, keys.remaining.pop("web_stomp.port", None), None, web_port)
+                _put_address(keys, web, keys.remaining.pop("web_stomp.port", None), None, web_port)
             _port_and_ip(keys, web, f"{web}.tcp", web_port)
-            _listener(keys, web, keys.take(rf"{web}\.tcp\.listener"))
+            _put_listener(keys, web, keys.take(rf"{web}\.tcp\.listener"))
         if not keys.take_value(f"{web}.ssl.listener", "none"):
             _port_and_ip(keys, f"{web}s", f"{web}.ssl", web_tls_port)
-            _listener(keys, f"{web}s", keys.take(rf"{web}\.ssl\.listener"))
-        _plugin_proxy(keys, web, plugin)
+            _put_listener(keys, f"{web}s", keys.take(rf"{web}\.ssl\.listener"))
+        _check_proxy_protocol(keys, web, plugin)
 
 
-def _plugin_proxy(keys: Keys, prefix: str, plugin: ConfEntry) -> None:
+def _check_proxy_protocol(keys: Keys, prefix: str, plugin: ConfEntry) -> None:
     wanted = keys.take_value(f"{prefix}.proxy_protocol", "true")
     if (wanted is None) == ("proxy_protocol_from" in keys.settings):
         keys.notes.append(
@@ -274,7 +276,7 @@ def _plugin_logins(keys: Keys, protocol: str, names: Mapping[str, str]) -> None:
 
 
 def _stomp(keys: Keys) -> None:
-    _plugin_logins(keys, "stomp", _STOMP)
+    _plugin_logins(keys, "stomp", _STOMP_LOGIN_KEYS)
     if "rabbitmq_web_stomp" in keys.plugins and (origins := keys.take(r"web_stomp\.allow_origins\..+")):
         keys.put("web_stomp_origins", ",".join(each.value for each in origins), origins[0])
 
@@ -290,7 +292,7 @@ def _stream(keys: Keys) -> None:
 
 
 def _mqtt_logins(keys: Keys) -> None:
-    _plugin_logins(keys, "mqtt", _MQTT)
+    _plugin_logins(keys, "mqtt", _MQTT_LOGIN_KEYS)
     if entry := keys.take_flag("mqtt.allow_anonymous", "false"):
         keys.put("mqtt_anonymous_user", "", entry)
 
@@ -299,10 +301,12 @@ def _mqtt_limits(keys: Keys) -> None:
     for key, units_per_s in (("subscription_ttl", 1000), ("max_session_expiry_interval_seconds", 1)):
         for entry in keys.take(rf"mqtt\.{key}"):
             is_endless = entry.value in ("infinity", "undefined")
-            expiry_s = _EXPIRY_S_MAX if is_endless else min(-(-size_of(entry) // units_per_s), _EXPIRY_S_MAX)
+            expiry_s = (
+                _EXPIRY_S_MAX if is_endless else min(-(-parse_size(entry) // units_per_s), _EXPIRY_S_MAX)
+            )
             keys.put("mqtt_session_expiry_s_max", expiry_s, entry)
     for entry in keys.take(r"mqtt\.max_packet_size_authenticated"):
-        keys.put("mqtt_packet_size_bytes_max", max(size_of(entry), 1 << 10), entry)
+        keys.put("mqtt_packet_size_bytes_max", max(parse_size(entry), 1 << 10), entry)
     if prefetch := keys.take_count("mqtt.prefetch"):
         window = min(int(prefetch.value) or _MQTT_WINDOW_MAX, _MQTT_WINDOW_MAX)
         keys.put("mqtt_in_flight_messages_max", window, prefetch)
@@ -363,7 +367,7 @@ def _tls_suites(keys: Keys) -> None:
         if names:
             ciphers = names if ciphers is None else [name for name in ciphers if name in names]
             if not ciphers:
-                raise cannot_follow(
+                raise unsupported_key_error(
                     suites[0], "all ports have the same cipher suites, and no suite is in all lists"
                 )
             keys.put("tls_ciphers", ":".join(ciphers), suites[0])
@@ -392,7 +396,7 @@ def _client_certificates(keys: Keys) -> None:
     keys.put("tls_login_from", login.value.replace("subject_alt_name", "subject_alternative_name"), login)
 
 
-def _logins(keys: Keys) -> None:
+def _loopback_users(keys: Keys) -> None:
     if entries := keys.take(r"loopback_users(\..+)?"):
         users = {"guest": True}
         for entry in entries:
@@ -406,7 +410,7 @@ def _logins(keys: Keys) -> None:
 def _backends(keys: Keys, unusable: Mapping[str, str]) -> None:
     if not (entries := [entry for entry in keys.entries if entry.key.startswith("auth_backends.")]):
         return
-    if "oauth2" not in Backends(keys, unusable).translate(entries):
+    if "oauth2" not in BackendTranslator(keys, unusable).translate(entries):
         # It may have been in a pair that is skipped. Its settings alone would let tokens in.
         names = [name for name in keys.settings if name.startswith("oauth_")]
         keys.unused += [keys.settings.pop(name).entry for name in names] + keys.signing_keys
@@ -430,7 +434,9 @@ def _default_user_tags(keys: Keys) -> None:
     if tags and not any(
         (each.key, each.value) == ("default_user_tags.administrator", "true") for each in tags
     ):
-        raise cannot_follow(tags[0], "the first user is an administrator; definitions can make others")
+        raise unsupported_key_error(
+            tags[0], "the first user is an administrator; definitions can make others"
+        )
 
 
 def _oauth(keys: Keys) -> None:
@@ -442,7 +448,7 @@ def _oauth(keys: Keys) -> None:
         return
     for key in backends:
         del keys.remaining[key]
-    for key, setting in _OAUTH.items():
+    for key, setting in _OAUTH_KEYS.items():
         keys.copy(f"auth_oauth2.{key}", setting)
     for key, setting in (
         ("additional_scopes_key", "oauth_scope_claims"),
@@ -476,7 +482,7 @@ def _scope_aliases(keys: Keys) -> None:
 
 def _log(keys: Keys) -> None:
     for key in ("log.default.level", "log.console.level"):
-        if (entry := keys.remaining.get(key)) and entry.value in _LEVELS:
-            keys.put("log_level", _LEVELS[entry.value], keys.remaining.pop(key))
+        if (entry := keys.remaining.get(key)) and entry.value in _LOG_LEVELS:
+            keys.put("log_level", _LOG_LEVELS[entry.value], keys.remaining.pop(key))
     if entry := keys.take_value("log.console.formatter", "json"):
         keys.put("log_format", "json", entry)

@@ -8,7 +8,7 @@ from typing import Final
 
 from node.runtime.rabbitmq_compat.conf_keys import ConfEntry
 
-_INSTEAD: Final = {
+_ADVICE_BY_PATTERN: Final = {
     r"max_(connections|channels_per_connection)=": "it must be a whole number",
     r"(mqtt|stomp|stream)\.max_connections=\d": (
         "max_connections counts the clients of all protocols together, and users and virtual hosts can have limits"
@@ -42,7 +42,7 @@ _INSTEAD: Final = {
 
 def warning_for(unused: ConfEntry) -> str | None:
     """None: the entry is no limit or guard."""
-    for line, instead in _INSTEAD.items():
+    for line, instead in _ADVICE_BY_PATTERN.items():
         if re.match(line, f"{unused.key}={unused.value}"):
             return f"{unused.origin} is not enforced: {instead}"
     return None

@@ -13,14 +13,14 @@ from node.runtime.rabbitmq_compat.sources import DATA_VARIABLES
 from node.storage.data_directory import StartupError, has_data
 
 FOLDER = "warren"
-HOME = "var/lib/rabbitmq"
-HELPER = "usr/local/libexec/warren-make-data"
+RABBITMQ_HOME = "var/lib/rabbitmq"
+MAKE_DATA_PROGRAM = "usr/local/libexec/warren-make-data"
 """deploy/docker/make-data.c"""
 
 
-def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[str]]:
+def choose_data_directory(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[str]]:
     """The data directory, and lines for the log."""
-    own, home = root / "data", root / HOME
+    own, home = root / "data", root / RABBITMQ_HOME
     named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
     mounts = _writable_mounts(root)
     mounted = [
@@ -38,7 +38,7 @@ def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[
         notes.append(
             f"the data stay in {own}, where they are: the volume at {candidates[0].parent} is not used"
         )
-    elif data.is_relative_to(home) and not _is_ours(data):
+    elif data.is_relative_to(home) and not _is_owned_by_user(data):
         _make(data, root)
     return data, notes
 
@@ -46,7 +46,7 @@ def choose_data(root: Path, environment: Mapping[str, str]) -> tuple[Path, list[
 def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[str]:
     """A line for the log if a RabbitMQ has left its data here."""
     named = [Path(environment[name]) for name in DATA_VARIABLES if environment.get(name)]
-    for folder in (*named, root / HOME / "mnesia"):
+    for folder in (*named, root / RABBITMQ_HOME / "mnesia"):
         if any(
             name == "msg_stores" or ("@" in name and not name.endswith(".pid")) for name in _names_in(folder)
         ):
@@ -60,8 +60,8 @@ def notes_on_rabbitmq_data(root: Path, environment: Mapping[str, str]) -> list[s
 
 def _make(data: Path, root: Path) -> None:
     """Get a folder in a mount that belongs to root or to RabbitMQ. Raises StartupError."""
-    below = data.parent.relative_to(root / HOME).parts
-    has_failed = subprocess.run([root / HELPER, *below], check=False).returncode != 0  # noqa: S603
+    below = data.parent.relative_to(root / RABBITMQ_HOME).parts
+    has_failed = subprocess.run([root / MAKE_DATA_PROGRAM, *below], check=False).returncode != 0  # noqa: S603
     is_there = os.access(data.parent, os.F_OK)
     if (
         has_failed
@@ -87,7 +87,7 @@ def _writable_mounts(root: Path) -> Sequence[Path]:
     return [path for path in paths if not os.path.isfile(path)]  # this raises no PermissionError
 
 
-def _is_ours(data: Path) -> bool:
+def _is_owned_by_user(data: Path) -> bool:
     try:
         return data.stat().st_uid == os.geteuid()
     except OSError:

@@ -17,10 +17,10 @@ from node.storage.environment import Environment
 from node.storage.errors import ConfinedDamage, DamagedStore
 from node.storage.quarantine import quarantined
 from node.storage.scrub.segments import SEGMENT_NAMES
-from node.storage.scrub.state import Damage, Harm
+from node.storage.scrub.state import Damage, DamageKind
 from node.storage.writer import Writer
 
-STRAY_S_MAX = 600
+ORPHAN_DAMAGE_S_MAX = 600
 """A damaged entry that no group needs is soon trimmed. One that stays may be a needed one whose key has changed."""
 ENTRY_PAUSE_S = 0.01
 """Between the repairs of two entries, each of which may have megabytes."""
@@ -56,25 +56,27 @@ class NodeRepairs:
         self._thread = thread
         self._wake = wake
         self.verdict: type[DamagedStore] = DamagedStore
-        self._strays: dict[Damage, float] = {}  # since when
-        self._proof_since_s: float | None = None  # a peer's pass counts if it has begun later
+        self._orphan_damage_since_s: dict[Damage, float] = {}  # since when
+        self._peer_scrubs_since_s: float | None = None  # a peer's pass counts if it has begun later
 
     async def attempt(self, damages: Sequence[Damage]) -> str:
-        segments = [SEGMENT_NAMES.index(each.part) for each in damages if each.harm is Harm.SEGMENT]
-        may_write = all(each.harm is not Harm.FILE for each in damages)
-        await self._renew(segments[0] if segments and may_write else None)
+        segments = [SEGMENT_NAMES.index(each.part) for each in damages if each.harm is DamageKind.SEGMENT]
+        may_write = all(each.harm is not DamageKind.FILE for each in damages)
+        await self._blank_journal_segment(segments[0] if segments and may_write else None)
         if may_write:
-            entries = [each for each in damages if each.harm is Harm.ENTRY]
-            await self._rewrite(entries)
+            entries = [each for each in damages if each.harm is DamageKind.ENTRY]
+            await self._rewrite_entries(entries)
             if (entries or segments) and not self._environment.space.stalled:
                 self._writer.flush_soon()  # the scrubber looks for the repaired entries in LMDB
-        lasting = [each for each in damages if each.harm in (Harm.ROW, Harm.FILE)]
+        lasting = [each for each in damages if each.harm in (DamageKind.ROW, DamageKind.FILE)]
         lasting += [
-            each for each, since_s in self._strays.items() if time.monotonic() - since_s > STRAY_S_MAX
+            each
+            for each, since_s in self._orphan_damage_since_s.items()
+            if time.monotonic() - since_s > ORPHAN_DAMAGE_S_MAX
         ]
         if lasting:
-            return await self._rebuild(lasting[0])
-        self._proof_since_s = None
+            return await self._request_resync(lasting[0])
+        self._peer_scrubs_since_s = None
         if segments:
             return "the repair waits for a flush: make sure that the disk has space"
         return (
@@ -82,37 +84,41 @@ class NodeRepairs:
             "or else restore a backup, or let consumers skip these messages"
         )
 
-    async def _renew(self, segment: int | None) -> None:
+    async def _blank_journal_segment(self, segment: int | None) -> None:
         journal = self._environment.journal
         if journal.withhold(segment) and segment is not None:
             await asyncio.get_running_loop().run_in_executor(self._thread, journal.blank, segment)
             journal.withhold(None)
 
-    async def _rewrite(self, entries: Sequence[Damage]) -> None:
+    async def _rewrite_entries(self, entries: Sequence[Damage]) -> None:
         strays = {}
         for damage in entries:
             self._wake()
             self._host.rest.note_activity()
             if not self._host.repair.rewrite(*damage.entry):
-                strays[damage] = self._strays.get(damage, time.monotonic())
+                strays[damage] = self._orphan_damage_since_s.get(damage, time.monotonic())
             await asyncio.sleep(ENTRY_PAUSE_S)
-        self._strays = strays
+        self._orphan_damage_since_s = strays
 
-    async def _rebuild(self, damage: Damage) -> str:
-        if obstacle := self._own_obstacle() or await self._obstacle_at_peers() or self._own_obstacle():
+    async def _request_resync(self, damage: Damage) -> str:
+        if (
+            obstacle := self._own_resync_blocker()
+            or await self._peers_resync_blocker()
+            or self._own_resync_blocker()
+        ):
             return f"this node serves, but may fail or not start again, and {obstacle}"
         self._wake()
         self._host.rest.note_activity()
         lock = self._host.consistency_check.resync_lock
         if not lock.reason:  # else a replica may have diverged, which no checksum of a row shows
             lock.reason = f"the scrub has found damage in {damage.text}"
-            if damage not in self._strays:  # a copy would have that one again
+            if damage not in self._orphan_damage_since_s:  # a copy would have that one again
                 self.verdict = ConfinedDamage
         return "this node rebuilds its store as soon as all others agree: keep them running"
 
-    def _own_obstacle(self) -> str | None:
+    def _own_resync_blocker(self) -> str | None:
         if not self._host.health.availability.failures_tolerated():
-            self._proof_since_s = None
+            self._peer_scrubs_since_s = None
             return (
                 "the cluster cannot do without it during a rebuild: start any nodes that are down, "
                 "or else move the messages to another cluster, or restore a backup"
@@ -125,13 +131,15 @@ class NodeRepairs:
             return "its disk has no room for a rebuild: add space, or replace the node"
         return None
 
-    async def _obstacle_at_peers(self) -> str | None:
+    async def _peers_resync_blocker(self) -> str | None:
         """A peer would meet its own damage only while it rebuilds this node, and then two stores would be gone."""
-        since_s = self._proof_since_s = self._proof_since_s or time.monotonic()
-        obstacles = await asyncio.gather(*[self._obstacle_at(node, since_s) for node in self._host.peers])
+        since_s = self._peer_scrubs_since_s = self._peer_scrubs_since_s or time.monotonic()
+        obstacles = await asyncio.gather(
+            *[self._resync_blocker_at(node, since_s) for node in self._host.peers]
+        )
         return next(filter(None, obstacles), None)
 
-    async def _obstacle_at(self, node: int, since_s: float) -> str | None:
+    async def _resync_blocker_at(self, node: int, since_s: float) -> str | None:
         member = self._host.roster.members.get(node)
         name = member.name if member is not None else f"node {node}"
         status = await ask_scrub(self._queries, node, name, Scrub())

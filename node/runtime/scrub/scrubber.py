@@ -25,7 +25,7 @@ from node.storage.scrub.state import (
     STATE_FILE,
     Cursor,
     Damage,
-    Harm,
+    DamageKind,
     ScrubState,
     StepResult,
     read_scrub_state,
@@ -36,7 +36,7 @@ logger = logging.getLogger(__name__)
 
 CPU_BYTES_PER_S = 512 << 20
 """A second of processor time counts as so many bytes. At 8 MiB a second, the reads take at most 1/64 of a core."""
-SAVE_S = 10
+SAVE_INTERVAL_S = 10
 PAUSE_S = 60
 """A planned pass waits so long after a start, and any pass after a failure."""
 SLEEP_S_MAX = 3600
@@ -44,7 +44,7 @@ SLEEP_S_MAX = 3600
 RETRY_MS, RETRY_MS_MAX = 250, 60_000
 REPAIR_BACKOFF_MS_MAX = 4_000
 """A pass waits for its repairs until their retries are so far apart."""
-DAMAGES_MAX = 1_000
+TRACKED_DAMAGES_MAX = 1_000
 """More are only counted, and the next pass begins as soon as these are repaired."""
 
 T = TypeVar("T")
@@ -63,17 +63,17 @@ class Scrubber:
     def __init__(self, config: Config, environment: Environment, thread: Executor, repair: Repair) -> None:
         self.environment = environment
         self._thread = thread
-        self._attempt = repair
+        self._attempt_repair = repair
         self._interval_ms = 1000 * config.scrub_interval_s
         self._bytes_per_s_max = config.scrub_bytes_per_s_max
         # Nodes that were set up together do not read together.
         head_start_ms = zlib.crc32(environment.uuid.encode()) % (self._interval_ms // 2 + 1)
         self._state = read_scrub_state(environment.path) or ScrubState(planned_ms=_now_ms() - head_start_ms)
         self._started_s = self._saved_s = time.monotonic()
-        self._retry, self._retry_at_s = Backoff(RETRY_MS, RETRY_MS_MAX), 0.0
-        self._remedy = ""
+        self._repair_backoff, self._retry_at_s = Backoff(RETRY_MS, RETRY_MS_MAX), 0.0
+        self._repair_advice = ""
         self._error: str | None = None
-        self._is_begun = asyncio.Event()
+        self._pass_requested = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
     def start(self) -> None:
@@ -96,7 +96,7 @@ class Scrubber:
             state.checked_bytes, state.found, state.has_untracked = 0, len(state.damages), False
         self._error = None
         self._retry_soon()
-        self._is_begun.set()
+        self._pass_requested.set()
 
     def status(self) -> ScrubStatus:
         state, now_ms = self._state, _now_ms()
@@ -108,7 +108,7 @@ class Scrubber:
             began_ago_ms=now_ms - state.planned_ms if state.is_running or state.ended_ms else None,
             found=state.found,
             unrepaired=len(state.damages),
-            damage=f"{state.damages[0].text}; {self._remedy or 'wait for the repair'}"
+            damage=f"{state.damages[0].text}; {self._repair_advice or 'wait for the repair'}"
             if state.damages
             else None,
             error=self._error,
@@ -116,7 +116,7 @@ class Scrubber:
 
     async def _run(self) -> None:
         while self.environment.is_open:
-            self._is_begun.clear()
+            self._pass_requested.clear()
             try:
                 pause_s = await self._advance()
                 self._error = None
@@ -126,12 +126,12 @@ class Scrubber:
                     is_bug = not isinstance(error, OSError | StoreError)
                     logger.warning("the scrub cannot go on: %s", text, exc_info=is_bug)
                 self._error = text
-            if time.monotonic() - self._saved_s >= SAVE_S:
+            if time.monotonic() - self._saved_s >= SAVE_INTERVAL_S:
                 await self._save()
             if pause_s > 0:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(pause_s):
-                        await self._is_begun.wait()
+                        await self._pass_requested.wait()
 
     async def _advance(self) -> float:
         """Do what is due. Returns how long nothing is."""
@@ -172,10 +172,10 @@ class Scrubber:
 
     def _awaits_repairs(self) -> bool:
         damages = self._state.damages
-        if not damages or self._retry.delay_ms > REPAIR_BACKOFF_MS_MAX:
+        if not damages or self._repair_backoff.delay_ms > REPAIR_BACKOFF_MS_MAX:
             return False
-        is_crowded = len(damages) > DAMAGES_MAX - STEP_ROWS_MAX
-        return is_crowded or not self._state.parts or any(each.harm is Harm.SEGMENT for each in damages)
+        is_crowded = len(damages) > TRACKED_DAMAGES_MAX - STEP_ROWS_MAX
+        return is_crowded or not self._state.parts or any(each.harm is DamageKind.SEGMENT for each in damages)
 
     async def _step(self, parts: list[Cursor]) -> None:
         checked = await self._check(parts[0])
@@ -192,7 +192,7 @@ class Scrubber:
         state = self._state
         known = {each[:3] for each in state.damages}
         new = [each for each in dict.fromkeys(damages) if each[:3] not in known]
-        tracked = new[: DAMAGES_MAX - len(state.damages)]
+        tracked = new[: TRACKED_DAMAGES_MAX - len(state.damages)]
         state.found += len(new)
         state.has_untracked |= len(tracked) < len(new)
         if tracked:
@@ -207,23 +207,24 @@ class Scrubber:
             present = await self._check_again(damage)
             if all(each[:3] != damage[:3] for each in present):
                 state.damages.remove(damage)
-                self._retry.reset()
+                self._repair_backoff.reset()
             self._record_damages(present)
-        self._remedy = await self._attempt(state.damages)
+        self._repair_advice = await self._attempt_repair(state.damages)
         if not state.damages:
             logger.info("the damage that the scrub has found is repaired")
         now_s = time.monotonic()
-        self._retry_at_s = now_s + max(self._retry.grow() / 1000, now_s - began_s)  # the pass has its share
+        # The pass has its share.
+        self._retry_at_s = now_s + max(self._repair_backoff.grow() / 1000, now_s - began_s)
         await self._save()
 
     def _retry_soon(self) -> None:
-        self._retry.reset()
+        self._repair_backoff.reset()
         self._retry_at_s = min(self._retry_at_s, time.monotonic() + RETRY_MS / 1000)
 
     async def _check_again(self, damage: Damage) -> list[Damage]:
         """The bounds of a page move with its neighbours, so more than one row is read for it."""
         cursor = Cursor(damage.part, damage.key, last=b"")
-        checked = await self._check(cursor, STEP_ROWS_MAX if damage.harm is Harm.FILE else 1)
+        checked = await self._check(cursor, STEP_ROWS_MAX if damage.harm is DamageKind.FILE else 1)
         while checked.rest is not None:
             checked = await self._check(checked.rest)
         return checked.damages

@@ -7,12 +7,12 @@ import logging
 from aiohttp import web
 
 from node.auth.failed_logins import FailedLoginLog
-from node.auth.http_login import address_of, is_from_other_site, parse_login
+from node.auth.http_login import address_of, is_cross_site, parse_login
 from node.management.api import errors
 from node.management.api.request import Tag
-from node.management.api.server import REALM
+from node.management.api.server import CHALLENGE_HEADERS
 from node.management.interfaces import Caller
-from node.runtime.standby.holder import Holder
+from node.runtime.standby.holder import CopyHolder
 from node.runtime.standby.primary_client import Json
 from node.runtime.standby.status import StandbyStatus, holder_silent_text, scrub_of
 from node.session.access.token_scopes import TryLater
@@ -21,7 +21,7 @@ from node.session.interfaces import NOT_LOOPBACK
 logger = logging.getLogger(__name__)
 
 BODY_BYTES_MAX = 4096
-_WATCHERS = Tag.STANDBY.holders | Tag.MONITORING.holders
+_STATUS_READER_TAGS = Tag.STANDBY.holders | Tag.MONITORING.holders
 """The other site asks with its tag standby."""
 
 
@@ -34,7 +34,7 @@ class StandbyApi:
         try:
             response = await self._dispatch(http)
         except errors.ApiError as error:
-            headers = REALM if error.error == "not_authorized" else {}
+            headers = CHALLENGE_HEADERS if error.error == "not_authorized" else {}
             body = {"error": error.error, "reason": error.reason}
             response = web.json_response(body, status=error.status, headers=headers)
         response.headers["Cache-Control"] = "no-cache"
@@ -45,10 +45,12 @@ class StandbyApi:
             raise errors.ApiError(503, "unanswered", "this node is starting, or joins its cluster")
         match "GET" if http.method == "HEAD" else http.method, http.path.rstrip("/"):
             case "GET", "/api/whoami":
-                caller = await self._log_in(http, _WATCHERS | Tag.MANAGEMENT.holders, Tag.MANAGEMENT)
+                caller = await self._log_in(
+                    http, _STATUS_READER_TAGS | Tag.MANAGEMENT.holders, Tag.MANAGEMENT
+                )
                 return web.json_response({"name": caller.name, "tags": caller.tags})
             case "GET", "/api/standby":
-                await self._log_in(http, _WATCHERS, Tag.MONITORING)
+                await self._log_in(http, _STATUS_READER_TAGS, Tag.MONITORING)
                 await holder.ask({"about": "state"})
                 return web.json_response(self._status.site(holder))
             case "POST", "/api/standby/promotion":
@@ -63,9 +65,9 @@ class StandbyApi:
         )
         raise errors.ApiError(503, "standby", reason)
 
-    async def _scrub(self, http: web.Request, holder: Holder) -> web.Response:
+    async def _scrub(self, http: web.Request, holder: CopyHolder) -> web.Response:
         """A standby has no audit log, so its own log says who has asked."""
-        if is_from_other_site(http):
+        if is_cross_site(http):
             raise errors.not_allowed("a page of another site may not change anything here")
         names = (await _read_body(http, '{"names": []}')).get("names", [])
         caller = await self._log_in(http, Tag.ADMINISTRATOR.holders, Tag.ADMINISTRATOR)
@@ -76,8 +78,8 @@ class StandbyApi:
             raise errors.ApiError(503, "unanswered", holder_silent_text(holder))
         return await _show_scrub(holder)
 
-    async def _promote(self, http: web.Request, holder: Holder) -> web.Response:
-        if is_from_other_site(http):
+    async def _promote(self, http: web.Request, holder: CopyHolder) -> web.Response:
+        if is_cross_site(http):
             raise errors.not_allowed("a page of another site may not change anything here")
         # The login comes second: while a slow body arrives, a first copy may end the accounts of the settings.
         force = (await _read_body(http, '{"force": false}')).get("force", False)
@@ -111,7 +113,7 @@ class StandbyApi:
         return caller
 
 
-async def _show_scrub(holder: Holder) -> web.Response:
+async def _show_scrub(holder: CopyHolder) -> web.Response:
     if await holder.ask({"about": "state"}) is None:
         raise errors.ApiError(503, "unanswered", holder_silent_text(holder))
     if (scrub := scrub_of(holder)) is None:

@@ -10,13 +10,13 @@ from typing import NamedTuple
 
 from cluster.transport.seeds import Seeds
 from node.config.settings import Config
-from node.management.http.server import AdminServer, build_metrics
+from node.management.http.server import AdminServer, build_metrics_app
 from node.runtime.discovery import RETRY_S, Discoverer, DiscoveryResult, pause
 from node.runtime.processes.siblings import Siblings
 from node.runtime.rabbitmq_compat.image import local_login
 from node.runtime.restore import is_restore_target
 from node.runtime.standby.api import StandbyApi
-from node.runtime.standby.holder import Holder, LocalHolder, RemoteHolder
+from node.runtime.standby.holder import CopyHolder, LocalCopyHolder, RemoteCopyHolder
 from node.runtime.standby.primary_client import PrimaryClient
 from node.runtime.standby.status import StandbyStatus
 from node.runtime.startup import Resources
@@ -44,10 +44,10 @@ class Standby:
         self._config = config
         self._resources = resources
         self._primary = primary
-        self._record = read_record(config.data)
-        self._has_no_cluster = asyncio.Event()
+        self._site_record = read_record(config.data)
+        self._no_cluster_found = asyncio.Event()
         self._is_discovery_due = asyncio.Event()
-        self.status = StandbyStatus(config, siblings, local_login(config, siblings.node_data))
+        self.status = StandbyStatus(config, siblings, local_login(config, siblings.node_directory))
         self.api = StandbyApi(self.status)
 
     async def run(
@@ -55,14 +55,17 @@ class Standby:
     ) -> DiscoveryResult | Promoted | None:
         """None: the node was stopped. Raises StoreError and TransportError."""
         gc.enable()  # a start does without it, but this one may last for years
-        if not self._record.founding and (self._config.data / restored_store.RESTORED).exists():
+        if (
+            not self._site_record.founding
+            and (self._config.data / restored_store.RESTORED_DIRECTORY).exists()
+        ):
             logger.warning(
                 "the restored backup is not used while standby_of is set: remove that to start from it"
             )
         async with (
             self._serving_metrics(),
             discoverer.listening(),
-            self._open_holder(discoverer, seeds) as holder,
+            self._open_copy_holder(discoverer, seeds) as holder,
         ):
             found = asyncio.create_task(self._discover(discoverer, holder))
             promoted = asyncio.create_task(self._follow(holder))
@@ -79,39 +82,41 @@ class Standby:
     async def answer_peer(self, question: bytes) -> bytes:
         """Another node asks the one with the copy. Those with `peers` know where that is."""
         holder = self.status.holder
-        if holder is None or not (self._config.peers or isinstance(holder, LocalHolder)):
+        if holder is None or not (self._config.peers or isinstance(holder, LocalCopyHolder)):
             return b""
         answer = await holder.ask(json.loads(question))
         return b"" if answer is None else json.dumps(answer).encode()
 
-    async def _discover(self, discoverer: Discoverer, holder: Holder) -> DiscoveryResult:
+    async def _discover(self, discoverer: Discoverer, holder: CopyHolder) -> DiscoveryResult:
         while True:
             self._is_discovery_due.clear()
             self._resources.tls.reload()
-            outcome = await discoverer.find_living(self._record.left)
+            outcome = await discoverer.find_running_cluster(self._site_record.left)
             if isinstance(outcome, DiscoveryResult):
                 return outcome
             if outcome is None:
                 self.status.holder = holder
                 self.status.set_reason(f"is a standby of {', '.join(self._primary.urls)}")
-                self._has_no_cluster.set()
+                self._no_cluster_found.set()
             else:
                 self.status.holder = None
                 self.status.set_reason(outcome)
             await pause(self._is_discovery_due, DISCOVERY_S if outcome is None else RETRY_S)
 
-    async def _follow(self, holder: Holder) -> Promoted:
-        await self._has_no_cluster.wait()
+    async def _follow(self, holder: CopyHolder) -> Promoted:
+        await self._no_cluster_found.wait()
         return Promoted(await holder.run())
 
     @contextlib.asynccontextmanager
-    async def _open_holder(self, discoverer: Discoverer, seeds: Seeds) -> AsyncIterator[Holder]:
+    async def _open_copy_holder(self, discoverer: Discoverer, seeds: Seeds) -> AsyncIterator[CopyHolder]:
         config, chain = self._config, self._resources.chain
-        holder: Holder
+        holder: CopyHolder
         if is_restore_target(config):
-            holder = LocalHolder(config, self._primary, self._record, chain, lambda: discoverer.silent_peers)
+            holder = LocalCopyHolder(
+                config, self._primary, self._site_record, chain, lambda: discoverer.silent_peers
+            )
         else:
-            holder = RemoteHolder(config, self._primary, seeds, self._is_discovery_due.set)
+            holder = RemoteCopyHolder(config, self._primary, seeds, self._is_discovery_due.set)
         try:
             await holder.open()
             yield holder
@@ -120,7 +125,7 @@ class Standby:
 
     @contextlib.asynccontextmanager
     async def _serving_metrics(self) -> AsyncIterator[None]:
-        server = AdminServer(build_metrics(self.status))
+        server = AdminServer(build_metrics_app(self.status))
         await server.start([each.dup() for each in self._resources.metrics])
         try:
             yield

@@ -17,7 +17,7 @@ from typing import TypeVar
 from urllib.parse import quote
 
 from cluster.backup.stream import BackupFailed
-from cluster.standby.copy import Instant
+from cluster.standby.copy import RecoveryPoint
 from cluster.standby.follower import Follower, Outcome, Refused
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.sites import Retirement
@@ -82,11 +82,11 @@ class Following:
         self._primary = primary
         self._thread = ThreadPoolExecutor(1, "copy")
         self._counts = CopyState(primary.name, config.name, primary.url)
-        self._is_stopped = False  # the primary is one that the copy must not follow
+        self._is_primary_refused = False  # the primary is one that the copy must not follow
         self._futile_attempts = 0
         self._turn = asyncio.Lock()  # held during a round
-        self._loop: asyncio.Task[None] | None = None
-        self.instant: Instant | None = None
+        self._follow_task: asyncio.Task[None] | None = None
+        self.instant: RecoveryPoint | None = None
         self.scrubber: Scrubber | None = None  # of the whole copy
         # Only the thread changes these.
         self._copy: DiskCopy | None = None
@@ -101,7 +101,7 @@ class Following:
         instant, follower = self.instant, self._follower
         progress = follower.progress if follower is not None else None
         is_copying = instant is None or (progress is not None and progress.is_full)
-        counts, is_stopped = self._counts, self._is_stopped
+        counts, is_stopped = self._counts, self._is_primary_refused
         if (retirement := self._retirement) is not None and not counts.error:
             # Its rounds go on, so the copy stays young while the successor moves on.
             error = (
@@ -131,15 +131,15 @@ class Following:
         await self.with_copy(lambda _: None)
 
     def start(self) -> None:
-        if self._loop is None:
-            self._loop = asyncio.create_task(self._follow())
-            self._loop.add_done_callback(lambda done: done.cancelled() or done.result())
+        if self._follow_task is None:
+            self._follow_task = asyncio.create_task(self._follow())
+            self._follow_task.add_done_callback(lambda done: done.cancelled() or done.result())
 
     async def stop(self, *, is_abrupt: bool) -> None:
         """End the loop: at once, or after the round that runs."""
         async with contextlib.nullcontext() if is_abrupt else self._turn:
-            if (loop := self._loop) is not None:
-                self._loop = None
+            if (loop := self._follow_task) is not None:
+                self._follow_task = None
                 loop.cancel()
                 await asyncio.wait([loop])
         await self._stop_scrubber()
@@ -163,17 +163,17 @@ class Following:
         """That of the copy. It is built only when it is asked for, since few rounds are followed by a login."""
         return await self._in_thread(self._load_metadata)
 
-    async def take_round(self) -> str:
+    async def pull_round(self) -> str:
         """Returns why it has failed; empty if the copy is at a new instant."""
         async with self._turn:
             try:
-                self._note(await self._receive(await self._in_thread(self._begin)))
+                self._record_round(await self._receive(await self._in_thread(self._begin_round)))
             except (PrimaryError, BackupFailed, StoreError, OSError) as error:
-                self._is_stopped |= isinstance(error, Refused)
+                self._is_primary_refused |= isinstance(error, Refused)
                 self.note_error(str(error))
                 with contextlib.suppress(StoreError, OSError):  # the next round meets it again
                     await self._in_thread(
-                        partial(self._discard, error) if isinstance(error, DamagedStore) else self._end
+                        partial(self._discard_copy, error) if isinstance(error, DamagedStore) else self._end
                     )
                 self._choose_url(error)
                 return str(error)
@@ -194,15 +194,15 @@ class Following:
         self._futile_attempts = 0 if self.has_advanced else self._futile_attempts + 1
         if isinstance(error, BackupFailed) or self._futile_attempts >= FUTILE_ATTEMPTS_MAX:
             self._futile_attempts = 0
-            self._primary.pass_over()
+            self._primary.rotate_url()
 
     async def _follow(self) -> None:
         await self._scrub_present_copy()
         while True:
-            failure = await self.take_round()
+            failure = await self.pull_round()
             await self._scrub_present_copy()
             if not failure:
-                await self._report()
+                await self._report_to_primary()
             follower = self._follower
             await asyncio.sleep((follower.pause_ms if follower else self._config.standby_interval_ms) / 1000)
 
@@ -238,7 +238,7 @@ class Following:
                     return outcome
         raise PrimaryError(f"{self._primary.url} has ended a round before it was whole")
 
-    def _note(self, outcome: Outcome) -> None:
+    def _record_round(self, outcome: Outcome) -> None:
         counts = self._counts
         if outcome.is_full:
             logger.info("node %s holds a whole copy: %d bytes", self._config.name, outcome.size_bytes)
@@ -246,9 +246,9 @@ class Following:
             logger.info("the standby follows again")
         _log_lost(outcome.lost)
         counts.rounds, counts.round_bytes = counts.rounds + 1, outcome.size_bytes
-        counts.error, counts.error_since_ms, self._is_stopped = "", 0, False
+        counts.error, counts.error_since_ms, self._is_primary_refused = "", 0, False
 
-    async def _report(self) -> None:
+    async def _report_to_primary(self) -> None:
         """The copy is sound without it. The primary's alarm tells of reports that keep failing."""
         assert self.instant is not None
         report = {
@@ -273,7 +273,7 @@ class Following:
                 self._copy = self._open_copy()
             except DamagedStore as damage:
                 logger.warning("%s; the standby takes a new copy", damage)
-                self._discard(damage)
+                self._discard_copy(damage)
                 self._copy = self._open_copy()
             self._follower = Follower(self._copy, newest=NEWEST, interval_ms=self._config.standby_interval_ms)
             self.instant, self._reader_id = self._copy.instant, uuid.uuid4().hex
@@ -289,7 +289,7 @@ class Following:
             config.data, cluster=config.cluster_name, node=config.name, map_bytes=config.store_size_bytes_max
         )
 
-    def _begin(self) -> Json:
+    def _begin_round(self) -> Json:
         self._opened()
         self._end()
         assert self._follower is not None
@@ -319,7 +319,7 @@ class Following:
             self._metadata = metadata_of(self._copy)
         return self._metadata
 
-    def _discard(self, damage: DamagedStore) -> None:
+    def _discard_copy(self, damage: DamagedStore) -> None:
         self._close()
         self.instant = self._metadata = self._retirement = None
         if isinstance(damage, ReadError):

@@ -26,7 +26,7 @@ ANSWER_S_MAX = {"state": 5.0, "scrub": 5.0, "login": 20.0, "promotion": 86_400.0
 """By question. The last round of a promotion may be a whole copy."""
 
 
-class Holder(Protocol):
+class CopyHolder(Protocol):
     @property
     def state(self) -> CopyState:
         """As this node last knew it."""
@@ -43,7 +43,7 @@ class Holder(Protocol):
     async def close(self) -> None: ...
 
 
-class LocalHolder:
+class LocalCopyHolder:
     def __init__(
         self,
         config: Config,
@@ -55,7 +55,7 @@ class LocalHolder:
         self._following = Following(config, primary)
         self._promotion = Promotion(config, self._following, primary, record, silent_peers)
         self._logins = StandbyLogins(config, self._following.metadata, chain)
-        self._commands: set[asyncio.Task[Json]] = set()
+        self._promotion_tasks: set[asyncio.Task[Json]] = set()
 
     @property
     def state(self) -> CopyState:
@@ -63,7 +63,7 @@ class LocalHolder:
         return replace(state, state="promoting") if self._promotion.is_running else state
 
     async def open(self) -> None:
-        if not self._promotion.has_store:
+        if not self._promotion.has_restored_store:
             await self._following.open()
 
     async def run(self) -> str:
@@ -89,14 +89,14 @@ class LocalHolder:
             case {"about": "promotion", "user": user, "force": force}:
                 # It goes on if its caller leaves: the primary may be retired by then.
                 command = asyncio.create_task(self._promote(user, may_force=force))
-                self._commands.add(command)
-                command.add_done_callback(self._commands.discard)
+                self._promotion_tasks.add(command)
+                command.add_done_callback(self._promotion_tasks.discard)
                 await asyncio.wait([command])
                 return None if command.cancelled() else command.result()
         return None
 
     async def close(self) -> None:
-        if commands := list(self._commands):
+        if commands := list(self._promotion_tasks):
             if not self._promotion.is_done.is_set():
                 for command in commands:
                     command.cancel()
@@ -111,7 +111,7 @@ class LocalHolder:
             return {"error": refusal.error, "reason": str(refusal), "instant_ms": self.state.instant_ms}
 
 
-class RemoteHolder:
+class RemoteCopyHolder:
     """It is the first of `peers`. A node that has only seeds asks those, and any seed with peers passes that on.
 
     Args:
@@ -122,7 +122,7 @@ class RemoteHolder:
         self, config: Config, primary: PrimaryClient, seeds: Seeds, on_cluster: Callable[[], None]
     ) -> None:
         self._seeds = seeds
-        self._on_cluster = on_cluster
+        self._on_cluster_found = on_cluster
         self._addresses = [config.peers[0].address] if config.peers else list(config.seeds)
         self._found_seed: Seed | None = None
         self._was_promoting = False
@@ -144,7 +144,7 @@ class RemoteHolder:
         reply = await self._seeds.ask(seed, json.dumps(question).encode(), ANSWER_S_MAX[question["about"]])
         answer = self._answer_in(reply)
         if answer is not None and question["about"] == "state":
-            self._adopt(answer)
+            self._adopt_state(answer)
         return answer
 
     async def close(self) -> None:
@@ -155,7 +155,7 @@ class RemoteHolder:
         for seed, reply in replies.items():
             if (answer := self._answer_in(reply)) is not None:
                 self._found_seed = seed
-                self._adopt(answer)
+                self._adopt_state(answer)
                 return
         reason = next((reply for reply in replies.values() if isinstance(reply, str)), "is no standby now")
         who = f"node {self.state.node}, which has the copy," if self.state.node else "the node with the copy"
@@ -165,11 +165,11 @@ class RemoteHolder:
         if isinstance(reply, str):
             return None
         if reply.cluster:
-            self._on_cluster()
+            self._on_cluster_found()
         answer: Json | None = json.loads(reply.answer) if reply.answer else None
         return answer
 
-    def _adopt(self, state: Json) -> None:
+    def _adopt_state(self, state: Json) -> None:
         """Another release may have other fields."""
         self.state = CopyState(
             **{each.name: state[each.name] for each in fields(CopyState) if each.name in state}

@@ -4,10 +4,10 @@ import asyncio
 import secrets
 from collections.abc import Awaitable, Callable
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.auth.authenticator import Authenticator
 from node.auth.backend_chain import BackendChain
-from node.auth.oauth.tokens import make_tokens
+from node.auth.oauth.tokens import make_token_verifier
 from node.broker.metadata.accounts.passwords import SALT_SIZE_BYTES, hash_password
 from node.broker.metadata.machine import MetadataMachine
 from node.config.settings import Config
@@ -27,15 +27,15 @@ class StandbyLogins:
         chain: BackendChain | None,
     ) -> None:
         self._config = config
-        self._of_copy = of_copy
+        self._metadata_of_copy = of_copy
         self._configured_metadata: asyncio.Future[MetadataMachine] | None = None
         self._metadata = MetadataMachine(0)  # replaced before each check
-        self._authenticator = Authenticator(lambda: self._metadata, make_tokens(config), chain)
+        self._authenticator = Authenticator(lambda: self._metadata, make_token_verifier(config), chain)
 
     async def log_in(self, user: str, password: str, address: str) -> Caller | str:
         """The user with its tags, or the reason for the refusal."""
         try:
-            self._metadata = await self._of_copy() or await self._of_settings()
+            self._metadata = await self._metadata_of_copy() or await self._metadata_of_settings()
         except StoreError as error:
             return TryLater(f"the accounts of the copy cannot be read: {error}")
         config, answer = self._config, await self._authenticator.identify(user, password, address)
@@ -50,7 +50,7 @@ class StandbyLogins:
     def close(self) -> None:
         self._authenticator.close()
 
-    async def _of_settings(self) -> MetadataMachine:
+    async def _metadata_of_settings(self) -> MetadataMachine:
         if self._configured_metadata is None:
             self._configured_metadata = asyncio.ensure_future(
                 asyncio.to_thread(_configured_accounts, self._config)
@@ -65,6 +65,6 @@ def _configured_accounts(config: Config) -> MetadataMachine:
     for user, password in (passwords | dict([config.standby_account])).items():
         salt = secrets.token_bytes(SALT_SIZE_BYTES)
         metadata.accounts.apply_add_user(
-            Meta(0, 0, 0), user, salt, hash_password(password, salt), "administrator"
+            ApplyContext(0, 0, 0), user, salt, hash_password(password, salt), "administrator"
         )
     return metadata

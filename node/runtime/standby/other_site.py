@@ -26,13 +26,13 @@ logger = logging.getLogger(__name__)
 
 POLL_MS = 2_000
 """While the node serves nobody, or its predecessor is not retired."""
-SERVING_POLLS = 30
+POLLS_PER_STATUS_CHECK = 30
 """Otherwise it asks once in so many polls, for its status alone."""
-ABSENT_POLLS = 30
+ABSENT_POLLS_MAX = 30
 """If another cluster answers so many times in a row, the predecessor has gone."""
 
 
-class _Running(NamedTuple):
+class _RunningNode(NamedTuple):
     core: NodeCore
     administration: Administration
 
@@ -56,27 +56,27 @@ class OtherSite:
         self._config = config
         self._client = client
         self._cluster_id = cluster_id
-        self._is_stranded = is_stranded
+        self._needs_peer_to_start = is_stranded
         self._on_leave = on_leave
-        self._running: _Running | None = None
+        self._running_node: _RunningNode | None = None
         self._is_due = asyncio.Event()
         self._polls = self._absent_polls = 0
         self._warning = ""
 
     def attach(self, core: NodeCore, administration: Administration) -> None:
         """The node runs, and calls `poll` from now on."""
-        self._running = _Running(core, administration)
+        self._running_node = _RunningNode(core, administration)
         self._is_due.set()
 
     def poll(self) -> None:
-        assert self._running is not None
-        core, self._polls = self._running.core, self._polls + 1
+        assert self._running_node is not None
+        core, self._polls = self._running_node.core, self._polls + 1
         standbys = core.metadata.standbys
         # A node that was away during the switch knows of no retirement, and finds its peers gone.
         if standbys.retirement is not None or not core.host.groups[METADATA_GROUP].leader:
             self._is_due.set()
         elif standbys.predecessor is None:
-            if self._polls % SERVING_POLLS == 0:
+            if self._polls % POLLS_PER_STATUS_CHECK == 0:
                 self._is_due.set()
         elif not standbys.predecessor.is_retired or self._warning:
             self._is_due.set()
@@ -86,15 +86,15 @@ class OtherSite:
 
     async def run(self) -> None:
         while True:
-            await (self._is_due.wait() if self._running else pause(self._is_due, POLL_MS / 1000))
+            await (self._is_due.wait() if self._running_node else pause(self._is_due, POLL_MS / 1000))
             self._is_due.clear()
-            if (self._running or self._is_stranded()) and await self.check():
+            if (self._running_node or self._needs_peer_to_start()) and await self.check():
                 self._on_leave()
                 return
 
     async def check(self) -> bool:
         """Ask the other site once. True: this node leaves its cluster."""
-        standbys = self._running.core.metadata.standbys if self._running else None
+        standbys = self._running_node.core.metadata.standbys if self._running_node else None
         own = standbys.predecessor if standbys is not None else None
         # The setting is void after a promotion, which a node that is catching up may not know of yet.
         is_void = own is not None or self._is_catching_up
@@ -105,10 +105,10 @@ class OtherSite:
             self._warn("" if is_void else f"this cluster has data, so it is no standby; and {error}")
             return False
         if own is not None and not own.is_retired:
-            await self._retire(own, site)
+            await self._retire_old_primary(own, site)
         theirs, cluster_id = site["predecessor"], self._cluster_id()
         if theirs is not None and cluster_id and theirs["cluster_id"] == cluster_id:
-            return await self._make_way(theirs)
+            return await self._yield_to_successor(theirs)
         is_paired = is_void or (site.get("following") or {}).get("primary_cluster_id") in ("", cluster_id)
         self._warn(
             ""
@@ -120,9 +120,11 @@ class OtherSite:
 
     @property
     def _is_catching_up(self) -> bool:
-        return self._running is None or self._running.core.host.groups[METADATA_GROUP].raft.recovering
+        return (
+            self._running_node is None or self._running_node.core.host.groups[METADATA_GROUP].raft.recovering
+        )
 
-    async def _make_way(self, predecessor: Json) -> bool:
+    async def _yield_to_successor(self, predecessor: Json) -> bool:
         """The other site has taken over from this cluster."""
         url = self._client.url
         if not predecessor["is_planned"]:
@@ -131,11 +133,11 @@ class OtherSite:
                 "back it up; then stop all its nodes and empty their data directories, to make it a standby"
             )
             return False
-        if self._running is not None:
+        if self._running_node is not None:
             await (
-                self._running.administration.read_barrier()
+                self._running_node.administration.read_barrier()
             )  # a majority, if there still is one, may know more
-            if self._running.core.metadata.standbys.was_cleared(predecessor["retirement_id"]):
+            if self._running_node.core.metadata.standbys.was_retirement_cleared(predecessor["retirement_id"]):
                 self._warn(
                     f"{url} has taken over, but this cluster was put into service again, so there are two primaries: "
                     "back one up; then stop all its nodes and empty their data directories, to make it a standby"
@@ -149,9 +151,9 @@ class OtherSite:
         logger.warning("%s has taken over by a planned switch: this node restarts as its standby", url)
         return True
 
-    async def _retire(self, predecessor: Predecessor, site: Json) -> None:
+    async def _retire_old_primary(self, predecessor: Predecessor, site: Json) -> None:
         """After a forced switch."""
-        assert self._running is not None
+        assert self._running_node is not None
         if site["cluster_id"] == predecessor.cluster_id:
             self._absent_polls = 0
             request = {
@@ -166,9 +168,9 @@ class OtherSite:
             logger.warning("the old primary at %s is retired now", self._client.url)
         else:
             self._absent_polls += 1
-            if self._absent_polls < ABSENT_POLLS:
+            if self._absent_polls < ABSENT_POLLS_MAX:
                 return
-        self._running.administration.send(changes.note_predecessor_retired(0))
+        self._running_node.administration.send(changes.note_predecessor_retired(0))
 
     def _warn(self, text: str) -> None:
         if text and text != self._warning:

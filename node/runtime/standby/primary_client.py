@@ -14,12 +14,12 @@ from typing import Any, TypeVar
 
 import aiohttp
 
-from node.auth.remote.backend import client_context
-from node.config.primary_urls import without_account
+from node.auth.remote.backend import client_tls_context
+from node.config.primary_urls import without_credentials
 from node.config.settings import Config, ConfigError
 
 CONNECT_S_MAX = 3.0
-QUESTION_S_MAX = 5.0
+QUERY_TIMEOUT_S = 5.0
 SILENT_S_MAX = 45.0
 """A primary may be silent for most of this while it looks for a cut."""
 PROBE_S = 5.0
@@ -54,10 +54,10 @@ class PrimaryClient:
 
     def __init__(self, config: Config) -> None:
         self._config = config
-        self.urls = list(dict.fromkeys(map(without_account, config.standby_of)))
+        self.urls = list(dict.fromkeys(map(without_credentials, config.standby_of)))
         self._user, password = config.standby_account
         self._headers = {"Authorization": f"Basic {b64encode(f'{self._user}:{password}'.encode()).decode()}"}
-        self._tls_stamp = self._stamp()
+        self._tls_mtimes = self._read_tls_mtimes()
         self._tls = self._load_tls()
         self.name = config.standby_name or self._user
         self.url = self.urls[0]
@@ -100,7 +100,7 @@ class PrimaryClient:
             try:
                 async with self._request(url, "POST", path, body) as response:
                     try:
-                        while chunk := await self._while_alive(url, response.content.readany()):
+                        while chunk := await self._await_with_probes(url, response.content.readany()):
                             has_begun = True
                             yield chunk
                     except aiohttp.ClientError:
@@ -115,7 +115,7 @@ class PrimaryClient:
                 errors.append(error)
         raise _combine_errors(errors)
 
-    def pass_over(self) -> None:
+    def rotate_url(self) -> None:
         """Begin with the next URL from now on."""
         self.url = self.urls[(self.urls.index(self.url) + 1) % len(self.urls)]
 
@@ -125,7 +125,7 @@ class PrimaryClient:
 
     async def _site_at(self, url: str) -> Json | PrimaryError:
         try:
-            async with asyncio.timeout(QUESTION_S_MAX), self._request(url, "GET", "", None) as response:
+            async with asyncio.timeout(QUERY_TIMEOUT_S), self._request(url, "GET", "", None) as response:
                 site = await _read_json(response)
         except TimeoutError:
             return PrimaryError(f"{url} does not answer")
@@ -146,18 +146,18 @@ class PrimaryClient:
                 sent = session.request(
                     method, target, json=body, headers=self._headers, allow_redirects=False
                 )
-                async with await self._while_alive(url, sent) as response:
+                async with await self._await_with_probes(url, sent) as response:
                     if response.status >= 300:
                         raise self._refusal(url, response.status, await _read_json(response))
                     if method != "GET":
                         self.url = url
                     yield response
         except (aiohttp.ClientError, OSError) as error:
-            raise PrimaryError(f"{url} {_failure(error)}") from None
+            raise PrimaryError(f"{url} {_describe_failure(error)}") from None
 
     def _session(self) -> aiohttp.ClientSession:
-        if (stamp := self._stamp()) != self._tls_stamp:
-            self._tls_stamp = stamp
+        if (stamp := self._read_tls_mtimes()) != self._tls_mtimes:
+            self._tls_mtimes = stamp
             with contextlib.suppress(ConfigError):  # perhaps only one of two files is there yet
                 self._tls = self._load_tls()
         return aiohttp.ClientSession(
@@ -166,7 +166,7 @@ class PrimaryClient:
             read_bufsize=BUFFER_BYTES,
         )
 
-    async def _while_alive(self, url: str, work: Awaitable[T]) -> T:
+    async def _await_with_probes(self, url: str, work: Awaitable[T]) -> T:
         task = asyncio.ensure_future(work)
         try:
             while not (await asyncio.wait([task], timeout=PROBE_S))[0]:
@@ -178,7 +178,7 @@ class PrimaryClient:
 
     async def _is_alive(self, url: str) -> bool:
         try:
-            async with asyncio.timeout(QUESTION_S_MAX), self._session() as session:
+            async with asyncio.timeout(QUERY_TIMEOUT_S), self._session() as session:
                 await session.head(f"{url}/health/live", allow_redirects=False)
         except aiohttp.ClientConnectorError as error:
             return isinstance(
@@ -206,14 +206,14 @@ class PrimaryClient:
         config = self._config
         if not any(url.startswith("https:") for url in self.urls):
             return None
-        return client_context(
+        return client_tls_context(
             "standby",
             ca=config.standby_ca_file,
             certificate=config.standby_certificate_file,
             key=config.standby_key_file,
         )
 
-    def _stamp(self) -> list[int]:
+    def _read_tls_mtimes(self) -> list[int]:
         config, stamp = self._config, []
         for file in filter(
             None, (config.standby_ca_file, config.standby_certificate_file, config.standby_key_file)
@@ -240,7 +240,7 @@ async def _read_json(response: aiohttp.ClientResponse) -> Json:
     return {}
 
 
-def _failure(error: Exception) -> str:
+def _describe_failure(error: Exception) -> str:
     """The predicate of a sentence about the URL."""
     if isinstance(error, aiohttp.ClientConnectorCertificateError):
         reason = getattr(error.certificate_error, "verify_message", error.certificate_error)

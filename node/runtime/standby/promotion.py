@@ -41,7 +41,7 @@ SHORT_ROUND_S = 1.0
 """After a round as short as this, the last one will be short too. Clients wait during that one."""
 FORCED_WAIT_S_MAX = 15.0
 """From a command with force on, the primary has so long to hand over. A failing region is often slow, and not dead."""
-WHAT_NEXT = (
+NEXT_STEPS_TEXT = (
     "Nobody may be serving now: repeat the command; or promote the copy as it is, with --force; "
     "or let the primary serve again, with `warren standby unretire` there"
 )
@@ -73,11 +73,11 @@ class Promotion:
         self._following = following
         self._primary = primary
         self._silent_peers = silent_peers
-        self._restored_path = config.data / restored_store.RESTORED
+        self._restored_path = config.data / restored_store.RESTORED_DIRECTORY
         self._lock = asyncio.Lock()
         self._claim = record.claim or str(uuid.uuid4())  # the primary grants a retirement to one claim only
         self._answer: Json | None = None
-        self._deadlines: list[float] = []  # of the commands with force, oldest first
+        self._force_deadlines: list[float] = []  # of the commands with force, oldest first
         self._timeout: asyncio.Timeout | None = None  # of the command that waits for the primary
         self.record = record
         self.is_done = asyncio.Event()
@@ -87,15 +87,15 @@ class Promotion:
         return self._lock.locked() or bool(self.record.founding)
 
     @property
-    def has_store(self) -> bool:
+    def has_restored_store(self) -> bool:
         """Whether only the founding is left."""
         return bool(self.record.founding) and self._restored_path.exists()
 
     async def resume(self) -> None:
         """Finish what an earlier process has begun."""
-        if self.has_store:
+        if self.has_restored_store:
             self.is_done.set()
-        elif self.record.founding or await self._is_retired_for_this():
+        elif self.record.founding or await self._is_retired_by_our_claim():
             try:
                 await self.promote("an earlier process", may_force=False)
             except PromotionRefused as refusal:
@@ -103,7 +103,7 @@ class Promotion:
 
     async def promote(self, who: str, *, may_force: bool) -> Json:
         """The answer of the HTTP API. A command waits for an earlier one. Raises PromotionRefused."""
-        async with self._deadline() if may_force else contextlib.nullcontext(), self._lock:
+        async with self._with_force_deadline() if may_force else contextlib.nullcontext(), self._lock:
             if self._answer is None:
                 logger.warning("%s promotes this standby", who)
                 try:
@@ -116,22 +116,22 @@ class Promotion:
             return self._answer
 
     @contextlib.asynccontextmanager
-    async def _deadline(self) -> AsyncIterator[None]:
+    async def _with_force_deadline(self) -> AsyncIterator[None]:
         """It binds the earlier commands too, because this one waits for them."""
         deadline = asyncio.get_running_loop().time() + FORCED_WAIT_S_MAX
-        self._deadlines.append(deadline)
+        self._force_deadlines.append(deadline)
         if self._timeout is not None and self._timeout.when() is None:
             self._timeout.reschedule(deadline)
         try:
             yield
         finally:
-            self._deadlines.remove(deadline)
+            self._force_deadlines.remove(deadline)
 
     @contextlib.asynccontextmanager
     async def _cancel_when_forced(self, error: str) -> AsyncIterator[None]:
         """Around each wait for the primary, but around no write of the record: its thread cannot be cancelled."""
         try:
-            async with asyncio.timeout_at(min(self._deadlines, default=None)) as self._timeout:
+            async with asyncio.timeout_at(min(self._force_deadlines, default=None)) as self._timeout:
                 yield
         except TimeoutError:
             raise PromotionRefused(
@@ -142,7 +142,7 @@ class Promotion:
         finally:
             self._timeout = None
 
-    async def _is_retired_for_this(self) -> bool:
+    async def _is_retired_by_our_claim(self) -> bool:
         while self.record.claim:
             try:
                 retirement = (await self._primary.site())["retirement"]
@@ -175,9 +175,9 @@ class Promotion:
                 "reaches it. It keeps its data, which have the messages that are missing here"
             )
         try:
-            return await self._found_cluster(retirement_id) | {"notes": notes}
+            return await self._prepare_new_cluster(retirement_id) | {"notes": notes}
         except (OSError, StoreError, RestoreRefused) as error:
-            advice = "repeat the command" if self.record.founding else WHAT_NEXT
+            advice = "repeat the command" if self.record.founding else NEXT_STEPS_TEXT
             raise PromotionRefused(
                 "failed", f"node {self._config.name}: {error}. Mend that. {advice}"
             ) from error
@@ -195,9 +195,9 @@ class Promotion:
             ) from error
         async with self._cancel_when_forced("retired_not_promoted"):
             retirement_id = await self._request_retirement(cluster_id)
-            failure = await self._take_round()
+            failure = await self._pull_round()
         if failure:
-            reason = f"the primary is retired, but the last round has failed: {failure}. {WHAT_NEXT}"
+            reason = f"the primary is retired, but the last round has failed: {failure}. {NEXT_STEPS_TEXT}"
             raise PromotionRefused("retired_not_promoted", reason)
         metadata = await self._following.metadata()
         retirement = metadata.standbys.retirement if metadata is not None else None
@@ -242,7 +242,7 @@ class Promotion:
         await self._following.stop(is_abrupt=False)
         for _ in range(CATCH_UP_ROUNDS_MAX):
             began_s = time.monotonic()
-            if failure := await self._take_round():
+            if failure := await self._pull_round():
                 raise PromotionRefused("primary_unreachable", f"the standby cannot catch up: {failure}")
             if time.monotonic() - began_s < SHORT_ROUND_S:
                 break
@@ -260,18 +260,20 @@ class Promotion:
                 await asyncio.sleep(RETRY_S)
             else:
                 return int(retirement["id"])
-        raise PromotionRefused("retired_not_promoted", f"the primary may be retired: {failure}. {WHAT_NEXT}")
+        raise PromotionRefused(
+            "retired_not_promoted", f"the primary may be retired: {failure}. {NEXT_STEPS_TEXT}"
+        )
 
-    async def _take_round(self) -> str:
+    async def _pull_round(self) -> str:
         attempts = 0
-        while failure := await self._following.take_round():
+        while failure := await self._following.pull_round():
             attempts = 0 if self._following.has_advanced else attempts + 1
             if attempts == ATTEMPTS_MAX:
                 break
             await asyncio.sleep(RETRY_S)
         return failure
 
-    async def _found_cluster(self, retirement_id: int) -> Json:
+    async def _prepare_new_cluster(self, retirement_id: int) -> Json:
         following = self._following
         await following.stop(is_abrupt=True)
         instant, metadata = following.instant, await following.metadata()
@@ -279,7 +281,7 @@ class Promotion:
             raise PromotionRefused("no_copy", "the copy was damaged, and is taken again: wait for it")
         streams = (
             []
-            if retirement_id or self.has_store
+            if retirement_id or self.has_restored_store
             else await following.with_copy(partial(_stream_ends, metadata))
         )
         if not self.record.founding:
@@ -290,7 +292,7 @@ class Promotion:
             )
         is_planned = bool(retirement_id)
         predecessor = Predecessor(instant.cluster_id, instant.time_ms, now_ms(), retirement_id, is_planned)
-        if not self.has_store:
+        if not self.has_restored_store:
             try:
                 await following.with_copy(partial(_restore, self._config, predecessor))
             finally:

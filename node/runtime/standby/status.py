@@ -11,10 +11,10 @@ from node.management.scrubs import ScrubStatus
 from node.runtime.bootstrap_status import BootstrapStatus
 from node.runtime.processes.siblings import Siblings
 from node.runtime.standby.following import now_ms
-from node.runtime.standby.holder import Holder
+from node.runtime.standby.holder import CopyHolder
 from node.runtime.standby.primary_client import Json
 from node.session.access.token_scopes import Identity, TryLater
-from node.storage.site_record import WHEN_TO_DELETE, retired_directories
+from node.storage.site_record import DELETION_ADVICE, retired_directories
 
 
 class StandbyStatus(BootstrapStatus):
@@ -23,9 +23,9 @@ class StandbyStatus(BootstrapStatus):
     def __init__(self, config: Config, siblings: Siblings, local_login: LocalLogin | None) -> None:
         super().__init__(config, siblings)
         self._local_login = local_login
-        self.holder: Holder | None = None
+        self.holder: CopyHolder | None = None
 
-    def site(self, holder: Holder) -> Json:
+    def site(self, holder: CopyHolder) -> Json:
         """The answer to `GET /api/standby`."""
         state, age_ms_max = holder.state, 1000 * self._config.standby_age_s_max
         age_ms = self.age_ms(state.instant_ms)
@@ -51,7 +51,7 @@ class StandbyStatus(BootstrapStatus):
             return super().status()
         status, site = super().status(), self.site(self.holder)
         warnings = status.warnings + [
-            WarningStatus("retired_data", f"{path} has the data of a retired cluster: {WHEN_TO_DELETE}")
+            WarningStatus("retired_data", f"{path} has the data of a retired cluster: {DELETION_ADVICE}")
             for path in retired_directories(self._config.data)
         ]
         alarms, scrub = self._alarms(site["following"]), scrub_of(self.holder)
@@ -124,13 +124,13 @@ class StandbyStatus(BootstrapStatus):
         return Caller(answer["name"], tuple(answer["tags"]))
 
 
-def scrub_of(holder: Holder) -> ScrubStatus | None:
+def scrub_of(holder: CopyHolder) -> ScrubStatus | None:
     """None: there is no whole copy, or its node runs an older release."""
     fields = holder.state.scrub
     return read_row(ScrubStatus, fields) if fields else None
 
 
-def holder_silent_text(holder: Holder) -> str:
+def holder_silent_text(holder: CopyHolder) -> str:
     node = f"node {holder.state.node}" if holder.state.node else "the first node of peers"
     return (
         f"this node is of a standby, and {node}, which has the copy and its accounts, does not answer as one"

@@ -13,7 +13,7 @@ from node.broker.metadata.changes import strip_name
 from node.broker.metadata.records import BindingRecord
 from node.broker.topics.filter_lists import LIST_PREFIX, FilterListRule
 from node.broker.topics.names import SYSTEM_LEVEL, binding_key_of, has_wildcards, is_reserved, topic_of
-from node.broker.topics.subscriptions import QUEUE_PREFIXES, SUBSCRIBE_INSTEAD
+from node.broker.topics.subscriptions import QUEUE_PREFIXES, SUBSCRIBE_INSTEAD_HINT
 from node.errors import AccessRefused, NotAllowed
 from node.session.access.remote_checks import decided
 from node.session.access.remote_grant import RemoteGrant, RemoteRule
@@ -98,12 +98,12 @@ def access_error(
     error = permission_error(node, identity, vhost, action, kind=kind, name=name)
     if error is not None or not strip_name(name).startswith(QUEUE_PREFIXES):
         return error
-    if any(is_confined(node, identity, vhost, each) for each in ("write", "read")):
-        return _only_for_subscribing(identity, vhost, kind, name)
+    if any(is_topic_restricted(node, identity, vhost, each) for each in ("write", "read")):
+        return _subscribe_only_error(identity, vhost, kind, name)
     return None
 
 
-def is_confined(node: NodeInterface, identity: Identity, vhost: str, action: str) -> bool:
+def is_topic_restricted(node: NodeInterface, identity: Identity, vhost: str, action: str) -> bool:
     """Whether a topic permission limits what the user may `write` or `read` at `amq.topic`.
 
     A user without any routing key has no topic permission. One who has some only for reading may write none.
@@ -113,12 +113,14 @@ def is_confined(node: NodeInterface, identity: Identity, vhost: str, action: str
         return False
     if isinstance(identity.grant, RemoteGrant):
         return identity.grant.has_topics and not permissions.allows(ANY_KEY)
-    return bool(permissions.rules) or (action == "write" and is_confined(node, identity, vhost, "read"))
+    return bool(permissions.rules) or (
+        action == "write" and is_topic_restricted(node, identity, vhost, "read")
+    )
 
 
-def _only_for_subscribing(identity: Identity, vhost: str, kind: str, name: str) -> AccessRefused:
+def _subscribe_only_error(identity: Identity, vhost: str, kind: str, name: str) -> AccessRefused:
     text = resource_access_error(kind, name, vhost, identity.user).text
-    return AccessRefused(f"{text}: {SUBSCRIBE_INSTEAD}")
+    return AccessRefused(f"{text}: {SUBSCRIBE_INSTEAD_HINT}")
 
 
 def permission_error(
@@ -134,7 +136,7 @@ def check_topic(session: ClientSession, action: str, exchange: str, routing_key:
     """Raise 403 unless the user may `write` or `read` with that routing key at the exchange."""
     error = topic_error(session, action, exchange, (routing_key,))
     if routing_key.startswith(SYSTEM_LEVEL) and (action, exchange) == ("write", TOPIC_EXCHANGE):
-        error = error or reserved_error(topic_of(routing_key))
+        error = error or reserved_topic_error(topic_of(routing_key))
     if error is not None:
         raise error
 
@@ -184,8 +186,8 @@ def _subscriber_queue_error(session: Principal, action: str, queues: Iterable[st
     for name in queues:
         if name.startswith(QUEUE_PREFIXES):
             identity = Identity(session.user, session.grant)
-            if is_confined(session.node, identity, session.vhost, action):
-                return _only_for_subscribing(identity, session.vhost, "queue", name)
+            if is_topic_restricted(session.node, identity, session.vhost, action):
+                return _subscribe_only_error(identity, session.vhost, "queue", name)
     return None
 
 
@@ -200,7 +202,7 @@ def may_write_any_key(session: Principal, exchange: str) -> bool:
     return (record is not None and record.type != "topic") or any(rule.allows_all for rule in rules)
 
 
-class Writer(NamedTuple):
+class DetachedPrincipal(NamedTuple):
     """A `Principal` that does not keep a session in memory."""
 
     node: NodeInterface
@@ -210,9 +212,9 @@ class Writer(NamedTuple):
     client_id: str | None
 
 
-def key_check(session: Principal) -> Callable[[str, str], bool]:
+def routing_key_checker(session: Principal) -> Callable[[str, str], bool]:
     """Tells for an exchange and a routing key whether topic permissions allow a publish. It may outlive the session."""
-    writer = Writer(session.node, session.user, session.grant, session.vhost, session.client_id)
+    writer = DetachedPrincipal(session.node, session.user, session.grant, session.vhost, session.client_id)
     return lambda exchange, key: topic_error(writer, "write", exchange, (key,)) is None
 
 
@@ -243,14 +245,14 @@ class TopicPermissions(NamedTuple):
     def allows(self, topic: str) -> bool:
         return any(rule.allows(topic) for rule in self.rules)
 
-    def allows_text(self, topic_filter: str) -> bool:
+    def allows_filter_text(self, topic_filter: str) -> bool:
         """Whether the filter itself is an allowed topic, with `*` for `+`. Then most of what it matches is one."""
         return self.allows(topic_filter.replace("+", "*"))
 
     def may_allow_some(self, topic_filter: str) -> bool:
         """False: the filter would never deliver anything."""
         if not has_wildcards(topic_filter) or self.is_by_filter:
-            return self.allows_text(topic_filter)
+            return self.allows_filter_text(topic_filter)
         head = re.split("[+#]", topic_filter, maxsplit=1)[0]
         has_parent = topic_filter == f"{head}#" and bool(head[:-1]) and self.allows(head[:-1])
         return has_parent or any(rule.may_allow_longer(head) for rule in self.rules)
@@ -284,13 +286,13 @@ def publish_error(
         return error
     permissions = topic_permissions(node, identity, vhost, "write", client_id)
     return (
-        reserved_error(topic)
+        reserved_topic_error(topic)
         if permissions is None or permissions.allows(topic)
         else permissions.refusal(topic)
     )
 
 
-def reserved_error(topic: str) -> AccessRefused | None:
+def reserved_topic_error(topic: str) -> AccessRefused | None:
     if not is_reserved(topic):
         return None
     return AccessRefused(f"topic {topic[:100]!r} is the broker's own: publish outside {SYSTEM_LEVEL}/")
@@ -299,31 +301,31 @@ def reserved_error(topic: str) -> AccessRefused | None:
 class ReadableTopics:
     """Decides whether a message may be delivered to a subscriber, by the permissions of that moment."""
 
-    __slots__ = ("_permissions", "_session", "_version")
+    __slots__ = ("_permissions", "_routes_version", "_session")
 
     def __init__(self, session: ClientSession) -> None:
         self._session = session
         self._permissions: TopicPermissions | None = None
-        self._version = -1
+        self._routes_version = -1
 
     def allows(self, topic: str) -> bool:
         """A reserved topic can be in what release 0.4.0 has stored, or have come by a binding."""
-        if self._version != self._session.node.metadata.routes_version:
+        if self._routes_version != self._session.node.metadata.routes_version:
             self._refresh()
         if topic[0] == "$" and is_reserved(topic):
             return False
         return self._permissions is None or self._permissions.allows(topic)
 
-    def allows_own(self, topic: str) -> bool:
+    def allows_system_topic(self, topic: str) -> bool:
         """The same for a reserved topic that this node itself publishes."""
-        if self._version != self._session.node.metadata.routes_version:
+        if self._routes_version != self._session.node.metadata.routes_version:
             self._refresh()
         return self._permissions is None or self._permissions.allows(topic)
 
     def _refresh(self) -> None:
         session = self._session
         node, identity, vhost = session.node, Identity(session.user, session.grant), session.vhost
-        self._version = node.metadata.routes_version
+        self._routes_version = node.metadata.routes_version
         if isinstance(session.grant, RemoteGrant):
             self._permissions = None  # its filters were decided
         elif permission_error(node, identity, vhost, "read", kind="exchange", name=TOPIC_EXCHANGE):
@@ -347,7 +349,7 @@ def has_tag(session: ClientSession, tag: str) -> bool:
     return user is not None and (tag in user.tags or tag in session.login_tags)
 
 
-def check_events(session: ClientSession, source: str) -> None:
+def check_event_binding(session: ClientSession, source: str) -> None:
     """Raise 403 if the source of a new binding has events or the firehose's copies, and the user lacks the tag.
 
     The permission to read is not enough: `.*` gives it, also where it was set before there were events.

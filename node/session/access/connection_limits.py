@@ -15,19 +15,19 @@ from node.session.clients.client import ClientSession
 
 
 def is_counted(session: ClientSession, vhost: str) -> bool:
-    return not session.is_internal and session.node.metadata.limits.counts_connections(session.user, vhost)
+    return not session.is_internal and session.node.metadata.limits.has_connection_limit(session.user, vhost)
 
 
 def submit(session: ClientSession, request_id: int, vhost: str) -> None:
     """The reply is an error if a limit is reached. A connection that is in its vhost already counts anyway."""
-    session.may_own = True  # its session must be closed in the metadata group
+    session.has_metadata_state = True  # its session must be closed in the metadata group
     is_open = bool(session.vhost)
     session.node.submit(
         METADATA_GROUP, changes.count_connection(request_id, session.id, session.user, vhost, is_open=is_open)
     )
 
 
-def count_open(sessions: Iterable[ClientSession]) -> None:
+def register_open_connections(sessions: Iterable[ClientSession]) -> None:
     """A limit has changed: count also those connections that were open before there was one."""
     for session in sessions:
         limits, owner = session.node.metadata.limits, Owner(session.node.node_id, session.id)

@@ -13,7 +13,7 @@ from node.broker.metadata.policies.definition import FEDERATION_KEYS
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
 from node.errors import AccessRefused
-from node.session.access.access_control import ANY_KEY, Principal, is_confined, topic_error
+from node.session.access.access_control import ANY_KEY, Principal, is_topic_restricted, topic_error
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Identity, matches
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
@@ -21,7 +21,7 @@ from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 Target = tuple[str, str | None]
 """An exchange, and the routing key with which messages come there. None: they keep their own."""
 
-_EXCHANGE, _KEY = "dead-letter-exchange", "dead-letter-routing-key"
+_DLX_ARGUMENT, _DLX_KEY_ARGUMENT = "dead-letter-exchange", "dead-letter-routing-key"
 
 
 def forwarding_error(maker: Principal, target: Target) -> AccessRefused | None:
@@ -39,7 +39,7 @@ def _may_forward(maker: Principal, exchange: str, key: str | None) -> bool:
     node, user, grant, vhost = maker.node, maker.user, maker.grant, maker.vhost
     if not exchange:  # it leads to the queues of subscribers
         if key is None:
-            return not is_confined(node, Identity(user, grant), vhost, "write")
+            return not is_topic_restricted(node, Identity(user, grant), vhost, "write")
         return topic_error(maker, "write", exchange, (key,)) is None
     record = node.metadata.topology.exchange(vhost, exchange)
     if record is not None and record.type != "topic":
@@ -63,17 +63,17 @@ def _may_forward(maker: Principal, exchange: str, key: str | None) -> bool:
 
 def dead_letter_target(table: Arguments, prefix: str = "x-") -> Target | None:
     """By the arguments of a queue, or without a prefix by the definition of a policy."""
-    exchange = _text(table, prefix + _EXCHANGE)
-    return None if exchange is None else (exchange, _text(table, prefix + _KEY))
+    exchange = _text_argument(table, prefix + _DLX_ARGUMENT)
+    return None if exchange is None else (exchange, _text_argument(table, prefix + _DLX_KEY_ARGUMENT))
 
 
 def targets_of_policy(maker: Principal, policy: Policy) -> Iterator[Target | None]:
     """Where a policy sends messages, also with the arguments of queues. None is a step of the search without a find."""
     topology, definition = maker.node.metadata.topology, policy.definition
-    if (alternate := _text(definition, "alternate-exchange")) is not None:
+    if (alternate := _text_argument(definition, "alternate-exchange")) is not None:
         yield alternate, None
     yield dead_letter_target(definition, prefix="")
-    if (key := _text(definition, _KEY)) is not None:
+    if (key := _text_argument(definition, _DLX_KEY_ARGUMENT)) is not None:
         for queue in list(topology.queues(maker.vhost)):
             yield _target_with_key(queue, policy, key)
     if any(each in definition for each in FEDERATION_KEYS):  # a link publishes as its upstream's creator
@@ -91,6 +91,6 @@ def _target_with_key(queue: QueueRecord, policy: Policy, key: str) -> Target | N
     )
 
 
-def _text(table: Arguments, key: str) -> str | None:
+def _text_argument(table: Arguments, key: str) -> str | None:
     value = table.get(key)
     return value if isinstance(value, str) else None

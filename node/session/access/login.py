@@ -30,8 +30,8 @@ class LoginFailed(AccessRefused):
 
 def prepare(script: Task, session: ClientSession, charge: Charge) -> Script:
     """For a protocol that must know the users and vhosts to read a client's credentials. Raises ResourceError."""
-    take(session, charge)
-    yield from _await_current(script, session)
+    charge_memory(session, charge)
+    yield from _await_current_metadata(script, session)
 
 
 def authenticate(script: Task, session: ClientSession, credentials: Login, charge: Charge) -> Script:
@@ -39,7 +39,7 @@ def authenticate(script: Task, session: ClientSession, credentials: Login, charg
 
     Raises LoginFailed, or ResourceError if memory is short.
     """
-    take(session, charge)
+    charge_memory(session, charge)
     session.user = credentials.user
     ticket = session.context.tickets.redeem(credentials.password)
     answer = (yield from _verify(script, session, credentials)) if ticket is None else ticket
@@ -54,14 +54,14 @@ def authenticate(script: Task, session: ClientSession, credentials: Login, charg
 def _verify(script: Task, session: ClientSession, credentials: Login) -> Generator[None, Any, Identity | str]:
     if not (session.context.options.takes_tokens and is_token(credentials.password)):
         _check_loopback(session)
-    yield from _await_current(script, session)
+    yield from _await_current_metadata(script, session)
     known = session.node.metadata.accounts.user(credentials.user)
-    answer = yield from _check(script, session, credentials)
+    answer = yield from _ask_authenticator(script, session, credentials)
     if isinstance(answer, str) and not isinstance(answer, TryLater):
-        yield from _await_latest(script, session)
+        yield from _await_latest_metadata(script, session)
         if session.node.metadata.accounts.user(credentials.user) != known:
-            yield from _await_current(script, session)
-            answer = yield from _check(script, session, credentials)
+            yield from _await_current_metadata(script, session)
+            answer = yield from _ask_authenticator(script, session, credentials)
     return answer
 
 
@@ -74,10 +74,10 @@ def refuse(session: ClientSession, reason: str) -> LoginFailed:
 
 def admit(script: Task, session: ClientSession, vhost: str) -> Script:
     """Raise NotAllowed if the user may not enter the vhost, or a connection limit is reached."""
-    yield from _await_current(script, session)
-    if (yield from _decide_vhost(script, session, vhost)) is not None:
-        yield from _await_latest(script, session)
-        if (error := (yield from _decide_vhost(script, session, vhost))) is not None:
+    yield from _await_current_metadata(script, session)
+    if (yield from _decide_vhost_access(script, session, vhost)) is not None:
+        yield from _await_latest_metadata(script, session)
+        if (error := (yield from _decide_vhost_access(script, session, vhost))) is not None:
             raise error
     if connection_limits.is_counted(session, vhost):
         # No deadline: a client waits for its vhost as long as there is no majority.
@@ -91,7 +91,7 @@ def enter(session: ClientSession, vhost: str) -> None:
     """From now on the client is in its vhost, and counts as connected."""
     context = session.context
     session.vhost = vhost
-    session.traffic = context.counters.of_clients(session.protocol_label, vhost)
+    session.traffic = context.counters.protocol_traffic(session.protocol_label, vhost)
     context.counters.churn.connection_created += 1
     client_events.connection_created(session)
     context.throttles.apply_limits(session)
@@ -102,8 +102,10 @@ def renew_token(script: Task, session: ClientSession, token: str) -> Script:
     """Adopt the scopes of a new token of the same user, also for running subscriptions. Raises LoginFailed."""
     answer: Identity | str = "the new secret is no token"
     if is_token(token):
-        yield from _await_current(script, session)
-        answer = yield from _check(script, session, Login(session.handshake.mechanism, session.user, token))
+        yield from _await_current_metadata(script, session)
+        answer = yield from _ask_authenticator(
+            script, session, Login(session.handshake.mechanism, session.user, token)
+        )
     if isinstance(answer, Identity) and _principal(answer) != _principal(
         Identity(session.user, session.grant)
     ):
@@ -119,41 +121,45 @@ def renew_token(script: Task, session: ClientSession, token: str) -> Script:
     revocation.recheck(session)
 
 
-def check_again(script: Task, session: ClientSession, credentials: Login) -> Script:
+def reverify_password(script: Task, session: ClientSession, credentials: Login) -> Script:
     """Verify a password that a client shows after its login. Its permissions stay as they are. Raises LoginFailed."""
     if isinstance(answer := (yield from _verify(script, session, credentials)), str):
         session.context.outputs.append(LoginRefused(session.conn, session.user, answer))
         raise LoginFailed(answer)
 
 
-def take(session: ClientSession, charge: Charge) -> None:
+def charge_memory(session: ClientSession, charge: Charge) -> None:
     """Charge what the client has sent in its handshake. Raises ResourceError."""
     if refusal := session.context.memory.take(session, charge):
         raise ResourceError(refusal)
 
 
-def _await_current(script: Task, session: ClientSession) -> Script:
+def _await_current_metadata(script: Task, session: ClientSession) -> Script:
     """Wait until the metadata of this node is current; see metadata_sync.py."""
     session.waiting_login = script
     yield from session.context.metadata_sync.await_current(script)
     session.waiting_login = None
 
 
-def _await_latest(script: Task, session: ClientSession) -> Script:
+def _await_latest_metadata(script: Task, session: ClientSession) -> Script:
     """Before a refusal: the user, its password or its vhost may just have been set through another node."""
     session.waiting_login = script
     yield from session.context.metadata_sync.await_latest(script)
     session.waiting_login = None
 
 
-def _decide_vhost(script: Task, session: ClientSession, vhost: str) -> Generator[None, Any, AmqpError | None]:
+def _decide_vhost_access(
+    script: Task, session: ClientSession, vhost: str
+) -> Generator[None, Any, AmqpError | None]:
     session.waiting_login = script
     error = yield from decided(script, session, partial(vhost_error, session, vhost))
     session.waiting_login = None
     return error
 
 
-def _check(script: Task, session: ClientSession, credentials: Login) -> Generator[None, Any, Identity | str]:
+def _ask_authenticator(
+    script: Task, session: ClientSession, credentials: Login
+) -> Generator[None, Any, Identity | str]:
     """Ask the shell, while the metadata is current. Returns who the client is, or why it is refused."""
     mechanism, user, password, vhost = credentials
     address = session.peer.rpartition(":")[0]

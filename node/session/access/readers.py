@@ -7,7 +7,7 @@ from node.errors import AmqpError
 from node.session.clients.connection import ClientConnection
 from node.session.delivery.consumer import ClientConsumer
 
-RENEWAL_GRACE_MS: Final = 5_000
+TOKEN_RENEWAL_GRACE_MS: Final = 5_000
 """So long after its token has expired, a client that can renew it still gets messages."""
 
 
@@ -31,19 +31,19 @@ class Readers:
     Attributes:
         by_user: those with stored permissions that have had a consumer.
         unconfirmed: those with subscriptions whose server's answers have expired, oldest first.
-        on_unconfirmed: is called when there is a new one.
+        on_recheck_due: is called when there is a new one.
     """
 
-    __slots__ = ("by_user", "on_unconfirmed", "unconfirmed")
+    __slots__ = ("by_user", "on_recheck_due", "unconfirmed")
 
     def __init__(self) -> None:
         self.by_user: dict[str, dict[int, None]] = {}
         self.unconfirmed: dict[int, None] = {}
-        self.on_unconfirmed: Callable[[], None]
+        self.on_recheck_due: Callable[[], None]
 
-    def add_unconfirmed(self, conn: int) -> None:
+    def schedule_recheck(self, conn: int) -> None:
         self.unconfirmed[conn] = None
-        self.on_unconfirmed()
+        self.on_recheck_due()
 
     def remove(self, client: ClientConnection) -> None:
         self.unconfirmed.pop(client.conn, None)

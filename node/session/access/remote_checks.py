@@ -3,10 +3,10 @@
 from collections.abc import Callable, Generator
 from typing import Any, Final, TypeVar
 
-from node.session.access.remote_grant import Question, RemoteGrant
+from node.session.access.remote_grant import AccessQuestion, RemoteGrant
 from node.session.clients.client import ClientSession
 from node.session.interfaces import CheckAccess
-from node.session.pending_requests import SHELL, Task
+from node.session.pending_requests import SHELL_PSEUDO_GROUP, Task
 
 T = TypeVar("T")
 
@@ -22,18 +22,18 @@ def decided(script: Task, session: ClientSession, check: Callable[[], T]) -> Gen
     grant = session.grant
     if not isinstance(grant, RemoteGrant):
         return check()
-    answers: dict[Question, bool | None] = {}  # none expires meanwhile, so this ends
+    answers: dict[AccessQuestion, bool | None] = {}  # none expires meanwhile, so this ends
     while True:
         result, wanted = grant.attempt(check)
         if not wanted:
             return result
-        request_id = script.request(SHELL, has_deadline=False)
+        request_id = script.request(SHELL_PSEUDO_GROUP, has_deadline=False)
         session.context.outputs.append(CheckAccess(session.conn, request_id, grant.principal, wanted))
         new, valid_ms = yield
         answers |= new
         grant.learn(answers)
         if not session.ended:
-            grant.on_expiry = session.on_answers_expired
+            grant.on_expiry = session.on_remote_grant_expired
             session.context.timers.after(max(valid_ms, VALID_MS_MIN), grant, session)
 
 

@@ -21,14 +21,14 @@ T = TypeVar("T")
 Error = TypeVar("Error", bound=AmqpError)
 
 KINDS: Final = ("vhost", "queue", "exchange", "topic")
-ANSWERS_MAX: Final = 1024
+CACHED_ANSWERS_MAX: Final = 1024
 """That a connection keeps. The node has a cache behind it."""
 NAME_CHARS_MAX: Final = 1024
 """A longer name or topic is refused without a question."""
-UNANSWERED: Final = ", because the server that decides this does not answer"
+UNANSWERED_SUFFIX: Final = ", because the server that decides this does not answer"
 
 
-class Question(NamedTuple):
+class AccessQuestion(NamedTuple):
     """May the user do this? `kind` is one of `KINDS`; the `name` of a topic is that of its exchange."""
 
     kind: str
@@ -38,7 +38,7 @@ class Question(NamedTuple):
     routing_key: str = ""
 
 
-Answers = Mapping[Question, bool | None]
+Answers = Mapping[AccessQuestion, bool | None]
 """None: the server has not answered."""
 
 
@@ -55,8 +55,17 @@ class RemoteGrant:
     """
 
     __slots__ = (
-        "_answers", "_current", "_is_reconsidering", "_vhosts", "_wanted", "has_topics", "on_expiry", "open_kinds",
-        "principal", "tags", "timer_due_ms",
+        "_answers",
+        "_is_reconsidering",
+        "_questions_to_ask",
+        "_unexpired_questions",
+        "_vhost_answers",
+        "has_topics",
+        "on_expiry",
+        "open_kinds",
+        "principal",
+        "tags",
+        "timer_due_ms",
     )  # fmt: skip
 
     ends_s: Final = NEVER_MS
@@ -71,21 +80,22 @@ class RemoteGrant:
         self.has_topics = has_topics
         self.timer_due_ms = NEVER_MS
         self.on_expiry: Callable[[], None] | None = None
-        self._vhosts: dict[Question, bool | None] = {}  # only `reconsider` asks for these again
-        self._answers: dict[Question, bool | None] = {}  # the last ones, oldest first
-        self._current: set[Question] = set()  # the answers of both kinds that have not expired
+        self._vhost_answers: dict[AccessQuestion, bool | None] = {}  # only `reconsider` asks for these again
+        self._answers: dict[AccessQuestion, bool | None] = {}  # the last ones, oldest first
+        # The answers of both kinds that have not expired.
+        self._unexpired_questions: set[AccessQuestion] = set()
         self._is_reconsidering = False
-        self._wanted: dict[Question, bool] | None = None
+        self._questions_to_ask: dict[AccessQuestion, bool] | None = None
 
     # Questions and answers
 
-    def attempt(self, check: Callable[[], T]) -> tuple[T, dict[Question, bool]]:
+    def attempt(self, check: Callable[[], T]) -> tuple[T, dict[AccessQuestion, bool]]:
         """The result of a check, and the questions that it has missed, each with whether it was allowed before."""
-        wanted = self._wanted = {}
+        wanted = self._questions_to_ask = {}
         try:
             return check(), wanted
         finally:
-            self._wanted = None
+            self._questions_to_ask = None
 
     def reconsider(self, check: Callable[[], T]) -> T:
         """Run the check of something that was allowed, and goes on. Only a refusal counts, also one of the vhost."""
@@ -99,58 +109,65 @@ class RemoteGrant:
         """All of them stay until the next call at least, however many they are."""
         for question in answers:
             self._answers.pop(question, None)
-        surplus = len(self._answers) + len(answers) - ANSWERS_MAX
+        surplus = len(self._answers) + len(answers) - CACHED_ANSWERS_MAX
         for question in list(islice(self._answers, max(surplus, 0))):
             del self._answers[question]
-            self._current.discard(question)
+            self._unexpired_questions.discard(question)
         for question, answer in answers.items():
             if question.kind != "vhost":
                 self._answers[question] = answer
-            elif answer is not None or question not in self._vhosts:
-                self._vhosts[question] = answer
-            self._current.add(question)
+            elif answer is not None or question not in self._vhost_answers:
+                self._vhost_answers[question] = answer
+            self._unexpired_questions.add(question)
 
     @property
     def is_unanswered(self) -> bool:
         """Whether a refusal may come from a question that the server has not answered."""
-        return None in self._vhosts.values() or any(
-            self._answers.get(each, False) is None for each in self._current
+        return None in self._vhost_answers.values() or any(
+            self._answers.get(each, False) is None for each in self._unexpired_questions
         )
 
     def on_timer(self, _now_ms: int) -> None:
-        self._current.clear()
+        self._unexpired_questions.clear()
         if self.on_expiry is not None:
             self.on_expiry()
 
-    def allows(self, question: Question) -> bool:
+    def allows(self, question: AccessQuestion) -> bool:
         if question.kind in self.open_kinds:
             return True
-        answers = self._vhosts if question.kind == "vhost" else self._answers
-        if question in self._current:
+        answers = self._vhost_answers if question.kind == "vhost" else self._answers
+        if question in self._unexpired_questions:
             answer = answers[question]
             return self._is_reconsidering if answer is None else answer
-        if question in self._vhosts and not self._is_reconsidering:
-            return bool(self._vhosts[question])
-        if self._wanted is not None and len(question.name) + len(question.routing_key) <= NAME_CHARS_MAX:
-            self._wanted[question] = bool(answers.get(question))
+        if question in self._vhost_answers and not self._is_reconsidering:
+            return bool(self._vhost_answers[question])
+        if (
+            self._questions_to_ask is not None
+            and len(question.name) + len(question.routing_key) <= NAME_CHARS_MAX
+        ):
+            self._questions_to_ask[question] = bool(answers.get(question))
         return False
 
     # Checks, as those of a `Grant`
 
     def may_enter(self, vhost: str) -> bool:
-        return self.allows(Question("vhost", vhost))
+        return self.allows(AccessQuestion("vhost", vhost))
 
     def check_vhost(self, user: str, vhost: str, _now_ms: int) -> NotAllowed | None:
-        question = Question("vhost", vhost)
-        return None if self.allows(question) else self._explain(question, vhost_access_error(vhost, user))
+        question = AccessQuestion("vhost", vhost)
+        return (
+            None
+            if self.allows(question)
+            else self._with_unanswered_suffix(question, vhost_access_error(vhost, user))
+        )
 
     def check_access(
         self, user: str, vhost: str, action: str, kind: str, name: str, **_unused: object
     ) -> AccessRefused | None:
-        question = Question(kind, vhost, name or "amq.default", action)
+        question = AccessQuestion(kind, vhost, name or "amq.default", action)
         if self.allows(question):
             return None
-        return self._explain(question, resource_access_error(kind, name, vhost, user))
+        return self._with_unanswered_suffix(question, resource_access_error(kind, name, vhost, user))
 
     def check_topic(
         self,
@@ -161,31 +178,33 @@ class RemoteGrant:
         routing_keys: Iterable[str],
         **_unused: object,
     ) -> AccessRefused | None:
-        questions = [Question("topic", vhost, exchange, action, key) for key in routing_keys]
+        questions = [AccessQuestion("topic", vhost, exchange, action, key) for key in routing_keys]
         refused = [question for question in questions if not self.allows(question)]
         if not refused:
             return None
-        return self._explain(refused[0], topic_access_error(refused[0].routing_key, exchange, vhost, user))
+        return self._with_unanswered_suffix(
+            refused[0], topic_access_error(refused[0].routing_key, exchange, vhost, user)
+        )
 
     def topic_rules(
         self, vhost: str, action: str, exchange: str, _client_id: str | None
     ) -> "list[RemoteRule]":
-        return [RemoteRule(self, Question("topic", vhost, exchange, action))]
+        return [RemoteRule(self, AccessQuestion("topic", vhost, exchange, action))]
 
     def pattern(self, _action: str, _vhost: str) -> str:
         """No pattern tells what the server will say, so any name is worth a try."""
         return ".*"
 
-    def _explain(self, question: Question, error: Error) -> Error:
-        answers = self._vhosts if question.kind == "vhost" else self._answers
-        return type(error)(error.text + UNANSWERED) if answers.get(question, False) is None else error
+    def _with_unanswered_suffix(self, question: AccessQuestion, error: Error) -> Error:
+        answers = self._vhost_answers if question.kind == "vhost" else self._answers
+        return type(error)(error.text + UNANSWERED_SUFFIX) if answers.get(question, False) is None else error
 
 
 class RemoteRule(NamedTuple):
     """The `TopicRule` of a server. It is asked for the text of a filter, and not for the topics that this matches."""
 
     grant: RemoteGrant
-    question: Question
+    question: AccessQuestion
 
     @property
     def allows_all(self) -> bool:

@@ -28,11 +28,11 @@ from node.session.interfaces import RequestRefused
 from node.session.pending_requests import Script, Task
 from node.session.worker import Worker
 
-ENDS_AT_ONCE_MAX: Final = 200
-CONFIRMATIONS_PER_S_MAX: Final = 200
+CANCELS_PER_TURN_MAX: Final = 200
+RECHECKS_PER_S_MAX: Final = 200
 """For so many connections a node asks the servers again. More subscribers make the interval longer, not the load."""
 
-Forbidden = tuple[ClientSession, ReadPermission, AmqpError]
+RevokedRead = tuple[ClientSession, ReadPermission, AmqpError]
 
 
 def watch(session: ClientSession) -> None:
@@ -43,12 +43,12 @@ def watch(session: ClientSession) -> None:
     if session.grant is None:
         readers.by_user.setdefault(session.user, {})[session.conn] = None
     elif isinstance(session.grant, RemoteGrant) and session.grant.timer_due_ms == NEVER_MS:
-        readers.add_unconfirmed(session.conn)
+        readers.schedule_recheck(session.conn)
 
 
 def recheck(session: ClientSession) -> None:
     """End at once what a client may not read. Its permissions are stored, or those of a token."""
-    _end_forbidden(_forbidden(session, session.read_permissions()))
+    _end_forbidden(_find_forbidden(session, session.read_permissions()))
 
 
 class Revocation:
@@ -59,21 +59,21 @@ class Revocation:
     def __init__(self, context: SessionContext, sessions: Mapping[int, ClientSession]) -> None:
         self._context = context
         self._sessions = sessions
-        self._stopped_subscriptions: deque[Forbidden] = deque()
+        self._stopped_subscriptions: deque[RevokedRead] = deque()
         self.has_news = False  # call `tell_clients` in this turn
         self.seen, self.timer_due_ms = 0, NEVER_MS
-        context.readers.on_unconfirmed = partial(Worker(context.requests).run, self._confirm)
+        context.readers.on_recheck_due = partial(Worker(context.requests).run, self._recheck_remote_grants)
 
     def follow_accounts(self) -> None:
         """Stop the subscriptions that the last changes of the stored permissions forbid."""
         accounts, by_user = self._context.node.metadata.accounts, self._context.readers.by_user
-        changed, self.seen = accounts.changed_since(self.seen), accounts.change_count
+        changed, self.seen = accounts.users_changed_since(self.seen), accounts.change_count
         for user in by_user if changed is None else changed:
             for session in filter(None, map(self._sessions.get, by_user.get(user, ()))):
                 self._context.faults.guard(session, self._stop_forbidden, session)
 
     def _stop_forbidden(self, session: ClientSession) -> None:
-        for _, permission, error in _forbidden(session, session.read_permissions()):
+        for _, permission, error in _find_forbidden(session, session.read_permissions()):
             if permission.consumer is not None:
                 permission.consumer.suspend()
             self._stopped_subscriptions.append((session, permission, error))
@@ -82,22 +82,22 @@ class Revocation:
     def tell_clients(self) -> None:
         """It follows the effects of a turn: a deleted user or vhost closes its clients with its own reason."""
         self.has_news = False
-        if len(self._stopped_subscriptions) > ENDS_AT_ONCE_MAX:
+        if len(self._stopped_subscriptions) > CANCELS_PER_TURN_MAX:
             self._context.timers.at(0, self)
         _end_forbidden(
             [
                 self._stopped_subscriptions.popleft()
-                for _ in range(min(len(self._stopped_subscriptions), ENDS_AT_ONCE_MAX))
+                for _ in range(min(len(self._stopped_subscriptions), CANCELS_PER_TURN_MAX))
             ]
         )
 
     def on_timer(self, _now_ms: int) -> None:
         self.has_news = True
 
-    def _confirm(self, task: Task) -> Script:
+    def _recheck_remote_grants(self, task: Task) -> Script:
         while unconfirmed := self._context.readers.unconfirmed:
             yield from task.next_tick()
-            for conn in list(islice(unconfirmed, CONFIRMATIONS_PER_S_MAX * TICK_MS // 1000)):
+            for conn in list(islice(unconfirmed, RECHECKS_PER_S_MAX * TICK_MS // 1000)):
                 del unconfirmed[conn]
                 if (session := self._sessions.get(conn)) is not None:
                     self._context.requests.run(_recheck_permissions, session, session=session)
@@ -109,17 +109,17 @@ def _recheck_permissions(task: Task, session: ClientSession) -> Script:
     assert isinstance(grant, RemoteGrant)
     of_vhost = ReadPermission(partial(vhost_error, session, session.vhost), session.lock_out)
 
-    def check() -> list[Forbidden]:
-        return _forbidden(session, [of_vhost, *session.read_permissions()])
+    def check() -> list[RevokedRead]:
+        return _find_forbidden(session, [of_vhost, *session.read_permissions()])
 
     _end_forbidden((yield from decided(task, session, partial(grant.reconsider, check))))
 
 
-def _forbidden(session: ClientSession, permissions: Iterable[ReadPermission]) -> list[Forbidden]:
+def _find_forbidden(session: ClientSession, permissions: Iterable[ReadPermission]) -> list[RevokedRead]:
     return [(session, each, error) for each in permissions if (error := each.check()) is not None]
 
 
-def _end_forbidden(forbidden: Iterable[Forbidden]) -> None:
+def _end_forbidden(forbidden: Iterable[RevokedRead]) -> None:
     for session, permission, error in forbidden:
         if not (session.ended or session.is_ending or session.core.closing):
             session.context.outputs.append(RequestRefused(session.conn, f"deliveries end: {error.text}"))

@@ -18,18 +18,18 @@ from node.broker.metadata.accounts.permissions import (
     vhost_access_error,
 )
 from node.broker.metadata.accounts.topic_levels import level_key_of
-from node.broker.metadata.accounts.topic_patterns import CLIENT_ID, is_literal
+from node.broker.metadata.accounts.topic_patterns import CLIENT_ID_VARIABLE, is_client_id_literal
 from node.broker.topics.names import routing_key_of
 from node.errors import AccessRefused, NotAllowed
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_topics import matches_levels, may_match_longer
 
 ACTIONS: Final = ("configure", "write", "read")
-_TOKEN = re.compile(r"e[w-z0-9_-][\w-]*\.[\w-]+\.[\w-]*", re.ASCII)
+_JWT_PATTERN = re.compile(r"e[w-z0-9_-][\w-]*\.[\w-]+\.[\w-]*", re.ASCII)
 """Three parts in base64, and the first one begins as a JSON object does."""
 _VARIABLE = re.compile(r"\{([^{}.*]+)\}|[{}]")
-_VALUE: Final = re.compile(r"\{=([^{}]*)\}")
-_VHOST: Final = "{vhost}"
+_EXPANDED_VALUE_PATTERN: Final = re.compile(r"\{=([^{}]*)\}")
+_VHOST_PLACEHOLDER: Final = "{vhost}"
 VARIABLE_CHARS_MAX: Final = 255
 """No name is longer, so a longer claim could match nothing."""
 
@@ -39,7 +39,7 @@ Wildcard = tuple[str, ...]
 
 def is_token(password: str) -> bool:
     """Whether a password has the form of a signed token. Its signature is not checked."""
-    return _TOKEN.fullmatch(password) is not None
+    return _JWT_PATTERN.fullmatch(password) is not None
 
 
 class TokenScope(NamedTuple):
@@ -56,12 +56,12 @@ class TokenScope(NamedTuple):
 
     def key_for(self, client_id: str | None) -> Wildcard | None:
         """The routing keys that the scope allows to this client."""
-        if client_id is None or CLIENT_ID not in self.key_template:
+        if client_id is None or CLIENT_ID_VARIABLE not in self.key_template:
             return self.routing_key
-        if not client_id or not is_literal(client_id, self.action):
+        if not client_id or not is_client_id_literal(client_id, self.action):
             return None
-        parts = _VALUE.sub(r"\1", self.key_template).split("*")
-        return tuple([client_id.join(map(unquote_plus, part.split(CLIENT_ID))) for part in parts])
+        parts = _EXPANDED_VALUE_PATTERN.sub(r"\1", self.key_template).split("*")
+        return tuple([client_id.join(map(unquote_plus, part.split(CLIENT_ID_VARIABLE))) for part in parts])
 
 
 class ScopeRule(NamedTuple):
@@ -79,7 +79,7 @@ class ScopeRule(NamedTuple):
         """The scope must match the topic both as a routing key and by its levels."""
         if not matches(self.key, routing_key_of(topic)):
             return False
-        is_plain = "." not in f"{topic}{self.client_id}{_VALUE.findall(self.template)}"
+        is_plain = "." not in f"{topic}{self.client_id}{_EXPANDED_VALUE_PATTERN.findall(self.template)}"
         return is_plain or matches_levels(self.template, self.client_id, level_key_of(topic))
 
     def may_allow_longer(self, head: str) -> bool:
@@ -110,11 +110,11 @@ class Grant:
 
     def may_enter(self, vhost: str) -> bool:
         """Whether there is a permission for anything in the vhost."""
-        return any(matches(each.vhost, vhost) for each in self._allowed_in(vhost))
+        return any(matches(each.vhost, vhost) for each in self._scopes_for_vhost(vhost))
 
     def check_vhost(self, user: str, vhost: str, now_ms: int) -> NotAllowed | None:
         """530 where connection.open must be refused."""
-        expiry = self._expiry(now_ms)
+        expiry = self._expired_suffix(now_ms)
         if self.may_enter(vhost) and not expiry:
             return None
         return NotAllowed(vhost_access_error(vhost, user).text + expiry)
@@ -123,8 +123,8 @@ class Grant:
         self, user: str, vhost: str, action: str, kind: str, name: str, *, now_ms: int
     ) -> AccessRefused | None:
         """403 where the user may not do that; like `Accounts.check_access`."""
-        expiry = self._expiry(now_ms)
-        if self._find(action, vhost, name or "amq.default") and not expiry:
+        expiry = self._expired_suffix(now_ms)
+        if self._matching_scopes(action, vhost, name or "amq.default") and not expiry:
             return None
         return AccessRefused(resource_access_error(kind, name, vhost, user).text + expiry)
 
@@ -140,8 +140,8 @@ class Grant:
         client_id: str | None = None,
     ) -> AccessRefused | None:
         """403 where the user may not use one of the routing keys at a topic exchange."""
-        expiry = self._expiry(now_ms)
-        keys = [each.key_for(client_id) for each in self._find(action, vhost, exchange)]
+        expiry = self._expired_suffix(now_ms)
+        keys = [each.key_for(client_id) for each in self._matching_scopes(action, vhost, exchange)]
         patterns = [key for key in keys if key is not None]
         for key in routing_keys:
             if expiry or not any(matches(pattern, key) for pattern in patterns):
@@ -150,29 +150,35 @@ class Grant:
 
     def topic_rules(self, vhost: str, action: str, exchange: str, client_id: str | None) -> list[ScopeRule]:
         """Also if the token has expired."""
-        keys = [(each.key_for(client_id), each.key_template) for each in self._find(action, vhost, exchange)]
+        keys = [
+            (each.key_for(client_id), each.key_template)
+            for each in self._matching_scopes(action, vhost, exchange)
+        ]
         return [ScopeRule(key, template, client_id) for key, template in keys if key is not None]
 
     def pattern(self, action: str, vhost: str) -> str:
         """The names for which the action is allowed, written like the pattern of a stored permission."""
-        scopes = [each for each in self._allowed_in(vhost) if each.action == action]
+        scopes = [each for each in self._scopes_for_vhost(vhost) if each.action == action]
         names = [".*".join(map(re.escape, each.name)) for each in scopes if matches(each.vhost, vhost)]
         return ".*" if ".*" in names else "|".join([f"^{name}$" for name in names])
 
-    def _find(self, action: str, vhost: str, name: str) -> list[TokenScope]:
+    def _matching_scopes(self, action: str, vhost: str, name: str) -> list[TokenScope]:
         return [
             each
-            for each in self._allowed_in(vhost)
+            for each in self._scopes_for_vhost(vhost)
             if each.action == action and matches(each.vhost, vhost) and matches(each.name, name)
         ]
 
-    def _allowed_in(self, vhost: str) -> tuple[TokenScope, ...]:
+    def _scopes_for_vhost(self, vhost: str) -> tuple[TokenScope, ...]:
         if not self.templates:
             return self.allowed
         text = "{=" + quote(vhost, safe="", errors="surrogatepass") + "}"
-        return (*self.allowed, *[_read_permission(each.replace(_VHOST, text)) for each in self.templates])
+        return (
+            *self.allowed,
+            *[_read_permission(each.replace(_VHOST_PLACEHOLDER, text)) for each in self.templates],
+        )
 
-    def _expiry(self, now_ms: int) -> str:
+    def _expired_suffix(self, now_ms: int) -> str:
         """RabbitMQ's suffix for the error text if the token has expired; "" while it is valid."""
         now_s = now_ms // 1000
         if now_s < self.ends_s:
@@ -217,17 +223,17 @@ def read_scopes(
         if action == "tag":
             tags.append(rest)
         elif action in ACTIONS:
-            rest = _VARIABLE.sub(lambda variable: _expand(variable, claims), rest)
+            rest = _VARIABLE.sub(lambda variable: _expand_claim(variable, claims), rest)
             if rest.count("/") in (1, 2):
                 permissions.append(f"{action}:{rest}")
-    allowed = tuple(_read_permission(each) for each in permissions if _VHOST not in each)
-    templates = tuple(each for each in permissions if _VHOST in each)
+    allowed = tuple(_read_permission(each) for each in permissions if _VHOST_PLACEHOLDER not in each)
+    templates = tuple(each for each in permissions if _VHOST_PLACEHOLDER in each)
     return Grant(allowed, tuple(tags), ends_s, templates, str(claims.get("sub", "")))
 
 
-def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
+def _expand_claim(variable: re.Match[str], claims: Mapping[str, object]) -> str:
     """The text of a claim, URL-encoded so that it is no pattern. Without such a text, the braces mean themselves."""
-    if variable[0] == _VHOST or (variable[0] == CLIENT_ID and variable[1] not in claims):
+    if variable[0] == _VHOST_PLACEHOLDER or (variable[0] == CLIENT_ID_VARIABLE and variable[1] not in claims):
         return variable[0]
     text = claims.get(variable[1])
     if isinstance(text, str) and 0 < len(text) <= VARIABLE_CHARS_MAX:
@@ -237,7 +243,9 @@ def _expand(variable: re.Match[str], claims: Mapping[str, object]) -> str:
 
 def _read_permission(scope: str) -> TokenScope:
     action, _, rest = scope.partition(":")
-    vhost, name, *routing_key = [read_wildcard(part) for part in _VALUE.sub(r"\1", rest).split("/")]
+    vhost, name, *routing_key = [
+        read_wildcard(part) for part in _EXPANDED_VALUE_PATTERN.sub(r"\1", rest).split("/")
+    ]
     if not routing_key:
         return TokenScope(action, vhost, name, None)
     return TokenScope(action, vhost, name, routing_key[0], rest.rpartition("/")[2])

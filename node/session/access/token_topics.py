@@ -8,12 +8,17 @@ from functools import lru_cache
 from typing import Final, NamedTuple
 from urllib.parse import unquote_plus
 
-from node.broker.metadata.accounts.topic_levels import ANY_DOT, INNER_DOT, as_level, whole_variable
-from node.broker.metadata.accounts.topic_patterns import CLIENT_ID
+from node.broker.metadata.accounts.topic_levels import (
+    ANY_DOT,
+    INNER_DOT,
+    escape_inner_dots,
+    forbid_adjacent_inner_dots,
+)
+from node.broker.metadata.accounts.topic_patterns import CLIENT_ID_VARIABLE
 
-KEYS_KEPT_MAX: Final = 1024
+CACHED_PATTERNS_MAX: Final = 1024
 
-_PIECE: Final = re.compile(r"\{[^{}]*\}|[^{}]+")
+_VARIABLE_OR_LITERAL: Final = re.compile(r"\{[^{}]*\}|[^{}]+")
 
 
 class _Piece(NamedTuple):
@@ -25,13 +30,16 @@ class _Piece(NamedTuple):
     @property
     def source(self) -> str:
         if self.is_variable:
-            return whole_variable(re.escape(self.text))
+            return forbid_adjacent_inner_dots(re.escape(self.text))
         return re.escape(self.text) or ANY_DOT
 
 
 def matches_levels(template: str, client_id: str | None, level_key: str) -> bool:
     """`template` is a `TokenScope.key_template`."""
-    return _compile(template, client_id if CLIENT_ID in template else None).fullmatch(level_key) is not None
+    return (
+        _compile(template, client_id if CLIENT_ID_VARIABLE in template else None).fullmatch(level_key)
+        is not None
+    )
 
 
 def may_match_longer(template: str, client_id: str | None, head: str) -> bool:
@@ -42,7 +50,7 @@ def may_match_longer(template: str, client_id: str | None, head: str) -> bool:
     return is_start and (bool(rest) or len(choices) > len(head))
 
 
-@lru_cache(KEYS_KEPT_MAX)
+@lru_cache(CACHED_PATTERNS_MAX)
 def _compile(template: str, client_id: str | None) -> re.Pattern[str]:
     """Each part has a fixed length, so its first occurrence will do, and nothing backtracks."""
     parts = _parts(template, client_id)
@@ -58,11 +66,13 @@ def _parts(template: str, client_id: str | None) -> list[list[_Piece]]:
     parts: list[list[_Piece]] = []
     for part in template.split("*"):
         pieces: list[_Piece] = []
-        for written in _PIECE.findall(part):
-            if written == CLIENT_ID:
-                pieces.append(_Piece(written if client_id is None else as_level(client_id), is_variable=True))
+        for written in _VARIABLE_OR_LITERAL.findall(part):
+            if written == CLIENT_ID_VARIABLE:
+                pieces.append(
+                    _Piece(written if client_id is None else escape_inner_dots(client_id), is_variable=True)
+                )
             elif written.startswith("{="):
-                pieces.append(_Piece(as_level(unquote_plus(written[2:-1])), is_variable=True))
+                pieces.append(_Piece(escape_inner_dots(unquote_plus(written[2:-1])), is_variable=True))
             else:
                 *words, last = unquote_plus(written).split(".")
                 for at, word in enumerate(words, 1):

@@ -35,12 +35,12 @@ from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
-from node.session.clients.client_events import traced_client
+from node.session.clients.client_events import firehose_client
 from node.session.clients.sequencer import Sequencer
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.getter import Getter
-from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer, with_origin
+from node.session.delivery.link_consumer import ForeignLinkConsumer, LinkConsumer, with_origin_header
 from node.session.delivery.progress import SENT_MS
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.delivery.shared_slices import SharedRecords
@@ -53,9 +53,9 @@ from node.session.publishing.named import NamedPublisher
 from node.session.publishing.numbering import Numbering
 from node.session.publishing.outcomes import Outcomes
 from node.session.publishing.publish import publish
-from node.session.publishing.uncached import try_permissions
+from node.session.publishing.uncached import prefetch_permissions
 from node.session.topology import direct_reply
-from node.session.topology.lookup import auto_delete_record, forget_if_ended
+from node.session.topology.lookup import auto_delete_record, finish_auto_delete
 
 SPARE_HOLDERS_MIN: Final = 16
 """Holders of ended consumers are dropped together, because that takes a look at each delivery and waiting event."""
@@ -71,10 +71,33 @@ class ClientChannel(Sequencer[ChannelEvent]):
     """
 
     __slots__ = (
-        "_awaits_move", "_confirmed", "_deferred_bytes", "_holders_max", "_is_leaving", "_on_end", "_start",
-        "attaching", "checked_get", "consumers", "free_rate", "getters", "groups", "holders", "id", "in_flight",
-        "is_silenced", "last_link", "limit", "method", "numbering", "outcomes", "prefetch", "reply_consumer", "traffic",
-        "transaction", "wire",
+        "_awaits_move",
+        "_confirmed",
+        "_deferred_bytes",
+        "_holder_eviction_threshold",
+        "_is_leaving",
+        "_on_end",
+        "_start",
+        "attaching_consumer",
+        "consumers",
+        "free_rate",
+        "getters",
+        "groups",
+        "holders",
+        "id",
+        "in_flight",
+        "is_silenced",
+        "last_get_access_check",
+        "last_link_consumer",
+        "limit",
+        "method",
+        "numbering",
+        "outcomes",
+        "prefetch",
+        "reply_consumer",
+        "traffic",
+        "transaction",
+        "wire",
     )  # fmt: skip
 
     def __init__(
@@ -94,16 +117,18 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.prefetch = 0  # of each consumer that starts from now on
         self.limit: SharedPrefetch | ClientCredit | None = None
         self.transaction: Transaction | None = None
-        self.last_link: tuple[int, LinkConsumer] | None = None  # the key of a link, and its newest consumer
+        # The key of a link, and its newest consumer.
+        self.last_link_consumer: tuple[int, LinkConsumer] | None = None
         self.numbering: Numbering | NamedPublisher | None = None
         self.outcomes: Outcomes | None = None
         self.reply_consumer: ReplyConsumer | None = None
         self.consumers: dict[str, ClientConsumer] = {}
-        self.attaching: ClientConsumer | None = None  # a new consumer whose group has not answered yet
+        # A new consumer whose group has not answered yet.
+        self.attaching_consumer: ClientConsumer | None = None
         self.holders: dict[int, Holder] = {}  # by the id of the consumer or getter that holds messages
-        self._holders_max = SPARE_HOLDERS_MIN
+        self._holder_eviction_threshold = SPARE_HOLDERS_MIN
         self.getters: dict[int, Getter] = {}  # by the uid of the queue
-        self.checked_get: object = (
+        self.last_get_access_check: object = (
             None  # the queue and the state of the permissions that the last get has checked
         )
         self.groups: dict[int, None] = {}  # the groups that hold state for this channel
@@ -219,10 +244,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.consumers.clear()
         session.context.memory.release(session, charges.GETTER.times(len(self.getters)))
         # These come last, because a request that has no answer yet may get messages that the consumers give back.
-        for receiver in (*self.getters.values(), self.attaching):
+        for receiver in (*self.getters.values(), self.attaching_consumer):
             if receiver is not None:
                 leaving.setdefault(receiver.group, []).extend(receiver.leaving())
-        self.attaching = None  # otherwise both objects keep each other in memory
+        self.attaching_consumer = None  # otherwise both objects keep each other in memory
         groups, self.groups = self.groups, {}
         session.context.moves.diversions.sessions.pop(self.id, None)
         for placeholder_group in [group for group in leaving if group < 0]:
@@ -233,21 +258,21 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if is_awaited:
                 session.requests.run(self._await_close, group, leaving.get(group, []), session=session)
             else:
-                self._close_in(group, leaving.get(group, []), 0)
+                self._submit_close(group, leaving.get(group, []), 0)
 
     def _await_close(self, task: Task, group: int, leaving: list[bytes]) -> Script:
         self.in_flight += 1
-        self._close_in(group, leaving, task.request(group))
+        self._submit_close(group, leaving, task.request(group))
         yield
         self.answer_received()
 
-    def _close_in(self, group: int, leaving: list[bytes], request_id: int) -> None:
+    def _submit_close(self, group: int, leaving: list[bytes], request_id: int) -> None:
         close = commands.close_session(request_id, self.id)
         self.session.context.moves.diversions.submit_close((self.id,), group, close, tuple(leaving))
 
     def evict_holders(self) -> None:
         """Drop the holders of ended consumers, except those for which an ack is waiting or still to come."""
-        if len(self.holders) <= self._holders_max:
+        if len(self.holders) <= self._holder_eviction_threshold:
             return
         kept = self.unacked_holders()
         kept.update(consumer.id for consumer in self.consumers.values())
@@ -256,7 +281,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if isinstance(event, Settle):
                 kept.update(holder for holder, _, _ in event.deliveries)
         self.holders = {number: holder for number, holder in self.holders.items() if number in kept}
-        self._holders_max = 2 * len(self.holders) + SPARE_HOLDERS_MIN
+        self._holder_eviction_threshold = 2 * len(self.holders) + SPARE_HOLDERS_MIN
 
     def return_read_ahead(self) -> None:
         """Requeue what the getters have read ahead, because the next request may query the message count."""
@@ -311,12 +336,12 @@ class ClientChannel(Sequencer[ChannelEvent]):
             self.fail_to_write(piece, error)
             return
         if type(consumer) is not ClientConsumer:
-            data, offset = self._adapt(consumer, piece, data, offset)
+            data, offset = self._add_consumer_headers(consumer, piece, data, offset)
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         count = piece.count
         holder = self.holders[consumer.id]
         if self.session.vhost in self.session.context.firehose.vhosts:
-            self.copy_delivered(holder.queue, data, offset, piece)
+            self.copy_to_firehose(holder.queue, data, offset, piece)
         counters = holder.traffic
         if holder.options.no_ack:
             for traffic in counters:
@@ -342,21 +367,23 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 traffic.redeliver += records.count
         return True
 
-    def _adapt(self, consumer: ClientConsumer, piece: Slice, data: bytes, offset: int) -> tuple[bytes, int]:
+    def _add_consumer_headers(
+        self, consumer: ClientConsumer, piece: Slice, data: bytes, offset: int
+    ) -> tuple[bytes, int]:
         """Add what links and readers of streams get with their messages."""
         if type(consumer) is LinkConsumer:
             self.write_numbers(consumer, piece)
         elif type(consumer) is ForeignLinkConsumer:
             cluster_id = self.session.context.options.cluster_id
-            return with_origin(data, offset, piece, cluster_id, self.header_bytes_max), 0
+            return with_origin_header(data, offset, piece, cluster_id, self.header_bytes_max), 0
         elif consumer.reads_stream and not consumer.reads_chunks:
             return with_offsets(data, offset, piece, self.header_bytes_max), 0
         return data, offset
 
-    def copy_delivered(self, queue: str, data: bytes, offset: int, piece: Slice) -> None:
+    def copy_to_firehose(self, queue: str, data: bytes, offset: int, piece: Slice) -> None:
         """Show the messages of a slice to the firehose."""
         client, packed = (
-            traced_client(self.session, self.wire.number),
+            firehose_client(self.session, self.wire.number),
             data[offset : codec.skip(data, offset, piece.count)],
         )
         self.session.context.firehose.delivered(client, queue, packed, is_redelivered=bool(piece.redelivered))
@@ -369,7 +396,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         """Charge deliveries that were just written to the budgets of this turn."""
         session = self.session
         session.budget_bytes -= size_bytes
-        session.context.output_budget.built_bytes += size_bytes
+        session.context.output_budget.turn_output_bytes += size_bytes
         session.context.dirty[session.conn] = session
 
     def cancelled(self, consumer: ClientConsumer) -> None:
@@ -412,8 +439,8 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def holders_of(self, uid: int) -> dict[int, ClientConsumer | None]:
         by_id = self.session.context.consumers.by_id
         found = {number: by_id.get(number) for number, holder in self.holders.items() if holder.uid == uid}
-        if self.attaching is not None and self.attaching.uid == uid:
-            found[self.attaching.id] = self.attaching
+        if self.attaching_consumer is not None and self.attaching_consumer.uid == uid:
+            found[self.attaching_consumer.id] = self.attaching_consumer
         return found
 
     def redirect(self, uid: int, group: int) -> None:
@@ -476,7 +503,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 first_seq += sum([count for _, count, _ in runs[:done]])
             runs = runs[done:]
             self._deferred_bytes = charged_bytes(runs)
-            if session.grant is None or is_decided(session, partial(try_permissions, session, runs[:1])):
+            if session.grant is None or is_decided(session, partial(prefetch_permissions, session, runs[:1])):
                 # There is no deadline: a slow cluster is no reason to drop or to return a message.
                 if is_current:
                     yield from self._await_move()
@@ -485,7 +512,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
                     yield
                 is_current = True
             else:
-                yield from decided(self, session, partial(try_permissions, session, runs))
+                yield from decided(self, session, partial(prefetch_permissions, session, runs))
             self._deferred_bytes, self._awaits_move = 0, False
             done = publish(self, runs, first_seq, self.numbering, self.outcomes, is_current=is_current)
 
@@ -523,13 +550,13 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.free(is_awaited=True)
         for uid in uids:
             if (record := auto_delete_record(session, uid)) is not None:
-                session.requests.run(self._await_end, record, session=session)
+                session.requests.run(self._await_auto_delete, record, session=session)
         yield from self._await_in_flight()
         self._finish()
 
-    def _await_end(self, task: Task, record: QueueRecord) -> Script:
+    def _await_auto_delete(self, task: Task, record: QueueRecord) -> Script:
         self.in_flight += 1
-        yield from forget_if_ended(task, self.session, record)
+        yield from finish_auto_delete(task, self.session, record)
         self.answer_received()
 
     def _await_in_flight(self) -> Script:

@@ -30,7 +30,14 @@ from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 from node.message.channel_events import Deliveries, Settle
 from node.session.channels.channel import ClientChannel
-from node.session.channels.settle import RETURNS, Settler, by_consumer, command, release, resume_deliveries
+from node.session.channels.settle import (
+    REQUEUE_DISPOSITIONS,
+    Settler,
+    by_consumer,
+    command,
+    release_credit,
+    resume_deliveries,
+)
 from node.session.channels.transaction import Transaction
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script
@@ -61,7 +68,7 @@ class _Settlements(NamedTuple):
     holders: set[int]
 
 
-class _Queues:
+class _QueueUids:
     """The uids of all queues of a commit. They are listed only during a cutover."""
 
     __slots__ = ("_settled", "bundles")
@@ -93,12 +100,12 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
         channel.session.context.throttles.pace(channel.session, bundles)
     for count, packed in returned:
         channel.send_returned(count, packed)
-    moves, queues = channel.session.context.moves, _Queues(bundles, settled)
+    moves, queues = channel.session.context.moves, _QueueUids(bundles, settled)
     if moves.is_any_moving(queues):
         transaction.settled = dict(settled)
         yield from _await_moves(channel, replies, queues)
         transaction.settled = {}
-    if settled and (settlements := _by_group(settled, bundles)):
+    if settled and (settlements := _settlements_by_group(settled, bundles)):
         transaction.settled = dict(
             settled
         )  # until they are committed, so that the end of a channel finds them
@@ -107,7 +114,7 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
             yield from _commit_in_rounds(replies, transaction, bundles, settlements)
         finally:
             del moves.users[replies]
-    elif submit(replies, bundles, {}):
+    elif submit_round(replies, bundles, {}):
         yield
     else:
         return
@@ -119,7 +126,7 @@ def commit(channel: ClientChannel, transaction: Transaction) -> Script:
         raise PreconditionFailed("partial tx completion")
 
 
-def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _Queues) -> Script:
+def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _QueueUids) -> Script:
     session, moves = channel.session, channel.session.context.moves
     moves.transactions[replies] = queues.bundles
     session.charge(replies.size_bytes)
@@ -131,12 +138,12 @@ def _await_moves(channel: ClientChannel, replies: "_Replies", queues: _Queues) -
         del moves.transactions[replies]
 
 
-def _by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> dict[int, _Settlements]:
+def _settlements_by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> dict[int, _Settlements]:
     """A delivery that the transaction returns is not required: if it was taken back, that is done already."""
     groups: dict[int, _Settlements] = {}
     unique: set[int] = set()
     for bundle in bundles:
-        if bundle.plan.has_unique:
+        if bundle.plan.has_dedup_queue:
             unique.update([record.uid for record in bundle.plan.records if record.settings.is_unique])
     for channel, events in settled.items():
         for event in events:
@@ -145,7 +152,7 @@ def _by_group(settled: SettlesByHolder, bundles: list[Bundle]) -> dict[int, _Set
                     required, parts, holders = groups.setdefault(holder.group, _Settlements({}, [], set()))
                     holders.add(consumer)
                     parts += command(channel, event.outcome, consumer, ranges, event.due_ms)
-                    if event.outcome in RETURNS:
+                    if event.outcome in REQUEUE_DISPOSITIONS:
                         continue
                     if holder.uid in unique:
                         ids = [each for first, last in ranges for each in range(first, last + 1)]
@@ -160,37 +167,39 @@ def _commit_in_rounds(
 ) -> Script:
     node = replies.session.node
     groups = {group for bundle in bundles for group in bundle.plan.groups}
-    pivot = next((each for each in settlements if each in groups and _can_pivot(node, each, bundles)), None)
+    pivot = next(
+        (each for each in settlements if each in groups and _can_commit_atomically(node, each, bundles)), None
+    )
     replies.is_last = False
     named: dict[int, _Settlements] = {}
     if len(groups.union(settlements)) > 1:
         checks = {group: each._replace(parts=[]) for group, each in settlements.items() if each.required}
-        if submit(replies, [], checks):
+        if submit_round(replies, [], checks):
             yield
         replies.is_prepared = not replies.has_failed
         for bundle in bundles:
-            if bundle.plan.has_unique:
+            if bundle.plan.has_dedup_queue:
                 named |= {
                     each: checks[each] for each in bundle.plan.groups if each in checks and each != pivot
                 }
     replies.is_last = pivot is None
-    if not replies.has_failed and submit(replies, bundles, named, groups - {pivot}):
+    if not replies.has_failed and submit_round(replies, bundles, named, groups - {pivot}):
         yield
     replies.is_last = True
     of_pivot = {} if pivot is None else {pivot: settlements.pop(pivot)}
     for messages, part in ((bundles, of_pivot), ([], settlements)):
         if part and not replies.has_failed:
-            submit(replies, messages, part, part)
+            submit_round(replies, messages, part, part)
             yield
             if not replies.has_failed:
-                _release(
+                _release_credit(
                     _take_settlements(
                         transaction, {holder for each in part.values() for holder in each.holders}
                     )
                 )
 
 
-def _can_pivot(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
+def _can_commit_atomically(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
     """Before `RELEASE_1_1`, a group checks no conditions, so settlements must wait for what its queues say."""
     return node.has_version(group, Behaviour.RELEASE_1_1) or not any(
         bundle.plan.may_refuse and group in bundle.plan.groups for bundle in bundles
@@ -214,10 +223,10 @@ def _take_settlements(transaction: Transaction, holders: Container[int]) -> Sett
     return taken
 
 
-def _release(settled: SettlesByHolder) -> None:
+def _release_credit(settled: SettlesByHolder) -> None:
     for settler, events in settled.items():
         for event in events:
-            release(settler, event.deliveries, event.outcome)
+            release_credit(settler, event.deliveries, event.outcome)
         for event in events:
             resume_deliveries(settler, event.deliveries)
 
@@ -228,14 +237,15 @@ class _Replies:
     The channel does not wait for them itself, because the bytes stay charged until then, even if it ends.
 
     Attributes:
-        dependent: the requests of this round that get no reply if a delivery was taken back.
+        dependent_request_ids: the requests of this round that get no reply if a delivery was taken back.
         has_failed: queues have refused messages, or `is_taken_back`.
         is_prepared: the first of several rounds has succeeded.
         is_last: no later round has messages.
     """
 
     __slots__ = (
-        "_channel", "_trace_flags", "awaited", "dependent", "has_failed", "is_last", "is_prepared", "is_taken_back",
+        "_channel", "_trace_flags", "awaited", "dependent_request_ids", "has_failed", "is_last",
+        "is_prepared", "is_taken_back",
         "session", "size_bytes",
     )  # fmt: skip
 
@@ -244,7 +254,7 @@ class _Replies:
         self.session = channel.session
         self.size_bytes = transaction.size_bytes
         self.awaited = 0
-        self.dependent: list[int] = []
+        self.dependent_request_ids: list[int] = []
         self.has_failed = self.is_taken_back = self.is_prepared = False
         self.is_last = True
         self._trace_flags: list[commands.TraceFlag] = []
@@ -261,11 +271,11 @@ class _Replies:
         self.awaited -= 1
         if value is Rejection.TAKEN_BACK:
             self.has_failed = self.is_taken_back = True
-            while self.dependent:
-                self.session.requests.drop(self.dependent.pop())
+            while self.dependent_request_ids:
+                self.session.requests.drop(self.dependent_request_ids.pop())
                 self.awaited -= 1
         if self.awaited == 0:
-            self.dependent = []
+            self.dependent_request_ids = []
             self.session.release(self.size_bytes)
             if self._trace_flags and (self.is_last or self.has_failed):
                 self.end_trace_flags()
@@ -289,7 +299,7 @@ class _Replies:
             self.session.release(self.size_bytes)
 
 
-def submit(
+def submit_round(
     replies: _Replies,
     bundles: list[Bundle],
     settlements: Mapping[int, _Settlements],
@@ -301,14 +311,14 @@ def submit(
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
             if groups is None or group in groups:
-                if bundle.plan.has_unique:
+                if bundle.plan.has_dedup_queue:
                     session.context.consumers.submit_settlements(group)
                 # A pivot without conditions must not refuse by a policy that is newer than the routes.
                 is_unchecked = group in settlements and not node.has_version(group, Behaviour.RELEASE_1_1)
                 request_id = replies.request(group, bundle.plan.id_flags if is_unchecked else 0)
                 by_group.setdefault(group, []).extend(bundle.command(request_id, position))
                 if group in settlements:
-                    replies.dependent.append(request_id)
+                    replies.dependent_request_ids.append(request_id)
     for group, (required, parts, _) in settlements.items():
         messages = by_group.get(group, [])
         if node.has_version(group, Behaviour.RELEASE_1_1):

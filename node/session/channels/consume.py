@@ -7,9 +7,9 @@ from typing import Any
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.types import transient_group_of
 from node.broker.effects import GetResult, Rejection
-from node.broker.exchanges.federation_upstream import PURPOSE
+from node.broker.exchanges.federation_upstream import PURPOSE_ARGUMENT
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.metadata.records import OUTSIDE_METADATA, BindingRecord, QueueRecord
+from node.broker.metadata.records import DIRECT_REPLY_UID_BIT, BindingRecord, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
 from node.broker.queues.streams.commands import Whence, attach_reader
@@ -52,21 +52,21 @@ from node.session.topology.lookup import (
     auto_delete_record,
     await_move,
     find_queue,
-    forget_if_ended,
+    finish_auto_delete,
     rejection_error,
 )
 
 NEEDS_UPGRADE = "a link can use this cluster once all of its nodes run the newest release"
 
-Got = tuple[int, GetResult, bytes, int]
+FetchedMessage = tuple[int, GetResult, bytes, int]
 """The id of the getter that holds a message, the message, bytes with its record, and the offset of that."""
 
 
-class _GaveWay(Exception):
+class _RetryAfterCutover(Exception):
     """A get has taken nothing, and begins anew after a cutover."""
 
 
-def share_prefetch(channel: ClientChannel, prefetch: int) -> None:
+def set_shared_prefetch(channel: ClientChannel, prefetch: int) -> None:
     """Set one limit for all consumers of the channel together. It applies at once. 0: there is none."""
     if channel.limit is None and prefetch:
         channel.limit = SharedPrefetch(channel.consumers, channel.session.context.timers)
@@ -103,7 +103,7 @@ def _start_consumer(
         record = yield from find_queue(channel, name, is_deferred=True)
         if record.exclusive:
             yield from _check_exclusive(channel, name)
-        is_single_active, is_scheduled = record.settings.single_active, record.settings.is_scheduled
+        is_single_active, is_scheduled = record.settings.single_active, record.settings.has_keys_or_throttles
         if options.exclusive and is_single_active:
             raise rejection_error(session, Rejection.EXCLUSIVE_USE, name)
         group, uid = record.group, record.uid
@@ -139,7 +139,7 @@ def _start_consumer(
         command = partial(
             _attach_command, reading, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms
         )
-        value = yield from _attach_in_turn(
+        value = yield from _attach_after_predecessor(
             channel, consumer, name, partial(command, is_pinned=options.is_pinned)
         )
         if isinstance(consumer, StreamReader) and options.is_pinned:
@@ -147,12 +147,12 @@ def _start_consumer(
     if isinstance(value, Rejection):
         raise rejection_error(session, value, name)
     if name != direct_reply.QUEUE:
-        channel.attaching = consumer  # the end of the channel detaches it
-        _check_again(channel.session, name, options.bound)
-        channel.attaching = None
+        channel.attaching_consumer = consumer  # the end of the channel detaches it
+        _recheck_read_access(channel.session, name, options.bound)
+        channel.attaching_consumer = None
         revocation.watch(session)
     _register(channel, consumer, name, options, is_single_active=is_single_active)
-    _check_start(channel, consumer, reading)
+    _watch_start_offset(channel, consumer, reading)
 
 
 def _check_exclusive(channel: ClientChannel, name: str) -> Script:
@@ -160,7 +160,9 @@ def _check_exclusive(channel: ClientChannel, name: str) -> Script:
         raise error
 
 
-def _check_start(channel: ClientChannel, consumer: ClientConsumer, reading: StreamReadOptions | None) -> None:
+def _watch_start_offset(
+    channel: ClientChannel, consumer: ClientConsumer, reading: StreamReadOptions | None
+) -> None:
     """Only a given or stored offset can lie beyond the end. A member of a group begins at the end at the latest."""
     if isinstance(consumer, StreamReader) and reading is not None and reading.partition is None:
         offset = reading.start.value if reading.start.whence is Whence.OFFSET else 0
@@ -203,7 +205,7 @@ def _register(
         consumer.suspend()
 
 
-def _check_again(session: ClientSession, name: str, bound: BindingRecord | None = None) -> None:
+def _recheck_read_access(session: ClientSession, name: str, bound: BindingRecord | None = None) -> None:
     """Raise 403 if the permission to read has ended while the group was asked. A server's answers hold for a while."""
     if not isinstance(session.grant, RemoteGrant) and (error := consume_error(session, name, bound)):
         raise error
@@ -217,7 +219,7 @@ def _consumer_class(
             return LinkConsumer
         metadata = channel.session.node.metadata
         record = metadata.topology.queue(channel.session.vhost, name)
-        is_buffer = record is not None and PURPOSE in record.arguments
+        is_buffer = record is not None and PURPOSE_ARGUMENT in record.arguments
         return ForeignLinkConsumer if is_buffer and not metadata.parameters.cluster_name() else ClientConsumer
     if reading.in_chunks:
         is_member = reading.partition is not None
@@ -233,7 +235,7 @@ def _open_reply_queue(channel: ClientChannel, tag: str, *, no_ack: bool) -> tupl
         raise PreconditionFailed("reply consumer already set")
     node = channel.session.node
     group = transient_group_of(node.node_id)
-    uid = OUTSIDE_METADATA | int.from_bytes(node.random_bytes(direct_reply.UID_BYTES), "big")
+    uid = DIRECT_REPLY_UID_BIT | int.from_bytes(node.random_bytes(direct_reply.UID_BYTES), "big")
     # With auto-delete, the queue ends with its consumer, however the consumer ends.
     config = commands.QueueConfig(durable=False, exclusive=True, auto_delete=True).encode()
     node.submit(group, commands.create_queue(0, uid, config))
@@ -250,7 +252,7 @@ def _attach_command(reading: StreamReadOptions | None, request_id: int, **fields
     )
 
 
-def _attach_in_turn(
+def _attach_after_predecessor(
     channel: ClientChannel, consumer: ClientConsumer, name: str, command: Callable[..., commands.Parts]
 ) -> Generator[None, Any, object]:
     """Attach a consumer once it can overtake no predecessor; see succession.py. Returns the group's reply."""
@@ -270,11 +272,11 @@ def _attach_in_turn(
             channel.join(group)
             request_id = channel.request(group)
             parts = command(request_id, uid=consumer.uid, in_turn=in_turn)
-            channel.attaching = consumer
+            channel.attaching_consumer = consumer
             value = yield from channel.session.context.batcher.submit(
                 group, request_id, parts, will_return=True
             )
-            channel.attaching = None
+            channel.attaching_consumer = None
             if value is not Rejection.PRECEDED:
                 return value
             yield from successions.pause(channel, newcomer)
@@ -299,7 +301,7 @@ def _attach_link(
     channel.join(group)
     channel.session.context.consumers.submit_settlements(group)
     ids = (channel.request(group), channel.id, consumer.id, consumer.uid)
-    last_link, last = channel.last_link or (0, consumer)
+    last_link, last = channel.last_link_consumer or (0, consumer)
     continued = (
         last.continuation() if (last_link, last.uid) == (link, consumer.uid) and last.state is ENDED else None
     )
@@ -315,12 +317,12 @@ def _attach_link(
             first_id=first_id,
         ),
     )
-    channel.attaching = consumer
+    channel.attaching_consumer = consumer
     value = yield
-    channel.attaching = None
+    channel.attaching_consumer = None
     if isinstance(value, bytes):
         consumer.sequences = unpack_sequences(value)
-        channel.last_link = (link, consumer)
+        channel.last_link_consumer = (link, consumer)
     return value
 
 
@@ -338,19 +340,23 @@ def cancel(channel: ClientChannel, tag: str) -> Script:
         record = auto_delete_record(channel.session, consumer.uid)
         yield from channel.ask(consumer.group, consumer.detach_commands)  # the queue may have moved
         if record is not None:
-            yield from forget_if_ended(channel, channel.session, record)
+            yield from finish_auto_delete(channel, channel.session, record)
         channel.evict_holders()
 
 
-def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, Any, Got | None]:
+def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, Any, FetchedMessage | None]:
     """Take the next message of a queue, which the caller must write at once. None: there is nothing to write."""
     session = channel.session
     yield from require_access(channel, "read", "queue", name)
     record = yield from find_queue(channel, name)
-    _check_get(channel, record)
+    _check_get_access(channel, record)
     getter = _getter_of(channel, record)
     # A read shows an empty queue without an entry. It would only delay a get that finds something.
-    if getter.is_dry and not session.pending_bytes and session.node.is_empty(record.group, record.uid):
+    if (
+        getter.last_get_was_empty
+        and not session.pending_bytes
+        and session.node.is_empty(record.group, record.uid)
+    ):
         session.node.query_queue(record.group, record.uid, channel.request(record.group))
         yield
         if session.node.is_empty(record.group, record.uid):
@@ -362,7 +368,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
         session.context.moves.users[getter] = (record.uid,)
         try:
             return (yield from _get_message(channel, record, getter, no_ack=no_ack))
-        except _GaveWay:
+        except _RetryAfterCutover:
             pass
         finally:
             del session.context.moves.users[getter]
@@ -373,7 +379,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
 
 def _get_message(
     channel: ClientChannel, record: QueueRecord, getter: Getter, *, no_ack: bool
-) -> Generator[None, Any, Got | None]:
+) -> Generator[None, Any, FetchedMessage | None]:
     session = channel.session
     if not no_ack:
         session.context.windows.admit_get(getter)
@@ -392,7 +398,7 @@ def _get_message(
             result = getter.keep(value)
         if channel.is_silenced:
             return None
-        _check_get(channel, record)
+        _check_get_access(channel, record)
         try:
             data, offset = session.context.locator.locate(getter.group, result.slice)
         except LostEntry:
@@ -405,17 +411,19 @@ def _get_message(
             channel.fail_to_write(result.slice, error)
             return None
         else:
-            if session.context.output_budget.may_send(session) or _is_spared(channel, data, offset):
+            if session.context.output_budget.may_send(session) or _may_exceed_output_budget(
+                channel, data, offset
+            ):
                 _count_get(channel, getter, result, no_ack=no_ack)
                 if session.vhost in session.context.firehose.vhosts:
-                    channel.copy_delivered(record.name, data, offset, result.slice)
+                    channel.copy_to_firehose(record.name, data, offset, result.slice)
                 return getter.id, result, data, offset
             del data
             yield from _await_output_budget(channel, getter, result)
 
 
 def _count_empty_get(channel: ClientChannel, getter: Getter) -> None:
-    getter.is_dry = True
+    getter.last_get_was_empty = True
     for counted in channel.holders[getter.id].traffic:
         counted.get_empty += 1
 
@@ -449,7 +457,7 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
     return getter
 
 
-def _is_spared(channel: ClientChannel, data: bytes, offset: int) -> bool:
+def _may_exceed_output_budget(channel: ClientChannel, data: bytes, offset: int) -> bool:
     """Whether a message goes out although the output budget is used up."""
     session, size_bytes = channel.session, codec.skip(data, offset, 1) - offset
     return (
@@ -462,17 +470,17 @@ def _await_output_budget(channel: ClientChannel, getter: Getter, result: GetResu
     while not (channel.is_silenced or channel.session.context.output_budget.may_send(channel.session)):
         if channel.session.context.moves.is_moving(getter.uid):
             getter.put_back(result)
-            raise _GaveWay
+            raise _RetryAfterCutover
         yield from channel.wait(channel.requests.readable)
 
 
-def _check_get(channel: ClientChannel, record: QueueRecord) -> None:
+def _check_get_access(channel: ClientChannel, record: QueueRecord) -> None:
     """A queue may have many bindings, so they are checked only when something has changed."""
     session = channel.session
     checked = (record.uid, session.node.metadata.accounts.change_count, session.grant)
-    if checked != channel.checked_get:
-        _check_again(session, record.name)
-        channel.checked_get = checked
+    if checked != channel.last_get_access_check:
+        _recheck_read_access(session, record.name)
+        channel.last_get_access_check = checked
 
 
 def _count_get(channel: ClientChannel, getter: Getter, result: GetResult, *, no_ack: bool) -> None:

@@ -12,7 +12,7 @@ from node.message.field_types import FieldValue, Table, Timestamp, type_name
 from node.session.delivery.filtered_reader import RecordFilter, combine_filters
 
 FILTER_HEADER: Final = b"x-stream-filter-value"
-_PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
+_NAMED_OFFSETS: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
 
 
 class StreamReadOptions(NamedTuple):
@@ -48,7 +48,7 @@ class ConsumerArguments(NamedTuple):
             raise PreconditionFailed(
                 f"invalid arg 'x-priority' for {self.queue} of queue type rabbit_stream_queue"
             )
-        start = seek_of(self.table.get("x-stream-offset", "next"))
+        start = parse_stream_offset(self.table.get("x-stream-offset", "next"))
         if start is None:
             raise self._invalid(
                 "x-stream-offset", '"expected first, last, next, an offset, a timestamp or an age"'
@@ -91,7 +91,7 @@ def _bytes_of(value: FieldValue) -> bytes | None:
     return bytes(value) if isinstance(value, bytes) else None
 
 
-def seek_of(value: FieldValue) -> Seek | None:
+def parse_stream_offset(value: FieldValue) -> Seek | None:
     """The place that a value of x-stream-offset names. None: it names none."""
     if isinstance(value, Timestamp):
         return Seek(Whence.TIME, min(value * 1000, SEEK_VALUE_MAX))
@@ -101,6 +101,6 @@ def seek_of(value: FieldValue) -> Seek | None:
         value = value.decode(errors="replace")
     if not isinstance(value, str):
         return None
-    if value in _PLACES:
-        return Seek(_PLACES[value])
+    if value in _NAMED_OFFSETS:
+        return Seek(_NAMED_OFFSETS[value])
     return Seek(Whence.AGE, age) if (age := age_ms(value)) else None

@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from node.broker.events import pid, table_terms
+from node.broker.events import erlang_pid, erlang_table_terms
 from node.session.channels.holder import Holder
 from node.session.clients.client import ClientSession
 from node.session.clients.client_events import connection_name, emits_events, publish
@@ -11,12 +11,12 @@ from node.session.delivery.consumer import ClientConsumer
 
 def channel_created(session: ClientSession, channel_id: int, number: int) -> None:
     if emits_events(session):
-        publish(session, "channel.created", _channel(session, channel_id, number))
+        publish(session, "channel.created", _channel_headers(session, channel_id, number))
 
 
 def channel_closed(session: ClientSession, channel_id: int, number: int) -> None:
     if emits_events(session):
-        publish(session, "channel.closed", _channel(session, channel_id, number))
+        publish(session, "channel.closed", _channel_headers(session, channel_id, number))
 
 
 def consumer_created(
@@ -24,11 +24,11 @@ def consumer_created(
 ) -> None:
     if not emits_events(session):
         return
-    headers = _consumer(session, channel_id, consumer, holder) | {
+    headers = _consumer_headers(session, channel_id, consumer, holder) | {
         "exclusive": holder.options.exclusive,
         "ack_required": not holder.options.no_ack,
         "prefetch_count": consumer.prefetch,
-        "arguments": table_terms(holder.options.arguments),
+        "arguments": erlang_table_terms(holder.options.arguments),
     }
     publish(session, "consumer.created", headers)
 
@@ -38,24 +38,24 @@ def consumer_deleted(
 ) -> None:
     """consumer.deleted, however the consumer has ended."""
     if emits_events(session):
-        publish(session, "consumer.deleted", _consumer(session, channel_id, consumer, holder))
+        publish(session, "consumer.deleted", _consumer_headers(session, channel_id, consumer, holder))
 
 
-def _channel(session: ClientSession, channel_id: int, number: int) -> dict[str, Any]:
+def _channel_headers(session: ClientSession, channel_id: int, number: int) -> dict[str, Any]:
     return {
         "name": f"{connection_name(session)} ({number})",
         "number": number,
-        "pid": pid(session.node.node_name, channel_id),
-        "connection": pid(session.node.node_name, session.id),
+        "pid": erlang_pid(session.node.node_name, channel_id),
+        "connection": erlang_pid(session.node.node_name, session.id),
         "user": session.user,
     }
 
 
-def _consumer(
+def _consumer_headers(
     session: ClientSession, channel_id: int, consumer: ClientConsumer, holder: Holder
 ) -> dict[str, Any]:
     return {
         "consumer_tag": consumer.tag,
         "queue": holder.queue,
-        "channel": pid(session.node.node_name, channel_id),
+        "channel": erlang_pid(session.node.node_name, channel_id),
     }

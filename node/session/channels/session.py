@@ -37,13 +37,13 @@ EventT = TypeVar("EventT")
 class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
     """`channels` are by their ids. `EventT` is the closed union of the events that only its protocol has."""
 
-    __slots__ = ("_is_clean", "channels")
+    __slots__ = ("_is_clean_close", "channels")
 
     def __init__(self, context: SessionContext, conn: int, **client: Any) -> None:
         """The arguments are those of `ClientSession`."""
         super().__init__(context, conn, **client)
         self.channels: dict[int, Channel] = {}
-        self._is_clean: bool | None = None  # as `_leave` was told; None: the client stays
+        self._is_clean_close: bool | None = None  # as `_leave` was told; None: the client stays
 
     @abstractmethod
     def _control(self, event: EventT) -> None: ...
@@ -222,7 +222,7 @@ class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
 
     def _close_when_released(self, task: Task) -> Script:
         groups = {group: None for channel in self.channels.values() for group in channel.groups}
-        may_own, channels = self.may_own, list(self.channels)
+        may_own, channels = self.has_metadata_state, list(self.channels)
         self._abandon()
         # A group applies the commands of a node in order, so these replies follow all that was just released.
         for group in groups:
@@ -277,7 +277,7 @@ class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
     def _close_channels(self, *, is_clean: bool) -> None:
         if self.ended:
             return
-        self._is_clean = is_clean
+        self._is_clean_close = is_clean
         channels = list(self.channels.values())
         for channel in channels:
             channel.handle(ChannelClosing(channel.wire, None) if is_clean else ChannelClosed(channel.wire))
@@ -286,9 +286,9 @@ class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
 
     def _finish_when_done(self) -> None:
         """If the connection is to end and no channel is left: delete its exclusive queues, then finish."""
-        if self.channels or (not self.ended and self._is_clean is None):
+        if self.channels or (not self.ended and self._is_clean_close is None):
             return
-        if self.may_own and self._is_clean and not self.ended:
+        if self.has_metadata_state and self._is_clean_close and not self.ended:
             self.requests.run(self._finish_when_deleted, session=self)
         else:
             self._finish()
@@ -299,7 +299,7 @@ class SessionWithChannels(ClientSession, Generic[Channel, EventT]):
         self._finish()
 
     def _finish(self) -> None:
-        if self.may_own:  # perhaps again: it was counted for a new limit while it was closing
+        if self.has_metadata_state:  # perhaps again: it was counted for a new limit while it was closing
             self.close_in_metadata()
         if not self.ended:
             self.end()

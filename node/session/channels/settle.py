@@ -11,9 +11,9 @@ from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.shared_prefetch import SharedPrefetch
 from node.session.publishing.directives import DELIVER_AT_MS_MAX
 
-RETURNS: Final = (Disposition.REQUEUE, Disposition.NACK, Disposition.RELEASE)
-_EVENTS: Final = {Disposition.ACK: "acked", Disposition.REJECT: "rejected"} | dict.fromkeys(
-    RETURNS, "returned"
+REQUEUE_DISPOSITIONS: Final = (Disposition.REQUEUE, Disposition.NACK, Disposition.RELEASE)
+_TRACE_EVENTS: Final = {Disposition.ACK: "acked", Disposition.REJECT: "rejected"} | dict.fromkeys(
+    REQUEUE_DISPOSITIONS, "returned"
 )
 
 
@@ -61,7 +61,7 @@ def submit(channel: Settler, deliveries: Deliveries, outcome: Disposition, due_m
     for consumer, ranges in by_consumer(deliveries).items():
         if (holder := channel.holders.get(consumer)) is not None:
             channel.session.node.submit(holder.group, command(channel, outcome, consumer, ranges, due_ms))
-    release(channel, deliveries, outcome)
+    release_credit(channel, deliveries, outcome)
 
 
 def command(
@@ -82,17 +82,17 @@ def command(
     return commands.requeue(consumer, ranges, failed=outcome is Disposition.REQUEUE, due_ms=due_ms)
 
 
-def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> None:
+def release_credit(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> None:
     """Free the credit of deliveries whose settlement is submitted. Call `resume_deliveries` next."""
     consumers = channel.session.context.consumers
-    is_returned = outcome in RETURNS
+    is_returned = outcome in REQUEUE_DISPOSITIONS
     for consumer_id, first_id, last_id in deliveries:
         count = last_id - first_id + 1
         holder = channel.holders.get(consumer_id)
         if holder is not None:
             holder.progress.settled(first_id, last_id, is_returned=is_returned)
         if consumer_id in consumers.notes.by_holder:
-            consumers.notes.end_reads(consumer_id, first_id, last_id, _EVENTS[outcome])
+            consumers.notes.end_stream_deliveries(consumer_id, first_id, last_id, _TRACE_EVENTS[outcome])
         if outcome is Disposition.ACK and holder is not None:
             for traffic in holder.traffic:
                 traffic.ack += count
@@ -107,7 +107,7 @@ def release(channel: Settler, deliveries: Deliveries, outcome: Disposition) -> N
 
 
 def resume_deliveries(channel: Settler, deliveries: Deliveries) -> None:
-    """Deliver read-ahead messages with the credit that `release` has freed."""
+    """Deliver read-ahead messages with the credit that `release_credit` has freed."""
     if channel.limit is not None:
         channel.limit.flush()
         return

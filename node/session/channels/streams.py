@@ -36,7 +36,7 @@ from node.session.publishing.named import NamedPublisher
 from node.session.topology.lookup import await_move, find_queue, rejection_error
 
 NEEDS_UPGRADE: Final = "this request needs a cluster in which all nodes run the newest release"
-_STORE_BYTES: Final = 4 * EVENT_BYTES
+_PENDING_OFFSET_BYTES: Final = 4 * EVENT_BYTES
 """What an offset counts for until it is stored."""
 
 
@@ -82,13 +82,13 @@ def _store(task: Task, session: ClientSession, record: QueueRecord, name: bytes,
     latest = yield from session.context.stream_names.admit_offset(task, record, name, offset, session.log)
     if latest is None:
         return
-    session.charge(_STORE_BYTES)
+    session.charge(_PENDING_OFFSET_BYTES)
     try:
         group = session.context.moves.group_of(record)  # the next reader of the name must find the offset
         reply = yield from task.ask(group, commands.store_last_offset, record.uid, name, latest)
     except NoReply:
         reply = None
-    session.release(_STORE_BYTES)
+    session.release(_PENDING_OFFSET_BYTES)
     if isinstance(reply, Rejection):
         session.log(f"offset {latest} is not stored: {rejection_error(session, reply, record.name).text}")
 

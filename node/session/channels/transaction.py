@@ -24,7 +24,7 @@ class Transaction:
         on_abort: tells the client that it must give way to the transactions of other connections.
     """
 
-    __slots__ = ("_on_abort", "_refusal", "bundles", "returned", "session", "settled", "size_bytes")
+    __slots__ = ("_on_abort", "_too_large_reason", "bundles", "returned", "session", "settled", "size_bytes")
 
     def __init__(self, session: ClientSession, on_abort: Callable[[AmqpError], None]) -> None:
         self.session = session
@@ -32,7 +32,7 @@ class Transaction:
         self.bundles: list[Bundle] = []
         self.returned: list[tuple[int, bytes]] = []  # count, packed
         self.settled: dict[Settler, list[Settle]] = {}
-        self._refusal = ""
+        self._too_large_reason = ""
         self.size_bytes = 0
 
     @property
@@ -62,8 +62,8 @@ class Transaction:
 
     def check(self) -> None:
         """Raise 311 if the transaction has become too large."""
-        if self._refusal:
-            raise ContentTooLarge(self._refusal)
+        if self._too_large_reason:
+            raise ContentTooLarge(self._too_large_reason)
 
     def clear(self) -> None:
         session = self.session
@@ -71,25 +71,25 @@ class Transaction:
         session.context.moves.transactions.pop(self, None)
         session.context.transactions.set(self, session, 0)
         session.transaction_bytes -= self.size_bytes
-        self.size_bytes, self._refusal = 0, ""
+        self.size_bytes, self._too_large_reason = 0, ""
 
     def _charge(self, size_bytes: int) -> None:
         """Each bound may be exceeded by one charge, so that a message of any size fits."""
         session = self.session
         budget, bytes_max = session.context.transactions, session.context.options.connection_bytes_max
         if session.transaction_bytes > bytes_max:
-            self._refusal = f"the transactions of this connection hold more than {bytes_max} bytes"
+            self._too_large_reason = f"the transactions of this connection hold more than {bytes_max} bytes"
         session.transaction_bytes += size_bytes
         self.size_bytes += size_bytes
         budget.set(self, session, self.size_bytes)
-        while budget.size_bytes - size_bytes > budget.bytes_max and not self._refusal:
+        while budget.size_bytes - size_bytes > budget.bytes_max and not self._too_large_reason:
             largest: Transaction = budget.largest()
             text = (
                 f"open transactions fill the {budget.bytes_max} bytes that this node has for them (memory_bytes_max "
                 "sets it), and this user's hold most: commit sooner"
             )
             if largest.session is session:
-                self._refusal = text
+                self._too_large_reason = text
             else:
                 budget.set(largest, largest.session, 0)
                 largest._on_abort(ContentTooLarge(text))

@@ -12,9 +12,9 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.connection.lifecycle import ENDING_STATES, LOGGING_IN, ProtocolConnection
 from node.errors import AccessRefused, AmqpError, InternalError
-from node.limits import NEVER_MS, RELEASE_TIMEOUT_MS
+from node.limits import NEVER_MS, REQUEUE_TIMEOUT_MS
 from node.message.field_types import Table, shown
-from node.session.access.readers import RENEWAL_GRACE_MS, ReadPermission
+from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS, ReadPermission
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 from node.session.clients.connection import ClientConnection
@@ -27,8 +27,8 @@ from node.session.pending_requests import Waiter
 
 Row = dict[str, Any]
 """The stats of one entity as JSON values, under the field names of RabbitMQ's management API."""
-Kind = Literal["connections", "channels", "consumers"]
-EXPIRED: Final = "the token has expired"
+RowKind = Literal["connections", "channels", "consumers"]
+LOGIN_EXPIRED_TEXT: Final = "the token has expired"
 
 
 class Handshake(NamedTuple):
@@ -58,14 +58,29 @@ class ClientSession(ClientConnection):
         connected_ms: when its socket was accepted.
         has_hung_up: the client sends no more, and the session stays only while it `has_input`.
         held_bytes: the part of `unread_bytes` that the core holds back until the client asks for it.
-        may_own: the client has declared an exclusive queue, or counts for a connection limit.
+        has_metadata_state: the client has declared an exclusive queue, or counts for a connection limit.
         waiting_login: runs a script of login.py, which waits.
     """
 
     __slots__ = (
-        "_reply_bytes", "_token_timer", "certified_user", "client_id", "connected_ms", "context", "grant",
-        "has_hung_up", "held_bytes", "is_loopback", "local", "login_tags", "may_own", "plans", "requests",
-        "timer_due_ms", "traffic", "waiting_login",
+        "_token_timer",
+        "_unread_reply_bytes",
+        "certified_user",
+        "client_id",
+        "connected_ms",
+        "context",
+        "grant",
+        "has_hung_up",
+        "has_metadata_state",
+        "held_bytes",
+        "is_loopback",
+        "local",
+        "login_tags",
+        "plans",
+        "requests",
+        "timer_due_ms",
+        "traffic",
+        "waiting_login",
     )  # fmt: skip
 
     keeps_original = False
@@ -98,10 +113,10 @@ class ClientSession(ClientConnection):
         self.traffic = context.counters.vhost("")
         self.connected_ms = context.node.now_ms()
         self.timer_due_ms = NEVER_MS
-        self.has_hung_up = self.may_own = False
+        self.has_hung_up = self.has_metadata_state = False
         self.waiting_login: Waiter | None = None
         self.held_bytes = 0
-        self._reply_bytes = 0  # bytes of replies that were sent while its socket was full
+        self._unread_reply_bytes = 0  # bytes of replies that were sent while its socket was full
         self._token_timer: Timer | None = None
 
     # What the subclass of a protocol does
@@ -140,10 +155,10 @@ class ClientSession(ClientConnection):
 
     def lock_out(self, error: AmqpError) -> None:
         """Close the connection, because its user may do nothing any more."""
-        self.close(error, RELEASE_TIMEOUT_MS)
+        self.close(error, REQUEUE_TIMEOUT_MS)
 
     def close_for_expired_token(self) -> None:
-        self.lock_out(AccessRefused(EXPIRED))
+        self.lock_out(AccessRefused(LOGIN_EXPIRED_TEXT))
 
     def connection_details(self) -> Row:
         """Stats for the API: what the protocol adds to the row of the connection."""
@@ -186,7 +201,7 @@ class ClientSession(ClientConnection):
         line = RequestRefused(self.conn, reason) if self.vhost else LoginRefused(self.conn, self.user, reason)
         self.context.outputs.append(line)
 
-    def rows(self, kind: Kind) -> Iterable[Row]:
+    def rows(self, kind: RowKind) -> Iterable[Row]:
         """Stats for the API: one row for the connection, or one for each of its channels or consumers."""
         if kind == "connections":
             return [self._connection_row() | self.connection_details()]
@@ -249,8 +264,8 @@ class ClientSession(ClientConnection):
         self.context.faults.report(self.owner_kind, error)
 
     def close_in_metadata(self, request_id: int = 0) -> None:
-        """Delete the exclusive queues of a client that `may_own` some, and count it no longer."""
-        self.may_own = False
+        """Delete the exclusive queues of a client that `has_metadata_state` some, and count it no longer."""
+        self.has_metadata_state = False
         self.node.submit(METADATA_GROUP, changes.close_session(request_id, self.id))
 
     def reset_plans(self) -> None:
@@ -265,10 +280,10 @@ class ClientSession(ClientConnection):
         """Drop what was cached because it was allowed: the answers of a `RemoteGrant` have expired."""
         self.plans.clear()
 
-    def on_answers_expired(self) -> None:
+    def on_remote_grant_expired(self) -> None:
         self.forget_permissions()
         if any(self.read_permissions()):
-            self.context.readers.add_unconfirmed(self.conn)
+            self.context.readers.schedule_recheck(self.conn)
 
     def watch_token(self) -> None:
         """Set the timer for the expiry of its token, if it has one. Call this again for a new token."""
@@ -276,7 +291,7 @@ class ClientSession(ClientConnection):
             timer = self._token_timer = self._token_timer or Timer(self._on_token_expired)
             self.context.timers.drop(timer)
             self.context.timers.at(
-                self.grant.ends_s * 1000 + self.renews_tokens * RENEWAL_GRACE_MS, timer, self
+                self.grant.ends_s * 1000 + self.renews_tokens * TOKEN_RENEWAL_GRACE_MS, timer, self
             )
 
     def _on_token_expired(self) -> None:
@@ -306,7 +321,7 @@ class ClientSession(ClientConnection):
         """Mark the connection dirty: it may have output."""
         self.context.dirty[self.conn] = self
 
-    def sent_unread(self, chunks: list[bytes]) -> None:
+    def charge_unread_replies(self, chunks: list[bytes]) -> None:
         """Charge output that goes to a client which is not `writable`.
 
         It consists of replies and returned messages, and counts as submitted bytes. So the node stops reading a
@@ -315,30 +330,30 @@ class ClientSession(ClientConnection):
         """
         if not self.ended and self.unread_bytes - self.held_bytes > UNREAD_BYTES_MAX:
             size_bytes = sum([len(chunk) for chunk in chunks])
-            self._reply_bytes += size_bytes
+            self._unread_reply_bytes += size_bytes
             self.charge(size_bytes)
 
-    def set_unread(self, size_bytes: int, pinned_bytes: int = 0) -> None:
+    def set_unread_output(self, size_bytes: int, pinned_bytes: int = 0) -> None:
         """Record how many bytes of output wait in the socket, and how many sent ones they keep in memory."""
         self.context.output_budget.set(self, size_bytes + self.held_bytes, self.node.now_ms(), pinned_bytes)
         self.writable = self.unread_bytes <= UNREAD_BYTES_MAX and not (self.is_ending or self.is_withheld)
         if self.writable and self.stalled:
             self.context.stalled[self.conn] = self
-        if size_bytes <= UNREAD_BYTES_MAX and self._reply_bytes:
-            reply_bytes, self._reply_bytes = self._reply_bytes, 0
+        if size_bytes <= UNREAD_BYTES_MAX and self._unread_reply_bytes:
+            reply_bytes, self._unread_reply_bytes = self._unread_reply_bytes, 0
             self.release(reply_bytes)
 
     def set_withheld(self, *, is_withheld: bool) -> None:
         """While its output waits (withheld_output.py), no socket would stop further deliveries."""
         self.is_withheld = is_withheld
         if not self.ended:
-            self.set_unread(self.unread_bytes - self.held_bytes, self.pinned_bytes)
+            self.set_unread_output(self.unread_bytes - self.held_bytes, self.pinned_bytes)
 
-    def set_held(self, size_bytes: int) -> None:
+    def set_held_output(self, size_bytes: int) -> None:
         """Output that the core holds back takes memory like that which waits for the socket."""
         if size_bytes != self.held_bytes and not self.ended:
             socket_bytes, self.held_bytes = self.unread_bytes - self.held_bytes, size_bytes
-            self.set_unread(socket_bytes, self.pinned_bytes)
+            self.set_unread_output(socket_bytes, self.pinned_bytes)
 
     def end(self) -> None:
         """End the session: ignore further events, and free its share of all budgets."""
@@ -349,7 +364,7 @@ class ClientSession(ClientConnection):
         self.context.router.evict_plans(self.conn)
         self.stalled.clear()
         self.held_bytes = 0
-        self.set_unread(0)
+        self.set_unread_output(0)
         self.context.pressure.remove(self)
         self.context.expansions.remove(self)
         self.context.memory.remove(self)

@@ -6,7 +6,7 @@ The internal clients of the HTTP API cause none.
 from ipaddress import IPv4Address, ip_address
 from typing import Any
 
-from node.broker.events import ACTOR, Event, pid, table_terms
+from node.broker.events import ACTOR_HEADER, Event, erlang_pid, erlang_table_terms
 from node.config.addresses import Address
 from node.limits import NAME_BYTES_MAX
 from node.session.clients.client import ClientSession
@@ -36,7 +36,7 @@ def connection_created(session: ClientSession) -> None:
         return
     local, handshake = session.local, session.handshake
     headers = {
-        **_connection(session),
+        **_connection_headers(session),
         **_socket(session),
         "type": "network",
         "port": local.address.port,
@@ -52,7 +52,7 @@ def connection_created(session: ClientSession) -> None:
 
 def connection_closed(session: ClientSession) -> None:
     if emits_events(session):
-        publish(session, "connection.closed", _connection(session))
+        publish(session, "connection.closed", _connection_headers(session))
 
 
 def emits_events(session: ClientSession) -> bool:
@@ -61,7 +61,7 @@ def emits_events(session: ClientSession) -> bool:
 
 def publish(session: ClientSession, routing_key: str, headers: dict[str, Any]) -> None:
     session.context.events.publish(
-        Event(routing_key, {**headers, "vhost": session.vhost, ACTOR: session.user})
+        Event(routing_key, {**headers, "vhost": session.vhost, ACTOR_HEADER: session.user})
     )
 
 
@@ -69,7 +69,7 @@ def connection_name(session: ClientSession) -> str:
     return f"{session.peer} -> {session.local.address}"
 
 
-def traced_client(session: ClientSession, channel: int = 0) -> Client:
+def firehose_client(session: ClientSession, channel: int = 0) -> Client:
     return Client(session.vhost, connection_name(session), channel, session.user)
 
 
@@ -78,8 +78,8 @@ def _socket(session: ClientSession) -> dict[str, Any]:
     host, _, port = session.peer.rpartition(":")
     peer = Address(host.strip("[]"), int(port) if port.isdigit() else 0)
     return {
-        "host": _address_term(session.local.address.host),
-        "peer_host": _address_term(peer.host),
+        "host": _erlang_address(session.local.address.host),
+        "peer_host": _erlang_address(peer.host),
         "peer_port": peer.port,
         "ssl": bool(session.local.tls_version),
         "protocol": handshake.protocol,
@@ -87,7 +87,7 @@ def _socket(session: ClientSession) -> dict[str, Any]:
     }
 
 
-def _address_term(host: str) -> str:
+def _erlang_address(host: str) -> str:
     """An IP address as an Erlang tuple: `{127,0,0,1}`, or eight numbers for IPv6."""
     try:
         address = ip_address(host)
@@ -98,14 +98,14 @@ def _address_term(host: str) -> str:
     return f"{{{','.join(map(str, numbers))}}}"
 
 
-def _connection(session: ClientSession) -> dict[str, Any]:
+def _connection_headers(session: ClientSession) -> dict[str, Any]:
     properties, node_name = session.handshake.client_properties, session.node.node_name
     name = properties.get("connection_name")
     return {
         "name": connection_name(session),
-        "pid": pid(node_name, session.id),
+        "pid": erlang_pid(node_name, session.id),
         "node": node_name,
         "user": session.user,
-        "client_properties": table_terms(properties),
+        "client_properties": erlang_table_terms(properties),
         **({"user_provided_name": name} if isinstance(name, str) else {}),
     }

@@ -10,14 +10,14 @@ from typing import Any, Final, TypeVar
 from node.session.clients.connection import ClientConnection
 from node.session.faults import Faults
 
-WORK_MAX: Final = 400
+TURN_WORK_MAX: Final = 400
 """Of one turn. Each step, connection, channel and consumer counts 1, so that is some 100 ordinary clients."""
 
 Session = TypeVar("Session", bound=ClientConnection)
 
 
-class Closes:
-    """Invariant: while steps are `waiting`, `work` has reached `WORK_MAX`. So a new step overtakes none.
+class ClosePacer:
+    """Invariant: while steps are `waiting`, `work` has reached `TURN_WORK_MAX`. So a new step overtakes none.
 
     Attributes:
         work: of this turn so far. Whatever ends a connection or a channel adds to it.
@@ -37,7 +37,7 @@ class Closes:
 
     def defer(self, session: Session, step: Callable[[Session], None]) -> bool:
         """Like `run`. False: this turn has room, and the caller takes the step."""
-        if self.work < WORK_MAX:
+        if self.work < TURN_WORK_MAX:
             self.work += 1
             return False
         session.is_ending, session.writable = True, False
@@ -46,7 +46,7 @@ class Closes:
 
     def begin_turn(self) -> None:
         self.work = 0
-        while self.waiting and self.work < WORK_MAX:
+        while self.waiting and self.work < TURN_WORK_MAX:
             (session, step), _ = self.waiting.popitem(last=False)
             self.work += 1
             self.faults.guard(session, step, session)

@@ -18,7 +18,7 @@ from typing import Final
 from xxhash import xxh3_64_intdigest
 
 from cluster.interfaces import LogStore
-from cluster.replication.origin import HEADER
+from cluster.replication.origin import BATCH_HEADER
 from cluster.types import Entry
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.hollow import stored_commands
@@ -28,11 +28,11 @@ from node.message import codec
 BLOCK_BYTES = 4096
 ENTRY_BYTES_MIN = 4 * BLOCK_BYTES
 ENTRY_BYTES_MAX: Final = 4 << 20
-READS_MIN = 3
+READS_BEFORE_INDEXING = 3
 """A block index takes about as long to make as so many reads of its entry."""
-SLICE_COUNT_MAX: Final = 16
+SLICE_MESSAGES_MAX: Final = 16
 """A larger slice is worth the read of its entry."""
-COUNTED_MAX: Final = 16_384
+COUNTED_ENTRIES_MAX: Final = 16_384
 """The reads of so many entries are counted."""
 BYTES_MAX = 16 << 20
 """Of all indexes. None is evicted for a new one: in a cycle through more entries, each would go before its use."""
@@ -61,7 +61,7 @@ class BlockIndexes:
     def clear(self) -> None:
         self.by_entry: dict[_Key, _BlockIndex] = {}
         self.reads: dict[_Key, int] = {}
-        self._data: dict[_Key, bytes] = {}
+        self._cached_entry_data: dict[_Key, bytes] = {}
         self._recently_used: dict[_Key, None] = {}
         self.index_bytes = self.data_bytes = 0
 
@@ -80,7 +80,7 @@ class BlockIndexes:
         None: read the whole entry. Raises ReadPending.
         """
         key = (group, index)
-        if key not in self.by_entry or count > SLICE_COUNT_MAX:
+        if key not in self.by_entry or count > SLICE_MESSAGES_MAX:
             return None
         places, blocks = self.by_entry[key]
         at = bisect_right(places, place) - 1
@@ -89,8 +89,8 @@ class BlockIndexes:
         if not 0 <= passed < messages:
             return None
         self._recently_used[key] = None
-        if key in self._data:
-            data = self._data[key]
+        if key in self._cached_entry_data:
+            data = self._cached_entry_data[key]
         else:
             data, start = self._store.unchecked_range(group, index, start, end), 0
             if xxh3_64_intdigest(data) != checksum:
@@ -106,21 +106,21 @@ class BlockIndexes:
         """An entry has come from the disk for `count` messages."""
         key, data = (group, entry.index), entry.data
         if (
-            count > SLICE_COUNT_MAX
+            count > SLICE_MESSAGES_MAX
             or not ENTRY_BYTES_MIN <= len(data) <= ENTRY_BYTES_MAX
             or key in self.by_entry
         ):
             return
         reads = self.reads.pop(key, 0) + 1
-        if reads < READS_MIN:
-            if len(self.reads) < COUNTED_MAX:
+        if reads < READS_BEFORE_INDEXING:
+            if len(self.reads) < COUNTED_ENTRIES_MAX:
                 self.reads[key] = reads
         elif (
             self.index_bytes < min(BYTES_MAX, self._budget_bytes // 2)
             and len(blocks := dict(_blocks(entry))) > 1
         ):
             block_index = self.by_entry[key] = (array("Q", list(blocks)), b"".join(blocks.values()))
-            self._data[key], self._recently_used[key] = data, None
+            self._cached_entry_data[key], self._recently_used[key] = data, None
             self.index_bytes += _size_bytes(block_index)
             self.data_bytes += len(data)
             self._evict_data()
@@ -131,11 +131,11 @@ class BlockIndexes:
 
     def _evict_data(self) -> None:
         while self.data_bytes > min(DATA_BYTES_MAX, self._budget_bytes // 2):
-            self.data_bytes -= len(self._data.pop(next(iter(self._data))))
+            self.data_bytes -= len(self._cached_entry_data.pop(next(iter(self._cached_entry_data))))
 
     def _drop(self, key: _Key) -> None:
         self.index_bytes -= _size_bytes(self.by_entry.pop(key))
-        self.data_bytes -= len(self._data.pop(key, b""))
+        self.data_bytes -= len(self._cached_entry_data.pop(key, b""))
 
 
 def _size_bytes(block_index: _BlockIndex) -> int:
@@ -145,7 +145,7 @@ def _size_bytes(block_index: _BlockIndex) -> int:
 
 def _blocks(entry: Entry) -> Iterator[tuple[int, bytes]]:
     """Messages that may each have a time of their own are a block each."""
-    for command_offset, first, position, command in stored_commands(entry.data, HEADER.size):
+    for command_offset, first, position, command in stored_commands(entry.data, BATCH_HEADER.size):
         try:
             start, total = enqueue_layout(command, 0)
             has_columns = command[0] != KIND_ENQUEUE_WITH and has_options(command, 0)

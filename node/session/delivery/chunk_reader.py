@@ -16,7 +16,7 @@ from node.session.delivery.filtered_reader import FilteredReader, RecordFilter
 from node.session.delivery.read_ahead import ReadAheadBuffer
 from node.session.delivery.stream_reader import StreamReader
 
-CHUNKS_MIN: Final = 128
+WINDOW_CHUNKS_MIN: Final = 128
 """The window has room for so many chunks, whatever the credit: a client that renews each one waits for no round.
 
 Half a window is settled at a time, and each such round costs all replicas as much as several chunks cost this node."""
@@ -84,7 +84,9 @@ class ChunkReader(FilteredReader):
         end_id = slices[-1].first_id + slices[-1].count
         # The stream may have grown behind the `DeliveryTimes`.
         self.last_offset = max(self.last_offset, end_id - 2)
-        window = min(max(self._credit, CHUNKS_MIN) * (end_id - slices[0].first_id) // len(slices), WINDOW_MAX)
+        window = min(
+            max(self._credit, WINDOW_CHUNKS_MIN) * (end_id - slices[0].first_id) // len(slices), WINDOW_MAX
+        )
         if window > self.window and self.writer is not None:
             self.resize(min(2 * window, WINDOW_MAX))
         super().deliver(slices, is_late=is_late)
@@ -106,15 +108,15 @@ class ChunkReader(FilteredReader):
         while times and times[-1][0] >= effect.times[0][0]:  # ids come again after a rewind
             times.pop()
         times += effect.times
-        self._forget_times(self.read_ahead.next_id if self.read_ahead.count else effect.times[0][0])
+        self._prune_timestamps(self.read_ahead.next_id if self.read_ahead.count else effect.times[0][0])
         self.last_offset = effect.end - 1
 
     def time_ms(self, piece: Slice) -> int:
         """When the stream stored the slice that is being written. A merge changes the time of its entry, not this."""
-        self._forget_times(piece.first_id)
+        self._prune_timestamps(piece.first_id)
         return self._times[0][1]
 
-    def _forget_times(self, next_id: int) -> None:
+    def _prune_timestamps(self, next_id: int) -> None:
         times = self._times
         while len(times) > 1 and times[1][0] <= next_id:
             times.popleft()

@@ -13,21 +13,21 @@ from typing import Any, Final, Protocol
 
 from node.broker.effects import PendingSupply, QueueState
 from node.broker.queues import commands
-from node.broker.queues.commands.internal import query_pending
-from node.broker.queues.streams.readers import TURN_SLICES
+from node.broker.queues.commands.internal import query_pending_supply
+from node.broker.queues.streams.readers import SLICES_PER_READER_TURN
 from node.broker.version import Behaviour
 from node.limits import NEVER_MS
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
-from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MS
-from node.session.flow_control.windows import NARROW_WINDOW
+from node.session.delivery.read_ahead import AGE_MS_MAX, SLOW_MESSAGE_MS
+from node.session.flow_control.windows import CAPPED_WINDOW_MAX
 from node.session.pending_requests import Script, Task
 
-POLL_MS: Final = SLOW_MS // 2
+POLL_MS: Final = SLOW_MESSAGE_MS // 2
 """A consumer's window is closed when it has had no credit from one poll to the next."""
 DRAIN_POLLS_MAX: Final = AGE_MS_MAX // POLL_MS
 """A drain waits so often at `PendingSupply.HELD`. A dead node may have read ahead, or the queue may be paused."""
-ASSIGNED_MAX: Final = NARROW_WINDOW
+ASSIGNED_MAX: Final = CAPPED_WINDOW_MAX
 """Of a larger credit, the group learns only so much at a time."""
 
 
@@ -62,19 +62,30 @@ class ClientCredit:
     """
 
     __slots__ = (
-        "_consumer", "_drain_polls", "_drain_rounds", "_flows", "_had_credit", "_is_syncing", "_link", "_peak",
-        "_session", "is_exact", "presettled", "timer_due_ms",
+        "_awaits_drain_reply",
+        "_consumer",
+        "_drain_polls",
+        "_drain_rounds",
+        "_flow_frame_count",
+        "_had_credit",
+        "_link",
+        "_peak_window",
+        "_session",
+        "is_exact",
+        "presettled",
+        "timer_due_ms",
     )  # fmt: skip
 
     def __init__(self, session: ClientSession, link: CreditedReceiver) -> None:
         self._session = session
         self._link = link
         self._consumer: ClientConsumer | None = None
-        self._peak = 0  # the largest window that was needed since the last poll; 0: there was no credit
-        self._flows = 0  # how many have come
+        # The largest window that was needed since the last poll; 0: there was no credit.
+        self._peak_window = 0
+        self._flow_frame_count = 0  # how many have come
         self._had_credit = False  # after the last flow or delivery
         self._drain_rounds = self._drain_polls = 0
-        self._is_syncing = False  # a round of the drain waits for the group
+        self._awaits_drain_reply = False  # a round of the drain waits for the group
         self.is_exact = False
         self.presettled: tuple[int, int] | None = None
         self.timer_due_ms = NEVER_MS
@@ -104,11 +115,11 @@ class ClientCredit:
 
     def update(self) -> None:
         """The client has set its credit. If it has taken that back, it is not about to renew it."""
-        self._flows += 1
+        self._flow_frame_count += 1
         self._drain_rounds = self._drain_polls = 0
         consumer = self._live_consumer()
         if consumer is not None and consumer.may_be_scheduled:
-            self.is_exact = consumer.settings.is_scheduled
+            self.is_exact = consumer.settings.has_keys_or_throttles
         if self.is_exact:
             self.before_settling(0)
         if consumer is not None and self._had_credit and not self._link.credit:
@@ -119,7 +130,7 @@ class ClientCredit:
         """More or less of the credit is `sendable`."""
         if (consumer := self._live_consumer()) is None:
             return
-        self._widen(consumer)
+        self._widen_window(consumer)
         if consumer.read_ahead.count:
             consumer.flush()
             if consumer.writer is None:
@@ -131,12 +142,12 @@ class ClientCredit:
     def sent(self, _consumer: int, count: int, /) -> None:
         if (consumer := self._live_consumer()) is None:
             return
-        self._peak = max(self._peak, consumer.unacked)
+        self._peak_window = max(self._peak_window, consumer.unacked)
         if self.is_exact:
             self.before_settling(0 if self.presettled is None else count)
         if self.presettled is not None:
             consumer.ack(*self.presettled)
-        self._widen(consumer)
+        self._widen_window(consumer)
         self._advance(consumer)
 
     def before_settling(self, count: int) -> None:
@@ -144,7 +155,7 @@ class ClientCredit:
         if (consumer := self._live_consumer()) is None:
             return
         if self._link.credit:
-            consumer.narrow(consumer.unacked - count + self._link.credit)
+            consumer.narrow_window(consumer.unacked - count + self._link.credit)
         else:
             consumer.close_window()
 
@@ -165,9 +176,9 @@ class ClientCredit:
     def on_timer(self, _now_ms: int) -> None:
         if (consumer := self._live_consumer()) is None:
             return
-        self.is_exact = consumer.may_be_scheduled and consumer.settings.is_scheduled
-        self._widen(consumer)
-        peak, self._peak = self._peak, 0
+        self.is_exact = consumer.may_be_scheduled and consumer.settings.has_keys_or_throttles
+        self._widen_window(consumer)
+        peak, self._peak_window = self._peak_window, 0
         if not peak:
             consumer.close_window()
         elif 2 * peak < consumer.window and consumer.state is not NO_CREDIT and consumer.read_ahead.count:
@@ -178,20 +189,20 @@ class ClientCredit:
         consumer = self._consumer
         return None if consumer is None or consumer.writer is None else consumer
 
-    def _widen(self, consumer: ClientConsumer) -> None:
+    def _widen_window(self, consumer: ClientConsumer) -> None:
         if not self._link.sendable:
             return
         credit = min(self._link.credit, ASSIGNED_MAX)
         window = consumer.unacked + credit
-        self._peak = max(self._peak, window)
+        self._peak_window = max(self._peak_window, window)
         if consumer.state is not NO_CREDIT and consumer.window >= consumer.unacked + min(
             credit, ASSIGNED_MAX // 2
         ):
             return
         if consumer.depth:  # it hoards no more by that, and its next peak need not end its read-ahead again
             window += window // 4
-        if window > NARROW_WINDOW and self._session.context.pressure.is_low_on_memory:
-            window = NARROW_WINDOW  # as for a consumer without a prefetch
+        if window > CAPPED_WINDOW_MAX and self._session.context.pressure.is_low_on_memory:
+            window = CAPPED_WINDOW_MAX  # as for a consumer without a prefetch
             self._poll()
         consumer.resize(window)
 
@@ -200,7 +211,9 @@ class ClientCredit:
         link = self._link
         if link.is_draining and not link.credit:
             self._end_drain(consumer)
-        elif link.is_draining and link.sendable and not (self._is_syncing or consumer.read_ahead.count):
+        elif (
+            link.is_draining and link.sendable and not (self._awaits_drain_reply or consumer.read_ahead.count)
+        ):
             self._session.requests.run(self._drain_round, consumer, session=self._session)
         self._had_credit = link.credit > 0
         if consumer.state is not NO_CREDIT and (link.is_draining or not link.sendable):
@@ -212,15 +225,15 @@ class ClientCredit:
 
     def _drain_round(self, task: Task, consumer: ClientConsumer) -> Script:
         """Ask the group whether it has more. Its reply follows all that it assigns up to then."""
-        group, flows, before = consumer.group, self._flows, consumer.assigned_count
+        group, flows, before = consumer.group, self._flow_frame_count, consumer.assigned_count
         can_tell = self._session.node.has_version(group, Behaviour.RELEASE_1_0)
         self._session.context.consumers.submit_settlements(group)
-        self._is_syncing = True
+        self._awaits_drain_reply = True
         pending = yield from (self._query_pending if can_tell else self._guess_pending)(task, consumer)
-        self._is_syncing = False
+        self._awaits_drain_reply = False
         if consumer.writer is None:
             return
-        is_current = (group, flows) == (consumer.group, self._flows) and not consumer.is_rewinding
+        is_current = (group, flows) == (consumer.group, self._flow_frame_count) and not consumer.is_rewinding
         # In an ordered queue, the acks of presettled messages release further keys.
         may_go_on = consumer.assigned_count > before and (
             pending is not PendingSupply.NOTHING or consumer.is_ordered
@@ -239,21 +252,23 @@ class ClientCredit:
 
     def _end_exact_drain(self, task: Task, consumer: ClientConsumer) -> Script:
         """A rate may release a message until the group has closed the window. The credit must last until then."""
-        flows, self._is_syncing = self._flows, True
+        flows, self._awaits_drain_reply = self._flow_frame_count, True
         yield from task.ask(
             consumer.group, lambda request_id: consumer.closing() + commands.sync_point(request_id)
         )
-        self._is_syncing = False
+        self._awaits_drain_reply = False
         if consumer.writer is None:
             return
-        if flows == self._flows and self._link.is_draining and not consumer.read_ahead.count:
+        if flows == self._flow_frame_count and self._link.is_draining and not consumer.read_ahead.count:
             self._end_drain(consumer)
         else:
-            self._session.node.submit(consumer.group, commands.resize(consumer.id, consumer.open_window))
+            self._session.node.submit(
+                consumer.group, commands.resize_window(consumer.id, consumer.open_window)
+            )
             self._advance(consumer)
 
     def _query_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, PendingSupply]:
-        return PendingSupply((yield from task.ask(consumer.group, query_pending, consumer.id)))
+        return PendingSupply((yield from task.ask(consumer.group, query_pending_supply, consumer.id)))
 
     def _guess_pending(self, task: Task, consumer: ClientConsumer) -> Generator[None, Any, PendingSupply]:
         """For a group of release 0.5. More may come unless a round brings nothing.
@@ -262,7 +277,7 @@ class ClientCredit:
         """
         node, group, before = self._session.node, consumer.group, consumer.assigned_count
         room = consumer.window - consumer.unacked + (consumer.depth if consumer.reads_stream else 0)
-        few = max(min(room, TURN_SLICES), 1) if self._drain_rounds else 1
+        few = max(min(room, SLICES_PER_READER_TURN), 1) if self._drain_rounds else 1
         self._drain_rounds += 1
         node.submit(group, commands.sync_point(task.request(group)))
         record = node.metadata.topology.queue_by_uid(consumer.uid)

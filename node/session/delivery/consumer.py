@@ -26,7 +26,7 @@ from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
 from node.session.delivery.progress import AckProgress, Stopwatch
 from node.session.delivery.read_ahead import AckRate, ReadAheadBuffer
-from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords, join
+from node.session.delivery.shared_slices import JOINED_BYTES_MAX, SharedRecords, join_records
 from node.session.faults import Faults
 from node.session.flow_control.output_budget import UNREAD_BYTES_MAX, OutputBudget
 from node.session.interfaces import NodeInterface
@@ -36,9 +36,9 @@ UNLIMITED = 1 << 62
 """The credit of a client without any limit."""
 FETCH_COUNT_MIN = 64
 """A consumer that lacks a message of a relayed shard fetches at least so many, if it has been assigned them."""
-RESUMED_MAX = 512
+RESUMED_PER_TURN_MAX = 512
 """So many consumers go on at once when their messages can be read again. The others follow in the next turns."""
-RETURN_BUFFER_MAX = 4_000
+REWOUND_MESSAGES_MAX = 4_000
 """The largest read-ahead that goes back to the queue when the client returns a message.
 
 The group might need several entries to assign a larger one again. Meanwhile, a length limit would drop messages.
@@ -262,12 +262,12 @@ class Consumers:
         for group in list(self.ack_batcher.by_group):
             if group >= 0:  # those for a placeholder leave with its other commands; see diversion.py
                 self.node.submit_background(group, self.ack_batcher.take(group))
-        self.resume_awaiting()
+        self.retry_pending_reads()
 
-    def resume_awaiting(self) -> None:
+    def retry_pending_reads(self) -> None:
         awaiting, self.awaiting = self.awaiting, {}
         for position, consumer in enumerate(awaiting.values()):
-            if position >= RESUMED_MAX and isinstance(consumer, ClientConsumer):
+            if position >= RESUMED_PER_TURN_MAX and isinstance(consumer, ClientConsumer):
                 self.due[consumer] = None
             else:
                 consumer.flush()
@@ -286,7 +286,7 @@ class Consumers:
         if consumer is not None:
             consumer.return_read_ahead(needs_reply=needs_reply, is_all=is_all)
         elif needs_reply:  # the consumer has gone, so there is nothing to return
-            self.node.submit(group, commands.unsent(consumer_id, []))
+            self.node.submit(group, commands.requeue_unsent(consumer_id, []))
 
 
 class ClientConsumer:
@@ -310,9 +310,31 @@ class ClientConsumer:
     """
 
     __slots__ = (
-        "_ack_rate", "_batched_acks", "_consumers", "_large_id", "_low_water", "_rewinds", "_runs",
-        "_settled_count", "cap", "depth", "group", "head", "id", "is_ordered", "may_be_scheduled", "no_ack",
-        "prefetch", "progress", "read_ahead", "state", "tag", "uid", "unacked", "window", "writer",
+        "_ack_rate",
+        "_batched_acks",
+        "_consumers",
+        "_low_water",
+        "_oversized_delivery_id",
+        "_pending_rewinds",
+        "_runs",
+        "_settled_count",
+        "cap",
+        "depth",
+        "group",
+        "head",
+        "id",
+        "is_ordered",
+        "may_be_scheduled",
+        "no_ack",
+        "prefetch",
+        "progress",
+        "read_ahead",
+        "state",
+        "tag",
+        "uid",
+        "unacked",
+        "window",
+        "writer",
     )  # fmt: skip
 
     reads_ahead: ClassVar[bool] = True
@@ -345,8 +367,8 @@ class ClientConsumer:
         self.window = window
         self.prefetch = prefetch
         self.cap = UNLIMITED
-        self._large_id = 0  # of a delivery that is too large for any portion
-        self._runs = 0  # it held no more at the last `count_runs`
+        self._oversized_delivery_id = 0  # of a delivery that is too large for any portion
+        self._runs = 0  # it held no more at the last `take_run_growth`
         self.unacked = 0
         self.is_ordered = self.may_be_scheduled = False
         self.read_ahead = ReadAheadBuffer()
@@ -354,14 +376,14 @@ class ClientConsumer:
         self.depth = 0  # of the read-ahead, as last submitted to the group
         self._low_water = 0  # when the buffer has fallen to so many messages, the group must refill it
         self._batched_acks = 0  # number of acks that may still be batched
-        self._rewinds = 0  # number of `commands.rewind` that the group has not applied yet
+        self._pending_rewinds = 0  # number of `commands.rewind` that the group has not applied yet
         self._settled_count = 0
         if self.reads_ahead:
             self._ack_rate = AckRate(consumers.node.now_ms())
 
     @property
     def is_rewinding(self) -> bool:
-        return self._rewinds > 0
+        return self._pending_rewinds > 0
 
     @property
     def assigned_count(self) -> int:
@@ -379,7 +401,7 @@ class ClientConsumer:
         return Settings() if record is None else record.settings
 
     @property
-    def has_rate(self) -> bool:
+    def has_rate_limit(self) -> bool:
         """Then a message that goes back unsent has used up its turn."""
         settings = self.settings
         return bool(settings.delivery_rate or settings.key_delivery_rate)
@@ -389,7 +411,7 @@ class ClientConsumer:
         """Its window in the group; 0: any number."""
         return self.window if self.cap == UNLIMITED else window_of(self.window, self.cap)
 
-    def count_runs(self) -> int:
+    def take_run_growth(self) -> int:
         """By how many runs what it holds has grown since the last call, at most. It is negative if that has shrunk."""
         before, buffer = self._runs, self.read_ahead
         self._runs, buffer.added = min(before + buffer.added, self.unacked + buffer.slice_count), 0
@@ -403,7 +425,7 @@ class ClientConsumer:
         Args:
             is_late: the messages had to wait for the client's acks to reach the group.
         """
-        if self._rewinds:
+        if self._pending_rewinds:
             return  # the group is about to take these messages back, too
         buffer = self.read_ahead
         buffer.add(slices)
@@ -427,7 +449,10 @@ class ClientConsumer:
         """Whether `send_shared` may do for new messages what `deliver` does."""
         writer = self.writer
         return (
-            type(self) is ClientConsumer and not self._rewinds and writer is not None and writer.limit is None
+            type(self) is ClientConsumer
+            and not self._pending_rewinds
+            and writer is not None
+            and writer.limit is None
         )
 
     def send_shared(self, records: SharedRecords, now_ms: int) -> bool:
@@ -479,7 +504,9 @@ class ClientConsumer:
             if self not in self._consumers.due_at_tick:
                 self._consumers.due[self] = None
             return False
-        if not self._consumers.output_budget.may_send(session) and not (portion := self._allowance(session)):
+        if not self._consumers.output_budget.may_send(session) and not (
+            portion := self._over_budget_allowance(session)
+        ):
             session.stalled[self.id] = self
             return False
         credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
@@ -544,7 +571,7 @@ class ClientConsumer:
             min(writer.session.budget_bytes, JOINED_BYTES_MAX),
         )
         cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
-        records = join(consumers.locator, self.group, slices, credit, bytes_max, cluster_ms)
+        records = join_records(consumers.locator, self.group, slices, credit, bytes_max, cluster_ms)
         if records.count <= first.count:
             return None
         piece, others = (
@@ -557,15 +584,15 @@ class ClientConsumer:
             buffer.put_back(each)
         return None
 
-    def _allowance(self, session: ClientConnection) -> int:
+    def _over_budget_allowance(self, session: ClientConnection) -> int:
         """How many messages it may write while the output budget is used up."""
         buffer, consumers = self.read_ahead, self._consumers
-        if not buffer.count or session.unread_bytes or buffer.next_id == self._large_id:
+        if not buffer.count or session.unread_bytes or buffer.next_id == self._oversized_delivery_id:
             return 0
         piece, holds_nothing = next(buffer.peek(1)), not (self.unacked or self.no_ack)
         try:
             if next(consumers.locator.sizes(self.group, piece)) > UNREAD_BYTES_MAX:
-                self._large_id = piece.first_id  # its entry need not be read at each attempt
+                self._oversized_delivery_id = piece.first_id  # its entry need not be read at each attempt
                 return 0
         except (RepairPending, LostEntry, PartlyLost, InternalError):
             return 1  # the write raises it again, and `flush` deals with it
@@ -650,15 +677,15 @@ class ClientConsumer:
         """
         self.unacked -= count
         self._settled_count += count
-        if is_returned and (self.depth or not self.unacked) and self.read_ahead.count <= RETURN_BUFFER_MAX:
-            if self.may_be_scheduled and not self.depth and self.has_rate:
+        if is_returned and (self.depth or not self.unacked) and self.read_ahead.count <= REWOUND_MESSAGES_MAX:
+            if self.may_be_scheduled and not self.depth and self.has_rate_limit:
                 return
             # The next message must be the returned one, and not one that was read ahead.
             self._submit(self._rewind(0))
 
     def rewound(self) -> None:
         """Count a rewind that the group has applied. After the last one, assigned messages count again."""
-        self._rewinds -= 1
+        self._pending_rewinds -= 1
 
     def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = False) -> None:
         """Return the read-ahead to the queue: others could have these messages, or the client is slow.
@@ -676,7 +703,7 @@ class ClientConsumer:
     def _rewind(self, kept: int) -> commands.Parts:
         """Make the command that returns all but `kept` unsent messages, and all that are in flight to this node."""
         self.depth = self._low_water = 0
-        self._rewinds += 1
+        self._pending_rewinds += 1
         return commands.rewind(self.id, self.read_ahead.keep(kept))
 
     def _with_rewind(self, change: commands.Parts, kept: int) -> commands.Parts:
@@ -708,19 +735,19 @@ class ClientConsumer:
             return None
         return commands.NO_ACK_WINDOW if self.no_ack else window_of(self.prefetch, self.writer.limit.prefetch)
 
-    def fit(self, window: int) -> None:
+    def resize_and_rewind(self, window: int) -> None:
         """Like `resize`, but it also returns what was on its way here when the window last shrank."""
         self.resize(window)
         if window and self.read_ahead.count > (kept := max(window - self.unacked, 0)):
             self._submit(self._rewind(kept))
 
-    def narrow(self, window: int) -> None:
+    def narrow_window(self, window: int) -> None:
         """Submit a smaller window, and keep what the group has assigned."""
         if self.state is ACTIVE and 0 < window < self.window and not self.depth:
             self.window = window
-            self._submit(commands.resize(self.id, self.capped_window))
+            self._submit(commands.resize_window(self.id, self.capped_window))
 
-    def set_cap(self, cap: int) -> None:
+    def set_window_cap(self, cap: int) -> None:
         """What the group has assigned within the window stays. One without credit gets its cap with its next window."""
         before, self.cap = self.capped_window, cap
         if self.state is not ACTIVE:
@@ -729,22 +756,22 @@ class ClientConsumer:
         if self.depth and (is_changed or self.window + self.depth > cap):
             self.return_read_ahead(needs_reply=True)
         if is_changed:
-            self._submit(commands.resize(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
+            self._submit(commands.resize_window(self.id, self.capped_window or commands.UNLIMITED_WINDOW))
 
-    def shrink_window(self) -> None:
+    def suspend_window(self) -> None:
         """Return all unsent messages, and get no new ones until `resize`."""
         self._transition("run_out")
         self._submit_window(self.unacked)
 
     def close_window(self) -> None:
-        """Like `shrink_window`, for a client whose acks give it no credit."""
+        """Like `suspend_window`, for a client whose acks give it no credit."""
         if self.state is ACTIVE:
             self._transition("run_out")
-            self._submit(self._with_rewind(commands.resize(self.id, 0), 0))
+            self._submit(self._with_rewind(commands.resize_window(self.id, 0), 0))
 
     def _submit_window(self, size: int) -> None:
         kept = max(size - self.unacked, 0)
-        resize = commands.resize(self.id, size if size < self.cap else self.cap)
+        resize = commands.resize_window(self.id, size if size < self.cap else self.cap)
         self._submit(
             self._with_rewind(resize, kept) if self.read_ahead.count > kept or self.depth else resize
         )
@@ -779,9 +806,9 @@ class ClientConsumer:
         if (kept := self.read_ahead.relocate(places)) < self.read_ahead.count:
             self._submit(ClientConsumer._rewind(self, kept))  # not even a link can keep them
 
-    def forget_submitted(self) -> None:
+    def forget_pending_commands(self) -> None:
         """Its last commands may have come after the seal of its empty queue, so no rewind will be answered."""
-        self.depth = self._low_water = self._batched_acks = self._rewinds = 0
+        self.depth = self._low_water = self._batched_acks = self._pending_rewinds = 0
 
     # The end
 
@@ -808,7 +835,7 @@ class ClientConsumer:
         meanwhile. But the window stays open if the consumer reads ahead: when a window changes, the group loses
         track of which messages were read ahead. A consumer without acks gets all that came before its end.
         """
-        return () if self.depth or self.no_ack else commands.resize(self.id, 0)
+        return () if self.depth or self.no_ack else commands.resize_window(self.id, 0)
 
     def detach_commands(self, request_id: int) -> commands.Parts:
         """Make the commands that end the consumer and return its unsent messages, also those in flight.
@@ -827,4 +854,8 @@ class ClientConsumer:
         """Make the commands that precede the end of the session, so that unsent messages do not count as failed."""
         # The consumer must not be assigned the same messages again. If it uses acks, it stays attached. So the next
         # single active consumer begins only when the messages that this client holds are back, too.
-        return self.detach_commands(0) if self.no_ack else self._with_rewind(commands.resize(self.id, 0), 0)
+        return (
+            self.detach_commands(0)
+            if self.no_ack
+            else self._with_rewind(commands.resize_window(self.id, 0), 0)
+        )

@@ -2,14 +2,14 @@
 
 from typing import Final
 
-RANGE_IDS: Final = 1 << 27
+IDS_PER_BOOT: Final = 1 << 27
 
 
 def first_consumer_id(boot: int) -> int:
     """Boot epochs rise by random steps. The ids lie above those of release 1.0, and below 2**53 for JSON's sake."""
-    return (1 << 52) + boot * RANGE_IDS % (1 << 51) + 1
+    return (1 << 52) + boot * IDS_PER_BOOT % (1 << 51) + 1
 
 
 def shown_id(consumer_id: int) -> int:
     """The HTTP API counts the consumers of each process from 1."""
-    return consumer_id % RANGE_IDS
+    return consumer_id % IDS_PER_BOOT

@@ -15,7 +15,7 @@ from node.broker.queues.commands import Parts
 from node.broker.queues.moves.commands import claim_consumers
 from node.broker.queues.moves.locating import decode_places, locate_held
 from node.session.delivery.consumer import ENDED, ClientConsumer, Consumers
-from node.session.pending_requests import SHELL, PendingRequests
+from node.session.pending_requests import SHELL_PSEUDO_GROUP, PendingRequests
 
 
 class HoldingSession(Protocol):
@@ -43,7 +43,7 @@ class Diversion:
     __slots__ = ("_consumers", "_windows", "closes", "commands", "group", "move", "sessions", "uid")
 
     def __init__(self, uid: int, move: Move, sessions: Iterable[tuple[int, HoldingSession]]) -> None:
-        self.uid, self.move, self.group = uid, move, SHELL - move.id
+        self.uid, self.move, self.group = uid, move, SHELL_PSEUDO_GROUP - move.id
         self.commands: list[Parts] = []
         self.closes: list[tuple[Collection[int], int, Parts]] = []
         self.sessions: dict[int, HoldingSession] = {}

@@ -16,9 +16,9 @@ from node.session.delivery.shared_slices import SharedRecords, SharedSlices
 
 TURN_WRITES_MAX = 24
 """Connections that are served in one turn, if each gets a small message. A confirm takes several turns."""
-WRITE_CONSUMERS: Final = 10
-WRITE_MESSAGES: Final = 40
-WRITE_BYTES: Final = 40 << 10
+CONSUMERS_PER_WRITE: Final = 10
+MESSAGES_PER_WRITE: Final = 40
+BYTES_PER_WRITE: Final = 40 << 10
 """So many further consumers, messages or bytes of a connection count as a further write."""
 PAUSE_CONSUMERS_MIN = 256
 """Consumers rest when so many have been served in one wave: within a tick, or while others waited for their turn."""
@@ -27,7 +27,7 @@ PAUSE_MS_MAX: Final = 250
 """The rest counts from the end of the wave, and ends with a tick."""
 WAVE_MS_MAX: Final = 2_000
 """A wave ends then, even if ever new consumers become due."""
-SLICES_MAX = 256
+WAITING_SLICES_MAX = 256
 """A consumer for which so many wait is served at once. So deliveries cannot fall behind without bound."""
 
 
@@ -39,8 +39,8 @@ class Fanouts:
         "_extended_slices",
         "_latest_slices",
         "_served_consumer_ids",
-        "_since_ms",
-        "_until_ms",
+        "_wave_end_ms",
+        "_wave_start_ms",
     )
 
     def __init__(self, consumers: Consumers) -> None:
@@ -49,8 +49,8 @@ class Fanouts:
         # Earlier ones, with the latest behind them.
         self._extended_slices: dict[SharedSlices, SharedSlices] = {}
         self._served_consumer_ids: set[int] = set()  # the ids of consumers
-        self._since_ms = 0  # when the first of them was served
-        self._until_ms = 0  # when their wave last left some due
+        self._wave_start_ms = 0  # when the first of them was served
+        self._wave_end_ms = 0  # when their wave last left some due
 
     def assign(self, group: int, effect: DeliverMany) -> None:
         """Put the messages into the buffers of their consumers."""
@@ -77,7 +77,7 @@ class Fanouts:
                 if earlier not in extended:
                     extended[earlier] = earlier.followed_by(new)
                 buffer.share(extended[earlier], first_id, new)
-                if len(earlier.slices) >= SLICES_MAX:
+                if len(earlier.slices) >= WAITING_SLICES_MAX:
                     overdue.append(consumer)
             elif not buffer.count and consumer.takes_shared():
                 buffer.share(new, first_id, new)
@@ -86,7 +86,7 @@ class Fanouts:
                 try:
                     consumer.deliver(new.numbered(first_id), is_late=False)
                 except Exception as error:  # noqa: BLE001 - it is not the fault of the other consumers
-                    self._contain(consumer, error)
+                    self._contain_fault(consumer, error)
         if overdue:
             self._serve(overdue, writes_max=None)
 
@@ -99,32 +99,39 @@ class Fanouts:
             self._served_consumer_ids.clear()
 
     def _is_amid_wave(self) -> bool:
-        return bool(self._consumers.due) and self._consumers.node.clock.now_ms - self._since_ms < WAVE_MS_MAX
+        return (
+            bool(self._consumers.due)
+            and self._consumers.node.clock.now_ms - self._wave_start_ms < WAVE_MS_MAX
+        )
 
     def _is_pausing(self) -> bool:
-        count, passed_ms = len(self._served_consumer_ids), self._consumers.node.clock.now_ms - self._until_ms
+        count, passed_ms = (
+            len(self._served_consumer_ids),
+            self._consumers.node.clock.now_ms - self._wave_end_ms,
+        )
         return count >= PAUSE_CONSUMERS_MIN and passed_ms < min(count // WRITES_PER_MS, PAUSE_MS_MAX)
 
     def step(self) -> None:
         """Serve those that have waited longest."""
         self._serve(
-            list(islice(self._consumers.due, WRITE_CONSUMERS * TURN_WRITES_MAX)), writes_max=TURN_WRITES_MAX
+            list(islice(self._consumers.due, CONSUMERS_PER_WRITE * TURN_WRITES_MAX)),
+            writes_max=TURN_WRITES_MAX,
         )
         if self._is_amid_wave():
-            self._until_ms = self._consumers.node.clock.now_ms
+            self._wave_end_ms = self._consumers.node.clock.now_ms
 
     def _serve(self, served: list[ClientConsumer], *, writes_max: int | None) -> None:
         consumers, writes, conns = self._consumers, 0.0, set[int]()
         locator, due, now_ms = consumers.locator, consumers.due, consumers.stopwatch.now_ms()
         read: dict[SharedSlices, SharedRecords | None] = {}
         if not self._served_consumer_ids:
-            self._since_ms = self._until_ms = consumers.node.clock.now_ms
+            self._wave_start_ms = self._wave_end_ms = consumers.node.clock.now_ms
         for consumer in served:
             due.pop(consumer, None)
             if consumer.writer is None:
                 continue
             shared, conn = consumer.read_ahead.shared, consumer.writer.session.conn
-            writes += 1 / WRITE_CONSUMERS if conn in conns else 1
+            writes += 1 / CONSUMERS_PER_WRITE if conn in conns else 1
             conns.add(conn)
             try:
                 if shared is not None and shared not in read:
@@ -132,22 +139,22 @@ class Fanouts:
                         consumers.awaiting[consumer.id] = consumer
                         continue
                     read[shared] = shared.read(locator, now_ms, consumers.stopwatch.clock.ahead_ms)
-                    writes += len(shared.slices) // WRITE_MESSAGES
+                    writes += len(shared.slices) // MESSAGES_PER_WRITE
                 records = None if shared is None else read[shared]
                 if records is not None and consumer.send_shared(records, now_ms):
                     self._served_consumer_ids.add(consumer.id)
-                    writes += records.count // WRITE_MESSAGES + len(records.data) // WRITE_BYTES
+                    writes += records.count // MESSAGES_PER_WRITE + len(records.data) // BYTES_PER_WRITE
                 else:
                     writes += consumer.read_ahead.slice_count
                     consumer.catch_up()
                     consumer.flush()
             except Exception as error:  # noqa: BLE001 - it is not the fault of the other consumers
-                self._contain(consumer, error)
+                self._contain_fault(consumer, error)
             if writes_max is not None and writes >= writes_max:
                 break
         if not due:
             due.clear()  # an emptied dict keeps its table
             self._latest_slices, self._extended_slices = None, {}
 
-    def _contain(self, consumer: ClientConsumer, error: Exception) -> None:
+    def _contain_fault(self, consumer: ClientConsumer, error: Exception) -> None:
         self._consumers.faults.contain(consumer.writer.session if consumer.writer else None, error)

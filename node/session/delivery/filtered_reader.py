@@ -21,7 +21,7 @@ RecordFilter = Callable[[bytes, int, int], bytes]
 """Gets data, the offset of a record, and a count of records. Returns a byte for each: 1 if it passes, else 0.
 A slow one may stop after any record, and is then asked for the others later."""
 
-STEP_BYTES: Final = 2048
+SKIP_COST_BYTES: Final = 2048
 """Each stretch of misses takes so much of the connection's budget for a turn. So do all bytes that are tested."""
 
 
@@ -34,7 +34,7 @@ def combine_filters(one: RecordFilter | None, other: RecordFilter | None) -> Rec
 class FilteredReader(StreamReader):
     """The other arguments are those of `ClientConsumer`."""
 
-    __slots__ = ("_filter", "_misses", "_session", "_verdicts", "_verdicts_id")
+    __slots__ = ("_filter", "_match_flags", "_match_flags_first_id", "_misses", "_session")
 
     def __init__(
         self, session: ClientSession, record_filter: RecordFilter, *args: Any, **options: Any
@@ -42,8 +42,9 @@ class FilteredReader(StreamReader):
         super().__init__(*args, **options)
         self._session = session
         self._filter = record_filter
-        self._verdicts = b""  # of the slice that was tested last. An id means the same message after a rewind
-        self._verdicts_id = 0  # of its first message
+        # Of the slice that was tested last. An id means the same message after a rewind.
+        self._match_flags = b""
+        self._match_flags_first_id = 0  # of its first message
         self._misses = 0  # since the last match
 
     def flush(self, count_max: int = UNLIMITED) -> bool:
@@ -66,27 +67,30 @@ class FilteredReader(StreamReader):
                 self._stall(session)
                 break
             piece = next(buffer.peek(1))
-            if not (0 <= piece.first_id - self._verdicts_id < len(self._verdicts) or self._test(piece)):
+            if not (
+                0 <= piece.first_id - self._match_flags_first_id < len(self._match_flags)
+                or self._apply_filter(piece)
+            ):
                 break
-            start = piece.first_id - self._verdicts_id
-            is_match, end = self._verdicts[start], min(start + piece.count, len(self._verdicts))
-            other = self._verdicts.find(1 - is_match, start, end)
+            start = piece.first_id - self._match_flags_first_id
+            is_match, end = self._match_flags[start], min(start + piece.count, len(self._match_flags))
+            other = self._match_flags.find(1 - is_match, start, end)
             count = (end if other < 0 else other) - start
             if is_match:
                 self._misses = 0
                 return count
-            self._drop(buffer.take(count))
+            self._ack_misses(buffer.take(count))
         return 0
 
-    def _test(self, piece: Slice) -> bool:
+    def _apply_filter(self, piece: Slice) -> bool:
         """False: its messages cannot be read now."""
         session = self._session
         try:
             data, offset = session.context.locator.locate(self.group, piece)
         except LostEntry:
-            self._verdicts = bytes(piece.count)
+            self._match_flags = bytes(piece.count)
         except PartlyLost as lost:
-            return self._test(lost.parts[0])
+            return self._apply_filter(lost.parts[0])
         except RepairPending:
             self._consumers.awaiting[self.id] = self
             session.node.fetch_records(self.group, self.read_ahead.peek(READ_AHEAD_MAX))
@@ -95,24 +99,24 @@ class FilteredReader(StreamReader):
             session.fail(error)
             return False
         else:
-            self._verdicts = self._filter(data, offset, piece.count)
-            session.budget_bytes -= codec.skip(data, offset, len(self._verdicts)) - offset
-        self._verdicts_id = piece.first_id
+            self._match_flags = self._filter(data, offset, piece.count)
+            session.budget_bytes -= codec.skip(data, offset, len(self._match_flags)) - offset
+        self._match_flags_first_id = piece.first_id
         return True
 
-    def _drop(self, misses: Slice) -> None:
-        self._session.budget_bytes -= STEP_BYTES
+    def _ack_misses(self, misses: Slice) -> None:
+        self._session.budget_bytes -= SKIP_COST_BYTES
         self._misses += misses.count
         has_run_dry = self.window and not self.no_ack and not self.read_ahead.count
-        if has_run_dry and self._search_depth >= 2 * self.depth:
-            self._set_depth(self._search_depth)
+        if has_run_dry and self._search_read_ahead >= 2 * self.depth:
+            self._set_depth(self._search_read_ahead)
         self.unacked += misses.count
         self.ack(*misses.ids)
 
     @property
-    def _search_depth(self) -> int:
+    def _search_read_ahead(self) -> int:
         return min(self._misses * GROWTH_RATIO, READ_AHEAD_MAX)
 
     def _set_depth(self, count: int) -> None:
         """The search for the next match reads ahead, however slow the client is. Else each miss could cost a round."""
-        super()._set_depth(max(count, self._search_depth))
+        super()._set_depth(max(count, self._search_read_ahead))

@@ -22,26 +22,41 @@ class Getter:
         id: the id by which the group knows this getter.
         unacked: number of messages that were sent to the client and that it has not settled.
         peak: so many were charged.
-        is_dry: the last get has found nothing, or there was none yet.
+        last_get_was_empty: the last get has found nothing, or there was none yet.
         is_urgent: its acks free unique ids, so they wait for no batch.
         has_moved: it takes nothing more. The next shard may have given it up, and would use its delivery ids again.
     """
 
     __slots__ = (
-        "_ack_rate", "_buffer", "_consumers", "_remaining", "_sent_id", "_session", "_taken_at_tick", "_taken_count",
-        "group", "has_moved", "id", "is_dry", "is_urgent", "peak", "progress", "uid", "unacked",
+        "_ack_rate",
+        "_buffer",
+        "_consumers",
+        "_last_sent_id",
+        "_queue_message_count",
+        "_session",
+        "_taken_at_tick",
+        "_taken_count",
+        "group",
+        "has_moved",
+        "id",
+        "is_urgent",
+        "last_get_was_empty",
+        "peak",
+        "progress",
+        "uid",
+        "unacked",
     )  # fmt: skip
 
     def __init__(self, consumers: Consumers, group: int, uid: int, session: int) -> None:
         self._consumers = consumers
         self._session = session
         self._buffer = ReadAheadBuffer()
-        self._remaining = 0  # number of messages in the queue, as the group has last reported
+        self._queue_message_count = 0  # number of messages in the queue, as the group has last reported
         self._ack_rate = AckRate(consumers.node.now_ms())
         self._taken_count = self._taken_at_tick = 0  # messages that the client has taken since the beginning
-        self._sent_id = 0  # the delivery id of the last message that was sent to the client
+        self._last_sent_id = 0  # the delivery id of the last message that was sent to the client
         self.unacked = self.peak = 0
-        self.is_dry, self.has_moved, self.is_urgent = True, False, False
+        self.last_get_was_empty, self.has_moved, self.is_urgent = True, False, False
         self.progress = AckProgress(consumers.stopwatch)
         self.id = consumers.node.next_consumer_id()
         self.group = group
@@ -65,7 +80,7 @@ class Getter:
         """Take the reply of the group: buffer the read-ahead, and return the message for the client."""
         self._buffer.keep(0)  # the group may have removed this getter, and then its delivery ids restart
         self._buffer.add((got.slice, *got.ahead))
-        self._remaining, self.is_dry = got.remaining, False
+        self._queue_message_count, self.last_get_was_empty = got.remaining, False
         if got.ahead:
             self._consumers.getters[self.id] = self
         return self._next_result()
@@ -81,7 +96,7 @@ class Getter:
 
     def sent(self, got: GetResult, *, no_ack: bool) -> None:
         """The message is the one that was located last."""
-        self._sent_id = got.slice.first_id
+        self._last_sent_id = got.slice.first_id
         due_ms, now_ms = self._consumers.locator.due_ms, self._consumers.stopwatch.now_ms()
         self.progress.sent(self.uid, got.slice, 0 if no_ack else 1, due_ms, now_ms)
         if no_ack:
@@ -103,7 +118,7 @@ class Getter:
         count, first_id = self._buffer.count, self._buffer.keep(0)
         if count or needs_reply:
             ids = [(first_id, first_id + count - 1)] if count else []
-            self._consumers.node.submit(self.group, commands.unsent(self.id, ids))
+            self._consumers.node.submit(self.group, commands.requeue_unsent(self.id, ids))
 
     def leaving(self) -> commands.Parts:
         """Make the command that precedes the end of the session, so that unsent messages do not count as failed.
@@ -112,8 +127,8 @@ class Getter:
         """
         self._consumers.getters.pop(self.id, None)
         # The group removes a getter that holds nothing. Then the delivery ids restart.
-        return commands.rewind(self.id, self._sent_id + 1 if self.unacked else 1)
+        return commands.rewind(self.id, self._last_sent_id + 1 if self.unacked else 1)
 
     def _next_result(self) -> GetResult:
         self._taken_count += 1
-        return GetResult(self._buffer.take(1), self._remaining + self._buffer.count)
+        return GetResult(self._buffer.take(1), self._queue_message_count + self._buffer.count)

@@ -1,9 +1,9 @@
 """The consumer of a link, on the node of its client; see node/broker/queues/handlers/link_consumers.py."""
 
 from node.broker.effects import Slice
-from node.broker.exchanges.federation_upstream import ORIGIN, origin_of
+from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, origin_hash
 from node.broker.queues import commands
-from node.broker.queues.commands.links import FIRST_ID_MAX, Sequences
+from node.broker.queues.commands.links import FIRST_DELIVERY_ID_MAX, Sequences
 from node.message import codec
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer
 
@@ -17,8 +17,10 @@ class ForeignLinkConsumer(ClientConsumer):
     __slots__ = ()
 
 
-def with_origin(data: bytes, offset: int, piece: Slice, cluster_id: str, header_bytes_max: int) -> bytes:
-    name, value = ORIGIN.encode(), origin_of(cluster_id)
+def with_origin_header(
+    data: bytes, offset: int, piece: Slice, cluster_id: str, header_bytes_max: int
+) -> bytes:
+    name, value = ORIGIN_HEADER.encode(), origin_hash(cluster_id)
     return codec.with_header(data, offset, piece.count, name, value, header_bytes_max=header_bytes_max)
 
 
@@ -39,7 +41,7 @@ class LinkConsumer(ClientConsumer):
         """The sequence and first id for its successor on the same channel, so that a destination remembers only one."""
         own_id, sequence = self.sequences[-1]
         first_id = max(own_id, self.read_ahead.next_id) + ID_GAP
-        return (sequence, first_id) if self.prefetch and first_id <= FIRST_ID_MAX else None
+        return (sequence, first_id) if self.prefetch and first_id <= FIRST_DELIVERY_ID_MAX else None
 
     def _rewind(self, kept: int) -> commands.Parts:
         """An earlier consumer may have sent the inherited messages, so the group does not take them back."""

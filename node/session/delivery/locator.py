@@ -24,7 +24,7 @@ _NOT_DECODED = (b"", (), None)
 
 T = TypeVar("T")
 
-RUNS_MAX = 1024
+CACHED_RUNS_MAX = 1024
 """The locator caches the positions in so many runs. It evicts the oldest first."""
 
 
@@ -37,7 +37,7 @@ class Locator:
         due_ms: when the slice that was located last began to wait in its queue. 0: an older release has relayed it.
     """
 
-    __slots__ = ("_block_indexes", "_decoded", "_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
+    __slots__ = ("_block_indexes", "_decoded", "_last_entry", "_lease", "_node", "_runs", "due_ms", "lapsed")
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
@@ -46,13 +46,13 @@ class Locator:
         self.lapsed: Container[int] = ()
         # By run: the offset of record 0, and the number and offset of the record after the last slice.
         self._runs: dict[tuple[int, int, int], tuple[int, int, int]] = {}
-        self._entry = _NO_ENTRY  # group, index, time and data of the entry that was read last
+        self._last_entry = _NO_ENTRY  # group, index, time and data of the entry that was read last
         self._decoded: tuple[bytes, object, Any] = _NOT_DECODED
         self.due_ms = 0
 
     def tick(self) -> None:
         """Release the entry that was read last, which may be large."""
-        self._entry, self._decoded = _NO_ENTRY, _NOT_DECODED
+        self._last_entry, self._decoded = _NO_ENTRY, _NOT_DECODED
 
     def clear(self) -> None:
         """Forget all places, because a recovery may give the indexes to other entries."""
@@ -78,26 +78,26 @@ class Locator:
         index, command_offset, record, count, _, _, attempts, _ = piece
         if group in self._node.relayed:
             data, offset, self.due_ms = self._node.relayed_records(group, piece)
-            return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
-        read_group, read_index, ts, data = self._entry
+            return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
+        read_group, read_index, ts, data = self._last_entry
         if index != read_index or group != read_group:
             block_indexes = self._block_indexes
             if block_indexes.by_entry and (
                 found := block_indexes.find(group, index, command_offset << 32 | record, count)
             ):
                 data, self.due_ms = found
-                return _with_attempts(data, 0, count, attempts) if attempts else (data, 0)
+                return _with_attempt_headers(data, 0, count, attempts) if attempts else (data, 0)
             try:
                 _, _, _, ts, data = entry = self._node.entry_nowait(group, index)
             except LostEntry:
                 raise
             except KeyError as missing:  # an entry must stay as long as a consumer holds a message of it
                 raise InternalError(f"entry {index} of group {group} is missing") from missing
-            self._entry = (group, index, ts, data)
+            self._last_entry = (group, index, ts, data)
             if type(entry) is UncachedEntry:
                 block_indexes.count_read(group, entry, count)
         if data[:3] == MAGIC:
-            return self._in_hollow_entry(data, ts, piece)
+            return self._locate_in_hollow_entry(data, ts, piece)
         if data[command_offset] == KIND_ENQUEUE:
             self.due_ms = ts
         elif data[command_offset] == KIND_ENQUEUE_COPIED and is_placeholder(data, command_offset):
@@ -111,7 +111,7 @@ class Locator:
             if count == total and not attempts:
                 return data, start
             at, offset = 0, start
-            if len(self._runs) >= RUNS_MAX:
+            if len(self._runs) >= CACHED_RUNS_MAX:
                 del self._runs[next(iter(self._runs))]
         else:
             start, at, offset = position
@@ -120,7 +120,7 @@ class Locator:
         if record > at:
             offset = codec.skip(data, offset, record - at)
         self._runs[key] = (start, record + count, codec.skip(data, offset, count))
-        return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
+        return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
 
     def decoded(self, decode: Callable[[bytes, int, int], T], data: bytes, offset: int, count: int) -> T:
         """What a function makes of located records. The next consumer of the same ones gets the same object."""
@@ -137,7 +137,7 @@ class Locator:
             start, offset = offset, codec.skip(data, offset, 1)
             yield offset - start
 
-    def _in_hollow_entry(self, data: bytes, ts: int, piece: Slice) -> tuple[bytes, int]:
+    def _locate_in_hollow_entry(self, data: bytes, ts: int, piece: Slice) -> tuple[bytes, int]:
         _, command_offset, record, count, _, _, attempts, _ = piece
         found = commands.find(data, command_offset, record, count)
         if found.messages < count:  # `LostEntry` would settle those that are still here
@@ -145,10 +145,10 @@ class Locator:
         if not found.data:
             raise LostEntry
         data, offset, self.due_ms = found.data, found.offset, due_ms(*found[:3], ts)
-        return _with_attempts(data, offset, count, attempts) if attempts else (data, offset)
+        return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
 
 
-def _with_attempts(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:
+def _with_attempt_headers(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:
     if returns := attempts >> RETURNS_SHIFT:
         data, offset = codec.with_header(data, offset, count, b"x-acquired-count", returns), 0
     if failures := attempts & FAILURES_MASK:

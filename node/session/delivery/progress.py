@@ -18,10 +18,10 @@ from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, Latencies, 
 IDLE_MS: Final = 10_000
 """A consumer that has held nothing for so long is idle."""
 _NEVER_ACTIVE_MS: Final = -IDLE_MS
-JOB_MEMORY: Final = 10
+JOB_RETENTION_RATIO: Final = 10
 """A long job is remembered for so many times its length."""
 BATCHES_MAX: Final = 256
-THIN_RATIO: Final = 8
+MERGE_AGE_RATIO: Final = 8
 """When there are `BATCHES_MAX` batches, those become one whose ages differ by less than one part in so many."""
 
 FIRST_ID, END_ID, UNSETTLED, SENT_MS = range(4)
@@ -57,14 +57,14 @@ class AckProgress:
     Attributes:
         batches: of the unsettled deliveries, the oldest first.
         active_ms: when the client last settled a message, or was sent one while it held none.
-        returning_ms: since when it has only returned messages; 0: it has not.
+        requeuing_since_ms: since when it has only returned messages; 0: it has not.
         held_ms: for how long it held the message that it settled last, unless it has been idle since.
     """
 
     __slots__ = (
-        "_job_ms",
-        "_job_until_ms",
         "_latencies",
+        "_longest_job_expiry_ms",
+        "_longest_job_ms",
         "_newer_sample",
         "_older_sample",
         "_settled_count",
@@ -72,7 +72,7 @@ class AckProgress:
         "active_ms",
         "batches",
         "held_ms",
-        "returning_ms",
+        "requeuing_since_ms",
     )  # fmt: skip
 
     def __init__(self, stopwatch: Stopwatch) -> None:
@@ -80,7 +80,7 @@ class AckProgress:
         self._latencies: Latencies | None = None  # a queue gets them with its first delivery
         self.batches: list[list[int]] = []
         self.active_ms = _NEVER_ACTIVE_MS
-        self.returning_ms = self.held_ms = self._job_ms = self._job_until_ms = 0
+        self.requeuing_since_ms = self.held_ms = self._longest_job_ms = self._longest_job_expiry_ms = 0
         self._settled_count = 0  # messages that were settled for good
         self._older_sample = self._newer_sample = (0, 0)  # samples of the time and of `_settled_count`
 
@@ -103,7 +103,7 @@ class AckProgress:
             )
         if not batches:
             if now_ms - self.active_ms >= IDLE_MS:
-                self.returning_ms = self.held_ms = 0
+                self.requeuing_since_ms = self.held_ms = 0
                 self._older_sample = self._newer_sample = (now_ms, self._settled_count)
             self.active_ms = now_ms
             if unsettled:
@@ -152,13 +152,13 @@ class AckProgress:
                 batch[UNSETTLED] = unsettled - part
                 at += 1
         job_ms = now_ms - self.active_ms
-        if job_ms > self._job_ms or now_ms >= self._job_until_ms:
-            self._job_ms = latencies.job_ms = job_ms
-            self._job_until_ms = now_ms + JOB_MEMORY * job_ms
+        if job_ms > self._longest_job_ms or now_ms >= self._longest_job_expiry_ms:
+            self._longest_job_ms = latencies.job_ms = job_ms
+            self._longest_job_expiry_ms = now_ms + JOB_RETENTION_RATIO * job_ms
         if is_returned:
-            self.returning_ms = self.returning_ms or self.active_ms
+            self.requeuing_since_ms = self.requeuing_since_ms or self.active_ms
         else:
-            self.returning_ms = 0
+            self.requeuing_since_ms = 0
             self._settled_count += count
         self.active_ms = now_ms
         if now_ms - self._newer_sample[0] >= SAMPLE_MS:
@@ -172,11 +172,15 @@ class AckProgress:
     @property
     def job_ms(self) -> int:
         """The longest recent time that it has held messages without settling one. A newcomer has its queue's."""
-        return self._job_ms if self._job_until_ms or self._latencies is None else self._latencies.job_ms
+        return (
+            self._longest_job_ms
+            if self._longest_job_expiry_ms or self._latencies is None
+            else self._latencies.job_ms
+        )
 
     def rate(self, now_ms: int) -> float:
         """Messages that it settles for good in a second. Those that need no ack count when they are sent."""
-        if now_ms - self.active_ms >= max(IDLE_MS, 2 * self._job_ms):
+        if now_ms - self.active_ms >= max(IDLE_MS, 2 * self._longest_job_ms):
             return 0.0
         since_ms, before = self._older_sample
         return (self._settled_count - before) * 1000 / max(now_ms - since_ms, RATE_MS_MIN)
@@ -186,7 +190,7 @@ class AckProgress:
         kept = self.batches[:1]
         for batch in self.batches[1:]:
             last = kept[-1]
-            if (batch[SENT_MS] - last[SENT_MS]) * THIN_RATIO > now_ms - batch[SENT_MS]:
+            if (batch[SENT_MS] - last[SENT_MS]) * MERGE_AGE_RATIO > now_ms - batch[SENT_MS]:
                 kept.append(batch)
             else:
                 last[END_ID] = batch[END_ID]

@@ -17,21 +17,21 @@ from node.session.delivery.shared_slices import SharedSlices
 READ_AHEAD_MS_MIN: Final = 100
 READ_AHEAD_MS_MAX: Final = 500
 """The buffer holds work for a time between these two. So the client uses it up before AGE_MS_MAX."""
-ROUNDS: Final = 4
+BUFFERED_ROUND_TRIPS: Final = 4
 """The buffer holds work for so many rounds. It is refilled when half is left, and that can take two rounds."""
 EXTRA_COUNT: Final = 2
 """So many more messages are read ahead, because some jobs end sooner than a round does."""
-SLOW_MS = 200
+SLOW_MESSAGE_MS = 200
 """Nothing is read ahead for a client that needs longer than this for a usual message."""
 GROWTH_RATIO: Final = 8
 """At most so many messages are read ahead for each one settled lately. One short job proves little."""
-AVERAGED_COUNT: Final = 8
+AVERAGED_SAMPLES: Final = 8
 """The ack rate is a moving average over about so many measurements."""
-AGE_MS_MAX = READ_AHEAD_MS_MAX + SLOW_MS
+AGE_MS_MAX = READ_AHEAD_MS_MAX + SLOW_MESSAGE_MS
 """When a message has been buffered for so long, the buffer is returned."""
 assert AGE_MS_MAX < EXPIRY_MS_MIN, "a buffered message is back in its queue before it expires"
 
-LISTED_MAX: Final = 64
+DEQUE_THRESHOLD: Final = 64
 """More slices are kept in a deque, which takes 760 bytes even when it is empty."""
 
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
@@ -44,10 +44,10 @@ class AckRate:
         start: of the next measurement: how many messages the client had settled, and when.
     """
 
-    __slots__ = ("_decayed_settled_count", "_passed_ms", "start")
+    __slots__ = ("_decayed_elapsed_ms", "_decayed_settled_count", "start")
 
     def __init__(self, now_ms: int) -> None:
-        self._decayed_settled_count = self._passed_ms = 0  # exponentially decaying sums
+        self._decayed_settled_count = self._decayed_elapsed_ms = 0  # exponentially decaying sums
         self.start = (0, now_ms)
 
     def target_depth(self, count: int, now_ms: int, round_ms: int) -> int:
@@ -61,12 +61,12 @@ class AckRate:
         settled = count - before
         # One long pause must not hide for long that the client is fast again.
         passed_ms = min(now_ms - since_ms, AGE_MS_MAX * max(settled, 1))
-        self._decayed_settled_count += settled - self._decayed_settled_count // AVERAGED_COUNT
-        self._passed_ms += passed_ms - self._passed_ms // AVERAGED_COUNT
-        if self._passed_ms > self._decayed_settled_count * SLOW_MS:
+        self._decayed_settled_count += settled - self._decayed_settled_count // AVERAGED_SAMPLES
+        self._decayed_elapsed_ms += passed_ms - self._decayed_elapsed_ms // AVERAGED_SAMPLES
+        if self._decayed_elapsed_ms > self._decayed_settled_count * SLOW_MESSAGE_MS:
             return 0
-        ahead_ms = min(max(ROUNDS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)
-        needed = self._decayed_settled_count * ahead_ms // max(self._passed_ms, 1) + EXTRA_COUNT
+        ahead_ms = min(max(BUFFERED_ROUND_TRIPS * round_ms, READ_AHEAD_MS_MIN), READ_AHEAD_MS_MAX)
+        needed = self._decayed_settled_count * ahead_ms // max(self._decayed_elapsed_ms, 1) + EXTRA_COUNT
         return min(needed, self._decayed_settled_count * GROWTH_RATIO, READ_AHEAD_MAX)
 
 
@@ -106,7 +106,11 @@ class ReadAheadBuffer:
             self.added += 1
         last = slices[-1]
         self.end_id = last.first_id + last.count
-        if self.count > LISTED_MAX and len(self._slices) > LISTED_MAX and type(self._slices) is list:
+        if (
+            self.count > DEQUE_THRESHOLD
+            and len(self._slices) > DEQUE_THRESHOLD
+            and type(self._slices) is list
+        ):
             self._slices = deque(self._slices)
 
     def share(self, whole: SharedSlices, first_id: int, new: SharedSlices) -> None:

@@ -26,7 +26,7 @@ class SharedPrefetch:
 
     __slots__ = (
         "_consumers",
-        "_next_ids",
+        "_next_ids_at_last_poll",
         "_round_robin_index",
         "_timers",
         "_unacked_by_consumer",
@@ -41,7 +41,7 @@ class SharedPrefetch:
         self._timers = timers
         self._unacked_by_consumer = {each.id: each.unacked for each in consumers.values() if not each.no_ack}
         self._round_robin_index = 0  # which consumer is served next
-        self._next_ids: dict[int, int] = {}  # consumer -> its next delivery id at the last check
+        self._next_ids_at_last_poll: dict[int, int] = {}  # consumer -> its next delivery id at the last check
         self._without_credit: list[ClientConsumer] = []  # they get no messages while there is no credit
         self.prefetch, self.credit = 0, UNLIMITED - sum(self._unacked_by_consumer.values())
         self.timer_due_ms = NEVER_MS
@@ -102,19 +102,19 @@ class SharedPrefetch:
         The client is busy for long, and others may take these messages. Under a rate a message stays, because it has
         used up its turn: a client that is nearly always busy would never get one.
         """
-        next_ids, self._next_ids = self._next_ids, {}
+        next_ids, self._next_ids_at_last_poll = self._next_ids_at_last_poll, {}
         if self.credit > 0:
             return
         for consumer in self._consumers.values():
             if not consumer.read_ahead.count or consumer.no_ack:
                 continue
             if next_ids.get(consumer.id) == consumer.read_ahead.next_id and not (
-                consumer.may_be_scheduled and consumer.has_rate
+                consumer.may_be_scheduled and consumer.has_rate_limit
             ):
-                consumer.shrink_window()
+                consumer.suspend_window()
                 self._without_credit.append(consumer)
             else:
-                self._next_ids[consumer.id] = consumer.read_ahead.next_id
+                self._next_ids_at_last_poll[consumer.id] = consumer.read_ahead.next_id
         self._set_timer()
 
     def _resize(self, consumer: ClientConsumer) -> None:

@@ -36,11 +36,13 @@ class SharedSlices:
 
     def read(self, locator: Locator, now_ms: int, ahead_ms: int) -> "SharedRecords | None":
         """None: each consumer must take them slice by slice, and deal with what the locator raises."""
-        records = join(locator, self.group, self.slices, self.count, JOINED_BYTES_MAX, now_ms - ahead_ms)
+        records = join_records(
+            locator, self.group, self.slices, self.count, JOINED_BYTES_MAX, now_ms - ahead_ms
+        )
         return records if records.count == self.count else None
 
 
-def join(  # noqa: PLR0917 - what to read, then its bounds
+def join_records(  # noqa: PLR0917 - what to read, then its bounds
     locator: Locator, group: int, slices: Iterable[Slice], count_max: int, bytes_max: int, cluster_ms: int
 ) -> "SharedRecords":
     """The records of the first slices, as far as they can be read, fit the bounds, and can be written as one."""

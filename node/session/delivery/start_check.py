@@ -11,8 +11,8 @@ from node.limits import NEVER_MS
 from node.session.delivery.consumer import ClientConsumer
 from node.session.pending_requests import PendingRequests, Script, Task
 
-FIRST_MS: Final = 1_000
-AGAIN_MS: Final = 30_000
+FIRST_CHECK_MS: Final = 1_000
+RECHECK_MS: Final = 30_000
 """Nothing tells the node that a stream has grown, as long as the reader gets no message."""
 
 
@@ -28,7 +28,7 @@ class StartCheck:
     """The `TimerTarget` of one reader, until its first delivery. The stored offset of a `name` overrides `offset`."""
 
     __slots__ = (
-        "_is_asking",
+        "_is_querying",
         "_name",
         "_offset",
         "_reader",
@@ -42,31 +42,31 @@ class StartCheck:
         self._requests, self._reader = requests, reader
         self._offset, self._name = offset, name
         self._since_ms = requests.node.now_ms()
-        self._is_asking = False
+        self._is_querying = False
         self.found: BeyondEnd | None = None
         self.timer_due_ms = NEVER_MS
-        requests.timers.after(FIRST_MS, self)
+        requests.timers.after(FIRST_CHECK_MS, self)
 
     def stop(self) -> None:
         self._requests.timers.drop(self)
 
     def on_timer(self, _now_ms: int) -> None:
-        self._requests.timers.after(AGAIN_MS, self)
+        self._requests.timers.after(RECHECK_MS, self)
         group = self._reader.group  # a placeholder, while the stream moves
         if (
             group >= 0
-            and not self._is_asking
+            and not self._is_querying
             and self._requests.node.has_version(group, Behaviour.RELEASE_1_0)
         ):
             self._requests.run(self._ask)
 
     def _ask(self, task: Task) -> Script:
-        group, self._is_asking = self._reader.group, True
+        group, self._is_querying = self._reader.group, True
         try:
             self._requests.node.query_stream(group, self._reader.uid, task.request(group), self._name, NEXT)
             reply = yield
         finally:
-            self._is_asking = False
+            self._is_querying = False
         if not isinstance(reply, bytes):
             return  # the stream is deleted, or has moved
         facts, offset = StreamFacts.unpack(reply), self._offset

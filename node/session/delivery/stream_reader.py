@@ -54,23 +54,23 @@ class StreamReader(ClientConsumer):
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:
         """A group cannot pin a reader before its upgrade. So this node cancels it before the first incarnation."""
         if self.start_check is not None:
-            self._stop_check()
+            self._stop_start_check()
         if not (self._awaits_upgrade and self._consumers.node.has_version(self.group, Behaviour.RELEASE_1_0)):
             super().deliver(slices, is_late=is_late)
         elif self.writer is not None:
             self._submit(self.detach_commands(0))
             self.writer.cancelled(self)
 
-    def _stop_check(self) -> None:
+    def _stop_start_check(self) -> None:
         if self.start_check is not None:
             self.start_check.stop()
             self.start_check = None
 
     def end(self) -> None:
         super().end()
-        self._stop_check()
+        self._stop_start_check()
         if self.id in self._consumers.notes.by_holder:
-            self._consumers.notes.end_reads(self.id, 1, ALL_IDS, "returned")
+            self._consumers.notes.end_stream_deliveries(self.id, 1, ALL_IDS, "returned")
 
     def settled(self, count: int, *, is_returned: bool) -> None:  # noqa: ARG002 - an override
         """A returned message does not come again, so the read-ahead stays."""

@@ -19,7 +19,7 @@ from node.broker.version import Behaviour
 from node.session.delivery.consumer import Consumers
 from node.session.pending_requests import Script, Signal, Task
 
-PAUSES = Backoff(20, 500)
+ATTACH_BACKOFF = Backoff(20, 500)
 
 
 @dataclass(slots=True)
@@ -67,7 +67,7 @@ class Successions:
         """Wait until the next attach is due. Each pause is about as long as all before it."""
         if not newcomer.is_predecessor_alive:
             yield from script.wait(
-                newcomer.liveness_confirmed, PAUSES.bound(self._node.now_ms() - newcomer.since_ms)
+                newcomer.liveness_confirmed, ATTACH_BACKOFF.bound(self._node.now_ms() - newcomer.since_ms)
             )
 
     def _on_liveness_confirmed(self, effect: LivenessConfirmed) -> None:
@@ -81,4 +81,4 @@ class Successions:
         """Vouch, unless the client has gone and its session has yet to submit its end."""
         consumer = self._consumers.by_id.get(effect.consumer)
         if consumer is None or consumer.writer is not None:
-            self._node.submit(group, commands.vouch(effect.origin, effect.newcomer))
+            self._node.submit(group, commands.confirm_liveness(effect.origin, effect.newcomer))

@@ -24,7 +24,7 @@ def _fit_window(consumer: ClientConsumer, sent_before: int | None) -> bool:
         return False
     if isinstance(writer.limit, ClientCredit):  # that is not shared, and keeps the window itself
         return False
-    is_scheduled = consumer.settings.is_scheduled
+    is_scheduled = consumer.settings.has_keys_or_throttles
     if is_scheduled and (sent_before is None or consumer.is_rewinding):
         return True
     full = consumer.full_window(is_scheduled=is_scheduled)
@@ -34,5 +34,5 @@ def _fit_window(consumer: ClientConsumer, sent_before: int | None) -> bool:
         consumer.resize(full)
         return False
     needed = consumer.unacked + max(consumer.sent_count - sent_before, 1)
-    consumer.fit(min(needed, full))
+    consumer.resize_and_rewind(min(needed, full))
     return needed < full or consumer.read_ahead.count > 0

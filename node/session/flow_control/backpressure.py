@@ -29,17 +29,17 @@ from node.session.clients.connection import ClientConnection
 from node.session.flow_control.budget import Budget
 from node.session.interfaces import HTTP_API, Output, PauseReading, ResumeReading
 
-LATE_BYTES_MAX: Final = 32 << 20
+NEWCOMER_BYTES_MAX: Final = 32 << 20
 """What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
 
 
 @dataclass(slots=True)
-class _Block:
+class _PublishBlock:
     """An alarm, or a vhost at its quota. The connections after `last_conn` are late."""
 
     reason: str
     last_conn: int
-    late_bytes: int = 0
+    newcomer_bytes: int = 0
 
 
 class BackPressure:
@@ -57,10 +57,10 @@ class BackPressure:
     """
 
     __slots__ = (
-        "_beyond_share",
         "_blocks",
         "_connected",
         "_connection_bytes_max",
+        "_conns_over_share",
         "_is_full",
         "_notified_clients",
         "_outputs",
@@ -89,13 +89,13 @@ class BackPressure:
         self.awaiting_budget: Container[ClientConnection] = ()  # `InputBudget.waiting`
         self.on_backlog: Callable[[ClientConnection | None], None] = lambda _: None
         self._is_full = self.is_room_awaited = False
-        self._beyond_share: set[int] = set()  # connections that wait until it is no longer `_is_full`
+        self._conns_over_share: set[int] = set()  # connections that wait until it is no longer `_is_full`
         # Clients that were notified that they are blocked.
         self._notified_clients: dict[int, ClientConnection] = {}
         self.shortage: str | None = None
         self.is_low_on_memory = False  # on any node: each stores all queues and bindings
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
-        self._blocks: dict[str | None, _Block] = {}  # by vhost; None: the alarm
+        self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
         self.paused: dict[int, ClientConnection] = {}
 
@@ -109,14 +109,14 @@ class BackPressure:
         block = self._block_of(session) if published and self._blocks else None
         is_spared = session.kind is HTTP_API
         if block is not None and session.publishes_by_credit:
-            is_spared = 2 * (block.late_bytes + size_bytes) <= LATE_BYTES_MAX and session.consumes
+            is_spared = 2 * (block.newcomer_bytes + size_bytes) <= NEWCOMER_BYTES_MAX and session.consumes
         if block is not None and (is_spared or session.conn > block.last_conn):
-            if size_bytes and block.late_bytes >= LATE_BYTES_MAX:
+            if size_bytes and block.newcomer_bytes >= NEWCOMER_BYTES_MAX:
                 session.fail(
                     ResourceError(f"{block.reason}: new connections may publish nothing until that ends")
                 )
                 return False
-            block.late_bytes += size_bytes
+            block.newcomer_bytes += size_bytes
         if published:
             session.has_published = True
             if session.throttle is not None:
@@ -137,7 +137,7 @@ class BackPressure:
         submitted.set(session, session, session.pending_bytes)
         self._is_full = self._is_full or self.pending_bytes > submitted.bytes_max
         if self._is_full and not submitted.is_small(session, session.pending_bytes):
-            self._beyond_share.add(session.conn)
+            self._conns_over_share.add(session.conn)
             self.stop(session)
 
     def has_room(self, size_bytes: int) -> bool:
@@ -178,7 +178,7 @@ class BackPressure:
 
     def _resume_all(self) -> None:
         self._is_full = False
-        self._beyond_share.clear()
+        self._conns_over_share.clear()
         for paused in list(self.paused.values()):
             self.resume(paused)
 
@@ -189,7 +189,7 @@ class BackPressure:
         self.shortage = reason
         self._update_blocks()
 
-    def set_full(self, vhosts: Mapping[str, int]) -> None:
+    def set_full_vhosts(self, vhosts: Mapping[str, int]) -> None:
         """Set the vhosts that are at their storage quota, with their quotas in bytes."""
         if vhosts != self.full_vhosts:
             self.full_vhosts = vhosts
@@ -205,7 +205,9 @@ class BackPressure:
             reasons[None] = self.shortage
         before, self._blocks = self._blocks, {}
         for key, reason in reasons.items():
-            block = self._blocks[key] = before.get(key) or _Block(reason, max(self._connected, default=0))
+            block = self._blocks[key] = before.get(key) or _PublishBlock(
+                reason, max(self._connected, default=0)
+            )
             block.reason = reason
         for session in list(self._notified_clients.values()):
             if not self.has_alarm(session):
@@ -218,7 +220,7 @@ class BackPressure:
         """Whether this client must wait before it publishes more."""
         return bool(self._blocks) and session.kind is not HTTP_API and self._block_of(session) is not None
 
-    def _block_of(self, session: ClientConnection) -> _Block | None:
+    def _block_of(self, session: ClientConnection) -> _PublishBlock | None:
         return self._blocks.get(None) or (
             None if session.kind is HTTP_API else self._blocks.get(session.vhost)
         )
@@ -241,7 +243,7 @@ class BackPressure:
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
         is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
         is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
-        return session.conn in self._beyond_share or is_alarmed or is_over_bound or is_paced
+        return session.conn in self._conns_over_share or is_alarmed or is_over_bound or is_paced
 
     def is_blocked(self, session: ClientConnection) -> bool:
         """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""
@@ -259,7 +261,7 @@ class BackPressure:
             session.core.reading_paused = True
             self._outputs.append(PauseReading(session.conn))
 
-    def pause_for_a_while(self, session: ClientConnection) -> Callable[[], None]:
+    def pause_until_released(self, session: ClientConnection) -> Callable[[], None]:
         """Stop reading the socket of a client, until the returned function is called."""
         session.pause_count += 1
         self.stop(session)

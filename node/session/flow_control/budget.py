@@ -9,7 +9,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from node.session.clients.connection import ClientConnection
 
-SHARED_PARTS: Final = 4
+FAIR_SHARE_DIVISOR: Final = 4
 """One of so many parts of a budget is for those who hold little."""
 
 Holder = TypeVar("Holder", bound=Hashable)
@@ -86,13 +86,13 @@ class Budget(Generic[Holder]):
 
     @property
     def connection_share_bytes(self) -> int:
-        return self.bytes_max // SHARED_PARTS // (len(self._connected) or 1)
+        return self.bytes_max // FAIR_SHARE_DIVISOR // (len(self._connected) or 1)
 
     def is_within_share(self, session: ClientConnection | Tenant, more_bytes: int = 0) -> bool:
         """Whether its user stays within its share. The vhosts that hold any have equal ones, as have their users."""
         users = self._by_user.get(session.vhost, {})
         parts = (len(self._by_vhost) + (not users)) * (len(users) + (session.user not in users))
-        return (users.get(session.user, 0) + more_bytes) * parts * SHARED_PARTS <= self.bytes_max
+        return (users.get(session.user, 0) + more_bytes) * parts * FAIR_SHARE_DIVISOR <= self.bytes_max
 
     def largest(self) -> Holder:
         """The largest holder of the largest user of the largest vhost. There must be one."""
@@ -120,7 +120,7 @@ class FairQueue:
         vhost, user = self.owners.setdefault(session, (session.vhost, session.user))
         self._by_user.setdefault(vhost, {}).setdefault(user, {})[session] = None
 
-    def last_of_longer(self, session: ClientConnection) -> ClientConnection | None:
+    def eviction_candidate(self, session: ClientConnection) -> ClientConnection | None:
         """The newest client of the user with most of them, if that user has more than this client's would have."""
         users = self._by_user
         longest = max((own for each in users.values() for own in each.values()), key=len, default={})

@@ -6,7 +6,7 @@ Its socket can be read in batches, which saves about a quarter of the nodes' CPU
 from typing import Final
 
 WINDOW_MS: Final = 200
-COUNT_MIN: Final = 100
+WINDOW_MESSAGES_MIN: Final = 100
 """A bulk publisher sends at least so many messages in WINDOW_MS."""
 
 
@@ -29,7 +29,7 @@ class BulkDetector:
         is_consecutive = uid == self._uid and self._submitted_bytes + size_bytes == submitted_bytes
         passed_ms = now_ms - self._since_ms
         if passed_ms >= WINDOW_MS or not is_consecutive:
-            self._is_bulk = is_consecutive and self._count * WINDOW_MS >= COUNT_MIN * passed_ms
+            self._is_bulk = is_consecutive and self._count * WINDOW_MS >= WINDOW_MESSAGES_MIN * passed_ms
             self._since_ms, self._count = now_ms, 0
         self._uid, self._submitted_bytes = uid, submitted_bytes
         self._count += count

@@ -6,7 +6,7 @@ The sizes are about twice what was measured, because a checkpoint or a peer mess
 from enum import IntEnum, auto
 from typing import Any, Final, NamedTuple
 
-from node.message.nesting import decoded_bytes
+from node.message.nesting import estimate_memory_bytes
 
 COPIES: Final = 4
 """Of a name or a payload that is replicated: in the request, the log, the state and the checkpoint."""
@@ -37,9 +37,9 @@ class Charge(NamedTuple):
     def plus(self, size_bytes: int) -> "Charge":
         return Charge(self.what, self.need, self.size_bytes + size_bytes, self.is_shared)
 
-    def with_table(self, table: Any) -> "Charge":
+    def with_arguments(self, table: Any) -> "Charge":
         """For an entity with these arguments."""
-        return self.plus(2 * decoded_bytes(table)) if table else self
+        return self.plus(2 * estimate_memory_bytes(table)) if table else self
 
     def times(self, count: int, characters: int = 0) -> "Charge":
         """For several entities, whose names and payloads have so many characters together."""
@@ -67,7 +67,7 @@ UNCOMMITTED: Final = Charge("uncommitted run", AlarmPolicy.GROWTH, 512, is_share
 QUEUE: Final = Charge("queue", AlarmPolicy.GROWTH, 8 << 10)
 EXCHANGE: Final = Charge("exchange", AlarmPolicy.GROWTH, 3 << 10)
 BINDING: Final = Charge("binding", AlarmPolicy.GROWTH, 4 << 10)
-WORD_BYTES: Final = 512
+TOPIC_WORD_BYTES: Final = 512
 """For each further word of a binding key, which a topic exchange keeps in a tree."""
 PERSISTENT_SESSION: Final = Charge("kept session", AlarmPolicy.GROWTH, QUEUE.size_bytes)
 PERSISTENT_FILTER: Final = Charge("filter of a kept session", AlarmPolicy.GROWTH, 3 << 10)
@@ -94,4 +94,4 @@ SMALL_BYTES_MAX: Final = 4 << 10
 
 def of_consumer(arguments: Any, *, has_own_queue: bool) -> Charge:
     """A consumer of direct replies has its own queue."""
-    return CONSUMER.with_table(arguments).plus(QUEUE.size_bytes * has_own_queue)
+    return CONSUMER.with_arguments(arguments).plus(QUEUE.size_bytes * has_own_queue)

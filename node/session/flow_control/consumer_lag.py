@@ -42,26 +42,26 @@ TARGET_DELAY_MS_MAX: Final = 200
 """The target delay: how long messages should wait in a lagging queue. The target depth falls until they do."""
 TARGET_DELAY_STEP_MS: Final = 5
 """The target delay rises by this when a consumer runs dry while publishers wait. It falls by 1 ms a tick."""
-FALL_RATIO: Final = 4
+ACKS_PER_DEPTH_DECREMENT: Final = 4
 """The target depth falls by one for so many settled messages. So publishers keep 3/4 of the consumers' rate."""
 IDLE_MS: Final = 1_000
 """A queue lags no longer when its consumers have kept up by themselves for this time, or have settled nothing."""
-FAST_PER_S = 1_000
+FAST_ACKS_PER_S = 1_000
 """Consumers that settle fewer messages a second take little of a node's time. Publishers do not wait for them."""
-TICK_CAP: Final = 3
+TICK_ACKS_CAP_RATIO: Final = 3
 """A tick counts for at most TICK_CAP times FAST_PER_S. So one large ack does not make slow consumers look fast."""
 WATCHED_RATIO: Final = 4
 """The node begins to watch a queue when, in one tick, it has fewer settled messages than this per waiting message."""
-WATCHED_MAX = 1_000
+WATCHED_QUEUES_MAX = 1_000
 """Beyond so many queues, it watches only those with fast consumers. One fanout can give all queues a backlog."""
-STARVED_PER_S: Final = 20
+PROBE_ACKS_PER_S_MIN: Final = 20
 """Consumers that settle so many may be slow only because publishers keep their node busy. A probe finds that out."""
 PROBE_MS: Final = 300
 PROBE_BACKOFF_MS_MIN: Final = 2_000
 PROBE_BACKOFF_MS_MAX: Final = 60_000
-FREE_PER_S = 4_000
+FREE_CONFIRMS_PER_S = 4_000
 """Each publisher gets so many confirms a second without delay."""
-FLOOD_PER_S = 20_000
+FREE_UNCONFIRMED_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second.
 
 While the backlog is in the sockets of consumers, it has FREE_PER_S: there it takes memory, and no other can have it.
@@ -116,9 +116,23 @@ class Lag:
     """
 
     __slots__ = (
-        "_capped_settled_sum", "_confirms", "_deferral_count", "_deferrals", "_has_helped", "_is_lagging", "_passed_ms",
-        "_probes", "_published_sum", "_remainder", "_settled_sum", "_target_delay_ms", "_waiting_messages", "seen_ms",
-        "target_depth", "unreported", "wait_ms",
+        "_capped_settled_sum",
+        "_deferral_count",
+        "_deferrals",
+        "_deferred_confirms",
+        "_elapsed_sum_ms",
+        "_has_throttling_helped",
+        "_is_lagging",
+        "_probe_backoff",
+        "_published_sum",
+        "_settled_remainder",
+        "_settled_sum",
+        "_target_delay_ms",
+        "_waiting_messages",
+        "seen_ms",
+        "target_depth",
+        "unreported",
+        "wait_ms",
     )  # fmt: skip
 
     def __init__(self, waiting: int, now_ms: int) -> None:
@@ -127,17 +141,19 @@ class Lag:
         # As in the last flow, plus what the publishers of this node have sent since.
         self._waiting_messages = waiting
         self._is_lagging = False
-        self._has_helped = False  # since the last tick, publishers have waited while the consumers had work
+        # Since the last tick, publishers have waited while the consumers had work.
+        self._has_throttling_helped = False
         self._target_delay_ms = TARGET_DELAY_MS_MIN
-        self._remainder = 0  # settled messages that were too few to lower the target depth
+        self._settled_remainder = 0  # settled messages that were too few to lower the target depth
         # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
-        self._passed_ms = self._settled_sum = self._published_sum = 0
+        self._elapsed_sum_ms = self._settled_sum = self._published_sum = 0
         # The sum of settled messages times 1,000; TICK_CAP limits what each tick adds.
         self._capped_settled_sum = 0
-        self._probes = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)  # a probe begins with each delay
+        # A probe begins with each delay.
+        self._probe_backoff = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)
         self._deferrals: list[Deferral] = []  # a heap
         self._deferral_count = 0
-        self._confirms: dict[PacedPublisher, deque[Callable[[], None]]] = {}  # each has a deferral
+        self._deferred_confirms: dict[PacedPublisher, deque[Callable[[], None]]] = {}  # each has a deferral
 
     def observe(self, flow: QueueFlow) -> None:
         """Lower the target depth, because consumers have settled messages. Resume publishers while there is credit."""
@@ -147,13 +163,15 @@ class Lag:
         if self._deferrals and flow.is_drained:
             self._target_delay_ms = min(self._target_delay_ms + TARGET_DELAY_STEP_MS, TARGET_DELAY_MS_MAX)
         elif self._deferrals:
-            self._has_helped = True
-        depth_min = self._settled_in(self._target_delay_ms)
+            self._has_throttling_helped = True
+        depth_min = self._settled_within(self._target_delay_ms)
         # The target stays near the real depth. So publishers cannot save up credit for a burst, and they do not wait
         # long for a burst of others.
         highest = flow.waiting + flow.settled + depth_min
-        lowest = flow.waiting - self._settled_in(DEFERRAL_MS_MAX)
-        fall, self._remainder = divmod(self._remainder + flow.settled, FALL_RATIO)
+        lowest = flow.waiting - self._settled_within(DEFERRAL_MS_MAX)
+        fall, self._settled_remainder = divmod(
+            self._settled_remainder + flow.settled, ACKS_PER_DEPTH_DECREMENT
+        )
         self.target_depth = max(min(self.target_depth - fall, highest), lowest, depth_min)
         credit = self.target_depth - flow.waiting
         while self._deferrals and credit > 0:
@@ -164,16 +182,16 @@ class Lag:
     def tick(self, flow: QueueFlow, passed_ms: int, now_ms: int) -> None:
         """Measure the rate of the consumers, and decide whether the queue has a target depth until the next tick."""
         settled, waiting = flow.settled, flow.waiting if flow.settled else self._waiting_messages
-        self._passed_ms = _decayed(self._passed_ms) + passed_ms
+        self._elapsed_sum_ms = _decayed(self._elapsed_sum_ms) + passed_ms
         self._settled_sum = _decayed(self._settled_sum) + settled
         self._capped_settled_sum = _decayed(self._capped_settled_sum) + min(
-            settled * 1000, TICK_CAP * FAST_PER_S * passed_ms
+            settled * 1000, TICK_ACKS_CAP_RATIO * FAST_ACKS_PER_S * passed_ms
         )
-        self.wait_ms = waiting * self._passed_ms // self._settled_sum if self._settled_sum else 0
-        if self._has_helped or (settled and self.wait_ms * 2 > TARGET_DELAY_MS_MIN):
-            self.seen_ms, self._has_helped = now_ms, False
+        self.wait_ms = waiting * self._elapsed_sum_ms // self._settled_sum if self._settled_sum else 0
+        if self._has_throttling_helped or (settled and self.wait_ms * 2 > TARGET_DELAY_MS_MIN):
+            self.seen_ms, self._has_throttling_helped = now_ms, False
             self._is_lagging = self._is_lagging or self.wait_ms > LAG_MS_MIN
-        if self._is_lagging and self._published_sum and self._is_worth_waiting(now_ms):
+        if self._is_lagging and self._published_sum and self._should_throttle(now_ms):
             self.target_depth = self.target_depth or self._waiting_messages
         else:
             self.target_depth = 0
@@ -197,19 +215,19 @@ class Lag:
         wait_ms = bucket.take(count, now_ms, DEFERRAL_MS_MAX)
         return now_ms + wait_ms if wait_ms else 0
 
-    def confirm_in_time(self, publisher: PacedPublisher, count: int, confirm: Callable[[], None]) -> None:
+    def confirm_or_defer(self, publisher: PacedPublisher, count: int, confirm: Callable[[], None]) -> None:
         """A later wait may end first, so the end of each sends the publisher's oldest confirms."""
-        self._confirms.setdefault(publisher, deque()).append(confirm)
-        if due_ms := self.due_ms(publisher, count, FREE_PER_S):
+        self._deferred_confirms.setdefault(publisher, deque()).append(confirm)
+        if due_ms := self.due_ms(publisher, count, FREE_CONFIRMS_PER_S):
             publisher.session.slowed_until_ms = due_ms + FLOW_STATE_MS
             self.defer(due_ms, count, partial(self._confirm_oldest, publisher))
         else:
             self._confirm_oldest(publisher)
 
     def _confirm_oldest(self, publisher: PacedPublisher) -> None:
-        confirm = self._confirms[publisher].popleft()
-        if not self._confirms[publisher]:
-            del self._confirms[publisher]
+        confirm = self._deferred_confirms[publisher].popleft()
+        if not self._deferred_confirms[publisher]:
+            del self._deferred_confirms[publisher]
         confirm()
 
     def defer(self, due_ms: int, count: int, resume: Callable[[], None]) -> None:
@@ -221,44 +239,47 @@ class Lag:
         while self._deferrals and self._deferrals[0].due_ms <= until_ms:
             heappop(self._deferrals).resume()
 
-    def _settled_in(self, time_ms: int) -> int:
+    def _settled_within(self, time_ms: int) -> int:
         """How many messages the consumers settle in this time; at least one."""
-        return max(self._settled_sum * time_ms // self._passed_ms, 1)
+        return max(self._settled_sum * time_ms // self._elapsed_sum_ms, 1)
 
-    def _is_worth_waiting(self, now_ms: int) -> bool:
+    def _should_throttle(self, now_ms: int) -> bool:
         """Whether the consumers are fast, or are being probed."""
-        if self._capped_settled_sum < FAST_PER_S * self._passed_ms:
-            return self._settled_sum * 1000 >= STARVED_PER_S * self._passed_ms and self._is_probing(now_ms)
-        self._probes.reset()
+        if self._capped_settled_sum < FAST_ACKS_PER_S * self._elapsed_sum_ms:
+            return (
+                self._settled_sum * 1000 >= PROBE_ACKS_PER_S_MIN * self._elapsed_sum_ms
+                and self._is_probing(now_ms)
+            )
+        self._probe_backoff.reset()
         return True
 
     def _is_probing(self, now_ms: int) -> bool:
         """Whether publishers wait for slow consumers now, to measure how fast these can be."""
-        if self._probes.is_due(now_ms):
-            self._probes.start(now_ms)
-        return now_ms < self._probes.due_ms - self._probes.delay_ms + PROBE_MS
+        if self._probe_backoff.is_due(now_ms):
+            self._probe_backoff.start(now_ms)
+        return now_ms < self._probe_backoff.due_ms - self._probe_backoff.delay_ms + PROBE_MS
 
 
 class LagControl:
     """The lagging queues of a node.
 
     Attributes:
-        controlled_uids: uids of the queues with a target depth. Call `observe` in each turn while there are any.
+        throttled_uids: uids of the queues with a target depth. Call `observe` in each turn while there are any.
     """
 
-    __slots__ = ("_by_uid", "_flows", "_pressure", "_tick_ms", "controlled_uids", "unread")
+    __slots__ = ("_by_uid", "_flows", "_last_tick_ms", "_pressure", "throttled_uids", "unread")
 
     def __init__(self, pressure: BackPressure, now_ms: int) -> None:
         self._pressure = pressure
-        self.controlled_uids: list[int] = []
+        self.throttled_uids: list[int] = []
         self._by_uid: dict[int, Lag] = {}
         self._flows: dict[int, QueueFlow] = {}  # by uid, since the last tick
-        self._tick_ms = now_ms
+        self._last_tick_ms = now_ms
         self.unread = UnreadDeliveries()
 
     def watch(self, fed: Collection[ClientConsumer], now_ms: int) -> None:
         """Call this with each tick in which consumers were assigned messages, or `unread` has any."""
-        self.unread.watch(fed, FAST_PER_S, now_ms)
+        self.unread.watch(fed, FAST_ACKS_PER_S, now_ms)
 
     def note_unread(self, node: int, counts: Mapping[int, int], now_ms: int) -> None:
         """Take what the consumers of another node have not read, by uid."""
@@ -298,7 +319,7 @@ class LagControl:
 
     def tick(self, now_ms: int) -> None:
         """Decide which queues have a target depth, and resume publishers that are due. Call `observe` first."""
-        passed_ms, self._tick_ms = max(now_ms - self._tick_ms, 1), now_ms
+        passed_ms, self._last_tick_ms = max(now_ms - self._last_tick_ms, 1), now_ms
         flows, self._flows = self._flows, {}
         for uid, lag in list(self._by_uid.items()):
             lag.tick(flows.get(uid, _NO_FLOW), passed_ms, now_ms)
@@ -308,19 +329,22 @@ class LagControl:
                 self._by_uid.pop(uid).release(NEVER_MS)
         for uid, flow in flows.items():
             if flow.waiting * WATCHED_RATIO > flow.settled and uid not in self._by_uid:
-                is_wanted = len(self._by_uid) < WATCHED_MAX or flow.settled * 1000 >= FAST_PER_S * passed_ms
+                is_wanted = (
+                    len(self._by_uid) < WATCHED_QUEUES_MAX
+                    or flow.settled * 1000 >= FAST_ACKS_PER_S * passed_ms
+                )
                 if is_wanted:
                     self._by_uid[uid] = Lag(flow.waiting, now_ms)
-        if self._by_uid or self.controlled_uids:
-            self.controlled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
+        if self._by_uid or self.throttled_uids:
+            self.throttled_uids = [uid for uid, lag in self._by_uid.items() if lag.target_depth]
 
-    def confirm_in_time(
+    def confirm_or_defer(
         self, publisher: PacedPublisher, uid: int, count: int, confirm: Callable[[], None]
     ) -> None:
         """Call `confirm` for messages that a queue has taken: now, or when the queue is below its target depth."""
         lag = self._by_uid.get(uid)
         if lag is not None:
-            lag.confirm_in_time(publisher, count, confirm)
+            lag.confirm_or_defer(publisher, count, confirm)
         else:
             confirm()
 
@@ -332,16 +356,18 @@ class LagControl:
         lag = self._by_uid.get(uid)
         if lag is None:
             return False
-        due_ms = lag.due_ms(publisher, count, FREE_PER_S if self.has_unread(uid) else FLOOD_PER_S)
+        due_ms = lag.due_ms(
+            publisher, count, FREE_CONFIRMS_PER_S if self.has_unread(uid) else FREE_UNCONFIRMED_PER_S
+        )
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + FLOW_STATE_MS
-            lag.defer(due_ms, count, self._pressure.pause_for_a_while(session))
+            lag.defer(due_ms, count, self._pressure.pause_until_released(session))
             return False
         if session.pending_bytes > DEFERRED_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
         if is_bulk and lag.wait_ms > LAG_MS_MIN and not session.consumes:
-            lag.defer(session.node.now_ms(), count, self._pressure.pause_for_a_while(session))
+            lag.defer(session.node.now_ms(), count, self._pressure.pause_until_released(session))
         return lag.wait_ms > DEFER_MS
 
     def release_all(self) -> None:

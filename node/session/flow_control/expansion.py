@@ -79,7 +79,7 @@ class Expansions:
         else:
             self._clients_in_progress.pop(session, None)
         self._pressure.release(session, freed_bytes)
-        self._serve()
+        self._schedule_step()
 
     def step(self, session: ClientConnection) -> None:
         """The shell makes the step of `stepping`."""
@@ -87,7 +87,7 @@ class Expansions:
         if self.stepping is session:  # or it has ended
             self.stepping = None
             self._pressure.resume(session)
-            self._serve()
+            self._schedule_step()
 
     def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended."""
@@ -98,15 +98,15 @@ class Expansions:
         if session.expanded_bytes:
             freed_bytes, session.expanded_bytes = session.expanded_bytes, 0
             self._pressure.release(session, freed_bytes)
-        self._serve()
+        self._schedule_step()
 
     def _enqueue(self, session: ClientConnection | None) -> None:
         """Nothing but its backlog keeps this client from being read. None: the budget has more room."""
         if session is not None and session is not self.stepping and not session.expanded_bytes:
             self._queue.add(session)
-        self._serve()
+        self._schedule_step()
 
-    def _serve(self) -> None:
+    def _schedule_step(self) -> None:
         if self.stepping is None and (session := self._next_client()) is not None:
             self.stepping, self._is_finishing = session, session.expanded_bytes > 0
             self._pressure.stop(session)  # even if its backlog is gone: only that makes the pause below end

@@ -18,16 +18,16 @@ from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.clients.timers import Timers
 from node.session.flow_control.backpressure import BackPressure
-from node.session.flow_control.budget import SHARED_PARTS, Budget, FairQueue
+from node.session.flow_control.budget import FAIR_SHARE_DIVISOR, Budget, FairQueue
 from node.session.flow_control.charges import WAITING_MESSAGE
 from node.session.flow_control.memory_guard import MemoryGuard
 
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 5_000
 """While somebody waits, the node checks after each such time who sends and who does not."""
-SENT_BYTES_MIN: Final = 32 << 10
+BYTES_PER_CHECK_MIN: Final = 32 << 10
 """A client with an unfinished message must send at least so many bytes between two checks. Hardly any is slower."""
-CHECKS_MAX: Final = 128
+CHECKS_PER_MESSAGE_MAX: Final = 128
 """It must also be fast enough to finish its message within so many checks, which is some ten minutes."""
 
 
@@ -70,9 +70,9 @@ class InputBudget:
         elif (
             size_bytes <= session.partial_bytes
             or (not self.waiting.owners and self._fits(session, size_bytes))
-            or self._is_small(session, size_bytes)
+            or self._fits_fair_share(session, size_bytes)
         ):
-            self._set(session, size_bytes)
+            self._set_reservation(session, size_bytes)
         elif refusal := self._make_wait(session):
             session.fail(ResourceError(refusal))
 
@@ -80,7 +80,7 @@ class InputBudget:
         """Count what a client has sent, and what the node would rather handle later. False: it must do that now."""
         budget = self.budget
         if size_bytes and (
-            session.ended or (budget.size_bytes + size_bytes) * SHARED_PARTS > budget.bytes_max
+            session.ended or (budget.size_bytes + size_bytes) * FAIR_SHARE_DIVISOR > budget.bytes_max
         ):
             return False
         budget.set(session.conn, session, size_bytes)
@@ -91,21 +91,21 @@ class InputBudget:
     def remove(self, session: ClientConnection) -> None:
         """Free what a connection has held. It has ended."""
         self.waiting.remove(session)
-        self._set(session, 0)
+        self._set_reservation(session, 0)
         self.buffer(session, 0)
 
     def _make_wait(self, session: ClientConnection) -> str:
         """Returns why it may not. If the node has no room for the beginning of its message, a larger user gives way."""
         read_bytes = min(session.core.arrived_bytes, WAITING_MESSAGE.size_bytes)
         if refusal := self._memory.take_spare(session, WAITING_MESSAGE, read_bytes):
-            if (other := self.waiting.last_of_longer(session)) is None:
+            if (other := self.waiting.eviction_candidate(session)) is None:
                 return refusal
             other.fail(ResourceError(refusal))
         self.waiting.add(session)
         self._pressure.stop(session)
         self._timers.after(POLL_MS, self)
         # Its reservation may be that of a message that is done. If all kept theirs, none could go on.
-        self._set(session, min(session.partial_bytes, session.core.arrived_bytes - read_bytes))
+        self._set_reservation(session, min(session.partial_bytes, session.core.arrived_bytes - read_bytes))
         if self.waiting.owners:
             self._admit_waiting()
         return ""
@@ -140,9 +140,9 @@ class InputBudget:
     def _largest_overdrawn_client(self) -> ClientConnection | None:
         """The largest holder of an overdrawn budget, unless its socket is read."""
         largest = self.budget.largest() if self.budget.size_bytes > self.budget.bytes_max else None
-        return largest if isinstance(largest, ClientConnection) and self._is_held_up(largest) else None
+        return largest if isinstance(largest, ClientConnection) and self._is_backpressured(largest) else None
 
-    def _is_held_up(self, session: ClientConnection) -> bool:
+    def _is_backpressured(self, session: ClientConnection) -> bool:
         """It has a backlog or has submitted too much, so its socket is not read, and its silence is no fault."""
         return session.core.has_backlog or self._pressure.is_over(session)
 
@@ -155,22 +155,26 @@ class InputBudget:
         If all clients with a large reservation wait for more, that is a deadlock. Then it is the one that has most.
         """
         large = [each for each in self._holders() if not self.budget.is_small(each, each.partial_bytes)]
-        holders = [each for each in large if not self._is_held_up(each)]
+        holders = [each for each in large if not self._is_backpressured(each)]
         sending = [session for session in holders if session not in self.waiting.owners]
         if holders and not sending and len(holders) == len(large):
             return [max(holders, key=lambda session: session.partial_bytes)]
-        return [s for s in sending if s.received_bytes < max(SENT_BYTES_MIN, s.partial_bytes // CHECKS_MAX)]
+        return [
+            s
+            for s in sending
+            if s.received_bytes < max(BYTES_PER_CHECK_MIN, s.partial_bytes // CHECKS_PER_MESSAGE_MAX)
+        ]
 
     def _fits(self, session: ClientConnection, size_bytes: int) -> bool:
         """The part for small holders is not for it, but what they hold of that is not in its way."""
         budget = self.budget
-        small_bytes = budget.bytes_max // SHARED_PARTS
+        small_bytes = budget.bytes_max // FAIR_SHARE_DIVISOR
         others_bytes = budget.size_bytes - session.partial_bytes
         return (
             size_bytes + (others_bytes if others_bytes > small_bytes else 0) <= budget.bytes_max - small_bytes
         )
 
-    def _is_small(self, session: ClientConnection, size_bytes: int) -> bool:
+    def _fits_fair_share(self, session: ClientConnection, size_bytes: int) -> bool:
         budget, more_bytes = self.budget, size_bytes - session.partial_bytes
         if (
             budget.size_bytes + more_bytes > budget.bytes_max
@@ -178,10 +182,10 @@ class InputBudget:
             return size_bytes <= budget.connection_share_bytes
         return budget.is_small(session, session.partial_bytes, more_bytes)
 
-    def _set(self, session: ClientConnection, size_bytes: int) -> None:
+    def _set_reservation(self, session: ClientConnection, size_bytes: int) -> None:
         is_less = size_bytes < session.partial_bytes
         if not session.partial_bytes:
-            session.received_bytes = size_bytes + SENT_BYTES_MIN  # it has not had a full interval yet
+            session.received_bytes = size_bytes + BYTES_PER_CHECK_MIN  # it has not had a full interval yet
         session.partial_bytes = size_bytes
         self.budget.set(session, session, size_bytes)
         if is_less and self.waiting.owners:
@@ -192,7 +196,7 @@ class InputBudget:
         while self.waiting.owners:
             session = next(iter(self.waiting))
             size_bytes = session.core.partial_bytes
-            if not (self._fits(session, size_bytes) or self._is_small(session, size_bytes)):
+            if not (self._fits(session, size_bytes) or self._fits_fair_share(session, size_bytes)):
                 return
             self._admit(session)
 
@@ -200,8 +204,8 @@ class InputBudget:
         size_bytes = session.core.partial_bytes
         self.waiting.remove(session)
         self._memory.release(session, WAITING_MESSAGE)
-        session.received_bytes = size_bytes + SENT_BYTES_MIN
-        self._set(session, size_bytes)
+        session.received_bytes = size_bytes + BYTES_PER_CHECK_MIN
+        self._set_reservation(session, size_bytes)
         self._pressure.resume(session)
 
     def _stall_error(self, session: ClientConnection) -> ResourceError:

@@ -31,17 +31,17 @@ from node.session.pending_requests import NoReply, PendingRequests, Script, Sign
 
 UNMEASURED_TICKS: Final = 2 * REPORT_MS_MAX // TICK_MS
 """From a charge until a peer has applied it, measured its memory, and reported that."""
-NEEDS: Final = 2
+ACCOUNTS_PER_ROOM: Final = 2
 """Essential charges and the others each have half of a room, and a reserve."""
 HEADROOM_RESERVES: Final = 4
 """So many times `Room.reserve_bytes` of a room are not spare: an alarm ends only below that."""
-RESERVE_PARTS: Final = 4
+CONNECTION_SHARE_DIVISOR: Final = 4
 """One connection gets at most one of so many parts of a reserve."""
-LAST_PARTS: Final = 8
+PROTECTED_SHARE_DIVISOR: Final = 8
 """One of so many parts of a reserve for consumers is only for the users within their share."""
 IDLE_MS: Final = 2_000
 """A connection has so long to begin consuming before another may take its place in a reserve."""
-SEARCHED_MAX: Final = 32
+EVICTION_SCAN_MAX: Final = 32
 """Connections that one request examines for that."""
 REMEDY: Final = "consume or purge messages, delete queues or bindings, or close connections"
 
@@ -68,14 +68,14 @@ class Room(NamedTuple):
         return max(self.free_bytes // 4, self.reserve_bytes)
 
 
-UNMEASURED: Final = Room(1 << 50, 8 << 20)
+UNMEASURED_ROOM: Final = Room(1 << 50, 8 << 20)
 
 
 class _Account:
     """The charges of one kind against one room, which so many `nodes` spend at the same time."""
 
     __slots__ = (
-        "_ticks",
+        "_spent_bytes_by_tick",
         "held",
         "is_low",
         "is_settled",
@@ -90,11 +90,11 @@ class _Account:
     def __init__(self, *, is_shared: bool) -> None:
         self.is_shared = is_shared
         self.is_settled = True  # all its charges are measured, and nothing is reserved: time changes nothing
-        self.room = UNMEASURED
+        self.room = UNMEASURED_ROOM
         self.nodes = 1
         self.is_low = False
         self.unmeasured_bytes = 0
-        self._ticks = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
+        self._spent_bytes_by_tick = deque([0] * UNMEASURED_TICKS)  # its share of each tick, newest last
         self.reserved: Budget[Hashable] = Budget(0, ())  # by connection, or by the key of what outlasts one
         self.held: dict[ClientConnection, int] = {}  # since when each connection has a part of it
         self.measured = Signal()  # it resumes one script after the other, while there is room
@@ -102,7 +102,9 @@ class _Account:
     @property
     def is_spent(self) -> bool:
         """Whether the next charge must wait for a measurement. The last one may have overdrawn the account."""
-        return not self.is_low and self.unmeasured_bytes * self.nodes * NEEDS > self.room.free_bytes
+        return (
+            not self.is_low and self.unmeasured_bytes * self.nodes * ACCOUNTS_PER_ROOM > self.room.free_bytes
+        )
 
     @property
     def must_wait(self) -> bool:
@@ -116,19 +118,19 @@ class _Account:
 
     def spend(self, size_bytes: int) -> None:
         self.unmeasured_bytes += size_bytes
-        self._ticks[-1] += size_bytes
+        self._spent_bytes_by_tick[-1] += size_bytes
         self.is_settled = False
 
     def reserve(self, session: ClientConnection, charge: Charge) -> bool:
         now_ms, reserve_bytes = session.node.now_ms(), self.room.reserve_bytes
         reserved, size_bytes = self.reserved, charge.size_bytes
-        if (reserved.held_by(session) + size_bytes) * RESERVE_PARTS > reserve_bytes:
+        if (reserved.held_by(session) + size_bytes) * CONNECTION_SHARE_DIVISOR > reserve_bytes:
             return False
         reserved.bytes_max = reserve_bytes // self.nodes
         bytes_max = reserved.bytes_max - size_bytes
         if charge.need is AlarmPolicy.ESSENTIAL:
             if session.user and not reserved.is_within_share(session, size_bytes):
-                bytes_max -= reserved.bytes_max // LAST_PARTS
+                bytes_max -= reserved.bytes_max // PROTECTED_SHARE_DIVISOR
             if reserved.size_bytes > bytes_max:
                 self._evict_idle(session, bytes_max, now_ms)
         if reserved.size_bytes > bytes_max:
@@ -139,7 +141,7 @@ class _Account:
         return True
 
     def _evict_idle(self, asking: ClientConnection, bytes_max: int, now_ms: int) -> None:
-        for session, since_ms in list(islice(self.held.items(), SEARCHED_MAX)):
+        for session, since_ms in list(islice(self.held.items(), EVICTION_SCAN_MAX)):
             if self.reserved.size_bytes <= bytes_max:
                 return
             if session is asking or session.consumes:
@@ -159,10 +161,10 @@ class _Account:
         self.is_low = is_low
         if (self.held or self.reserved.holders) and not is_low:
             self.held, self.reserved = {}, Budget(0, ())
-        if any(self._ticks):
-            self._ticks.append(0)
-            self.unmeasured_bytes -= self._ticks.popleft()
-        self.is_settled = not (self.held or self.reserved.holders or any(self._ticks))
+        if any(self._spent_bytes_by_tick):
+            self._spent_bytes_by_tick.append(0)
+            self.unmeasured_bytes -= self._spent_bytes_by_tick.popleft()
+        self.is_settled = not (self.held or self.reserved.holders or any(self._spent_bytes_by_tick))
         while self.measured.waits and not self.is_spent:
             self.measured.fire_first()
 
@@ -174,35 +176,38 @@ class MemoryGuard:
 
     Attributes:
         own_room: as last measured.
-        is_low_here: this node's own alarm. `BackPressure` knows whether any node has one.
-        is_holding_back: the node's last process ran out of memory, so links and the readers of streams wait.
+        has_local_alarm: this node's own alarm. `BackPressure` knows whether any node has one.
+        is_recovering_from_oom: the node's last process ran out of memory, so links and the readers of streams wait.
         alarm_ended: fires when no node has the alarm any more.
     """
 
     __slots__ = (
         "_accounts",
-        "_by_kind",
+        "_accounts_by_kind",
         "_paused",
         "_pressure",
         "_requests",
         "alarm_ended",
-        "is_holding_back",
-        "is_low_here",
+        "has_local_alarm",
+        "is_recovering_from_oom",
         "own_room",
     )
 
     def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
         self._pressure = pressure
         self._requests = requests
-        self.is_low_here = self.is_holding_back = False
-        self.own_room = UNMEASURED
+        self.has_local_alarm = self.is_recovering_from_oom = False
+        self.own_room = UNMEASURED_ROOM
         self.alarm_ended = Signal()
         self._paused: set[ClientConnection] = set()
         needs = (AlarmPolicy.ESSENTIAL, AlarmPolicy.GROWTH, AlarmPolicy.ELASTIC)
-        self._by_kind = {(each, need): _Account(is_shared=each) for each in (False, True) for need in needs}
-        self._accounts = list(self._by_kind.values())
-        self._by_kind |= {
-            (each, AlarmPolicy.OPTIONAL): self._by_kind[each, AlarmPolicy.GROWTH] for each in (False, True)
+        self._accounts_by_kind = {
+            (each, need): _Account(is_shared=each) for each in (False, True) for need in needs
+        }
+        self._accounts = list(self._accounts_by_kind.values())
+        self._accounts_by_kind |= {
+            (each, AlarmPolicy.OPTIONAL): self._accounts_by_kind[each, AlarmPolicy.GROWTH]
+            for each in (False, True)
         }
 
     # For the node
@@ -273,7 +278,7 @@ class MemoryGuard:
             self._requests.run(self._pause, session, charge, session=session)
 
     def _pause(self, task: Task, session: ClientConnection, charge: Charge) -> Script:
-        end_pause = self._pressure.pause_for_a_while(session)
+        end_pause = self._pressure.pause_until_released(session)
         self._paused.add(session)
         try:
             yield from task.wait(self._account(charge).measured)
@@ -315,7 +320,7 @@ class MemoryGuard:
     def available(self, charge: Charge, *, is_urgent: bool = False) -> int:
         """How many of them there is room for now. What `is_urgent` frees memory later, and may use the whole room."""
         account = self._account(charge)
-        share_bytes = account.available_bytes(is_urgent=is_urgent) // (account.nodes * NEEDS)
+        share_bytes = account.available_bytes(is_urgent=is_urgent) // (account.nodes * ACCOUNTS_PER_ROOM)
         return max((share_bytes - max(account.unmeasured_bytes, 0)) // charge.size_bytes, 0)
 
     def reserved(self, charge: Charge) -> int:
@@ -336,9 +341,9 @@ class MemoryGuard:
         return self._account(charge).unmeasured_bytes <= 0
 
     def _account(self, charge: Charge) -> _Account:
-        account = self._by_kind[charge.is_shared, charge.need]
+        account = self._accounts_by_kind[charge.is_shared, charge.need]
         account.is_low = self._is_low(is_shared=charge.is_shared)
         return account
 
     def _is_low(self, *, is_shared: bool) -> bool:
-        return self._pressure.is_low_on_memory if is_shared else self.is_low_here
+        return self._pressure.is_low_on_memory if is_shared else self.has_local_alarm

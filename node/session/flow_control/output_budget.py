@@ -26,7 +26,7 @@ FRAMING_BYTES: Final = 128
 """About what a protocol adds to a message."""
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 10_000
-FRESH_MS: Final = 250
+LINK_READ_GRACE_MS: Final = 250
 """Within this time, a link has seen its output, and has either read it or begun to wait."""
 
 
@@ -40,12 +40,19 @@ class OutputBudget:
 
     Attributes:
         budget: the unread bytes of each client, and the bytes that these pin.
-        built_bytes: bytes of deliveries that go out with this turn. They are not in `budget` yet.
-        do_links_wait: for their memory (node/links/budget.py).
+        turn_output_bytes: bytes of deliveries that go out with this turn. They are not in `budget` yet.
+        links_await_memory: for their memory (node/links/budget.py).
     """
 
     __slots__ = (
-        "_outputs", "_stalled", "_timers", "_waiting_clients", "budget", "built_bytes", "do_links_wait", "timer_due_ms",
+        "_outputs",
+        "_stalled",
+        "_timers",
+        "_waiting_clients",
+        "budget",
+        "links_await_memory",
+        "timer_due_ms",
+        "turn_output_bytes",
     )  # fmt: skip
 
     def __init__(
@@ -62,8 +69,8 @@ class OutputBudget:
         self._timers = timers
         self.timer_due_ms = NEVER_MS
         self._waiting_clients: dict[int, ClientConnection] = {}
-        self.built_bytes = 0
-        self.do_links_wait: Callable[[], bool] = lambda: False
+        self.turn_output_bytes = 0
+        self.links_await_memory: Callable[[], bool] = lambda: False
 
     def resize(self, bytes_max: int) -> None:
         is_more, self.budget.bytes_max = bytes_max > self.budget.bytes_max, bytes_max
@@ -86,7 +93,7 @@ class OutputBudget:
 
     def sent(self) -> None:
         """Call this when the output of a turn goes out."""
-        self.built_bytes = 0
+        self.turn_output_bytes = 0
         if self._waiting_clients and self.budget.size_bytes <= self.budget.bytes_max:
             self._retry_waiting()
 
@@ -97,11 +104,11 @@ class OutputBudget:
     def may_send(self, session: ClientConnection) -> bool:
         """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
         bytes_max = self.budget.bytes_max if session.unread_bytes else 2 * self.budget.bytes_max
-        taken_bytes = self.budget.size_bytes + self.built_bytes
+        taken_bytes = self.budget.size_bytes + self.turn_output_bytes
         is_ahead = (
             session.kind is LINK
             and 4 * taken_bytes > self.budget.bytes_max
-            and self._are_links_ahead(session)
+            and self._are_links_backlogged(session)
         )
         if taken_bytes <= bytes_max and not is_ahead:
             return True
@@ -110,15 +117,15 @@ class OutputBudget:
         self._waiting_clients[session.conn] = session
         return False
 
-    def _are_links_ahead(self, link: ClientConnection) -> bool:
+    def _are_links_backlogged(self, link: ClientConnection) -> bool:
         """Whether more output for a link might only wait for memory."""
-        if self.do_links_wait():
+        if self.links_await_memory():
             return True
-        since_ms = link.node.now_ms() - FRESH_MS
+        since_ms = link.node.now_ms() - LINK_READ_GRACE_MS
         fresh = [
             each.unread_bytes for each in self.budget.holders if each.kind is LINK and each.read_ms > since_ms
         ]
-        return 4 * (self.built_bytes + sum(fresh)) > self.budget.bytes_max
+        return 4 * (self.turn_output_bytes + sum(fresh)) > self.budget.bytes_max
 
     def portion(self, session: ClientConnection, sizes: Iterable[int], *, holds_nothing: bool = False) -> int:
         """How many messages of these sizes a client gets although `may_send` has said no.
@@ -133,7 +140,7 @@ class OutputBudget:
         for size_bytes in sizes:
             left_bytes -= size_bytes + FRAMING_BYTES
             if left_bytes < 0:
-                has_room = self.budget.size_bytes + self.built_bytes <= 3 * self.budget.bytes_max
+                has_room = self.budget.size_bytes + self.turn_output_bytes <= 3 * self.budget.bytes_max
                 count = count or int(holds_nothing and has_room and size_bytes <= UNREAD_BYTES_MAX)
                 break
             count += 1
@@ -143,7 +150,7 @@ class OutputBudget:
 
     def on_timer(self, now_ms: int) -> None:
         """Called once a second while output is held back: let links try again, and cut off clients that do not read."""
-        do_links_wait = self.do_links_wait()
+        do_links_wait = self.links_await_memory()
         if self.budget.size_bytes <= 2 * self.budget.bytes_max:
             self._retry_waiting()
         if self.budget.size_bytes <= self.budget.bytes_max:

@@ -36,7 +36,7 @@ class Throttles:
     """The token buckets of users and vhosts, and the clients that wait for them."""
 
     __slots__ = (
-        "_buckets", "_input", "_node", "_pressure", "_sessions", "_timers", "_waiting", "copies", "timer_due_ms",
+        "_buckets", "_input_budget", "_node", "_pressure", "_sessions", "_timers", "_waiting", "copies", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
@@ -53,7 +53,7 @@ class Throttles:
         self._timers = timers
         self._buckets: dict[tuple[Scope, str], TokenBucket] = {}
         self._waiting: dict[int, ClientConnection] = {}  # in the order of their turns
-        self._input = input_budget
+        self._input_budget = input_budget
         self.copies = CopyLimits()
         self.timer_due_ms = NEVER_MS
 
@@ -80,8 +80,10 @@ class Throttles:
         at, was_buffering = 0, bool(throttle.buffered)
         data, throttle.buffered = throttle.buffered + data, b""
         if was_buffering:
-            self._input.buffer(session, 0)
-        while at < len(data) and not (throttle.is_waiting and self._input.buffer(session, len(data) - at)):
+            self._input_budget.buffer(session, 0)
+        while at < len(data) and not (
+            throttle.is_waiting and self._input_budget.buffer(session, len(data) - at)
+        ):
             session.receive(data[at : at + CHUNK_BYTES])
             at += CHUNK_BYTES
             self.check(session, throttle)

@@ -19,9 +19,11 @@ from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.pending_requests import NoReply, PendingRequests, Script, Task
 from node.session.topology.moving_queues import MovingQueues
 
-WAITS: Final = "low on memory: an offset with a new name waits for the end of the memory alarm"
-GIVEN_UP: Final = "low on memory: an offset with a new name is not stored, because its connection has ended"
-TOO_MANY_WAITING: Final = (
+OFFSET_WAITS_TEXT: Final = "low on memory: an offset with a new name waits for the end of the memory alarm"
+OFFSET_DROPPED_TEXT: Final = (
+    "low on memory: an offset with a new name is not stored, because its connection has ended"
+)
+TOO_MANY_WAITING_TEXT: Final = (
     "low on memory: too many offsets with new names wait for the end of the memory alarm"
 )
 
@@ -29,16 +31,16 @@ _OffsetKey = tuple[int, int, bytes]
 """A connection, the uid of a stream, and a name."""
 
 
-class StreamNames:
+class StreamNameAdmission:
     """One for each node."""
 
-    __slots__ = ("_guard", "_moves", "_node", "_requests", "_waiting_offsets")
+    __slots__ = ("_memory_guard", "_moves", "_node", "_requests", "_waiting_offsets")
 
     def __init__(self, requests: PendingRequests, guard: MemoryGuard, moves: MovingQueues) -> None:
         self._moves = moves
         self._requests = requests
         self._node = requests.node
-        self._guard = guard
+        self._memory_guard = guard
         self._waiting_offsets: dict[_OffsetKey, int] = {}  # the latest offset of each
 
     def admit(self, task: Task, record: QueueRecord, name: bytes, *, is_publisher: bool = False) -> Script:
@@ -46,7 +48,7 @@ class StreamNames:
         if self._node.knows_name(record.group, record.uid, name, is_publisher=is_publisher):
             return
         charge = charges.PUBLISHER_NAME if is_publisher else charges.READER_NAME
-        refusal = yield from self._guard.admit(task, charge.times(1, len(name)))
+        refusal = yield from self._memory_guard.admit(task, charge.times(1, len(name)))
         if refusal and not (yield from self._has_name(task, record, name, is_publisher=is_publisher)):
             raise ResourceError(refusal)
 
@@ -58,7 +60,7 @@ class StreamNames:
         Under a new name it waits for the end of an alarm, without holding up the client's other requests. Later offsets
         of the name take its place. A connection with more such names than its reserve holds is closed.
         """
-        session, guard = task.session, self._guard
+        session, guard = task.session, self._memory_guard
         assert session is not None, "only clients store offsets in this way"
         if (key := (session.conn, record.uid, name)) in self._waiting_offsets:
             self._waiting_offsets[key] = offset
@@ -73,18 +75,18 @@ class StreamNames:
         if session.ended or guard.take(session, charges.WAITING_OFFSET):
             if session.ended and (yield from self._has_name(task, record, name, is_publisher=False)):
                 return offset
-            session.fail(ResourceError(TOO_MANY_WAITING))
-            log(f"{GIVEN_UP}: {_describe(record, name, offset)}")
+            session.fail(ResourceError(TOO_MANY_WAITING_TEXT))
+            log(f"{OFFSET_DROPPED_TEXT}: {_describe(record, name, offset)}")
             return None
         self._waiting_offsets[key] = offset
         try:
             if not (yield from self._has_name(task, record, name, is_publisher=False)):
-                log(f"{WAITS}: {_describe(record, name, offset)}")
+                log(f"{OFFSET_WAITS_TEXT}: {_describe(record, name, offset)}")
                 yield from guard.await_alarm_end(task, charge)
                 guard.pace(session, charge)
             return self._waiting_offsets[key]
         except NoReply:
-            log(f"{GIVEN_UP}: {_describe(record, name, self._waiting_offsets[key])}")
+            log(f"{OFFSET_DROPPED_TEXT}: {_describe(record, name, self._waiting_offsets[key])}")
             return None
         finally:
             del self._waiting_offsets[key]

@@ -12,11 +12,11 @@ from typing import Final, NamedTuple
 
 from node.session.delivery.consumer import ClientConsumer
 
-HELD_MIN: Final = 100
+WATCHED_UNACKED_MIN: Final = 100
 """A consumer is watched while it holds so many messages. Fewer are no lag for a fast one."""
-STOPPED_MS: Final = 1_000
+ACK_IDLE_MS: Final = 1_000
 """A consumer that has settled nothing for so long is not fast, whatever its rate was."""
-REPORT_MS: Final = 250
+REPORT_TTL_MS: Final = 250
 """The report of another node counts for so long. A node repeats it with each tick."""
 
 
@@ -53,9 +53,9 @@ class UnreadDeliveries:
         for consumers in (fed, *before.values()):
             for consumer in consumers:
                 writer, progress = consumer.writer, consumer.progress
-                if consumer.window or consumer.unacked < HELD_MIN or writer is None:
+                if consumer.window or consumer.unacked < WATCHED_UNACKED_MIN or writer is None:
                     continue
-                if now_ms - progress.active_ms < STOPPED_MS and progress.rate(now_ms) >= per_s_min:
+                if now_ms - progress.active_ms < ACK_IDLE_MS and progress.rate(now_ms) >= per_s_min:
                     start = before.get(consumer.uid, {}).get(consumer)
                     self.by_uid.setdefault(consumer.uid, {})[consumer] = start or (
                         self.backlog_of(writer.session.conn).total_bytes,
@@ -81,7 +81,9 @@ class UnreadDeliveries:
         self.expire_reports(now_ms)
 
     def expire_reports(self, now_ms: int) -> None:
-        self._reports = {node: each for node, each in self._reports.items() if now_ms - each[0] < REPORT_MS}
+        self._reports = {
+            node: each for node, each in self._reports.items() if now_ms - each[0] < REPORT_TTL_MS
+        }
         self.elsewhere = Counter()
         for _, counts in self._reports.values():
             self.elsewhere.update(counts)

@@ -23,44 +23,44 @@ from node.session.delivery.getter import Getter
 from node.session.flow_control.charges import ASSIGNED_RUN
 from node.session.flow_control.memory_guard import MemoryGuard
 
-SLICES_MAX = 20_000
+UNSENT_SLICES_MAX = 20_000
 """Whatever the room, a consumer gets a cap when so many slices wait to be sent. It has enough to read."""
-NARROW_WINDOW = 10_000
+CAPPED_WINDOW_MAX = 10_000
 """The highest cap that a consumer gets for that, or for a lack of room."""
 CAP_MIN = 8
 """A consumer with so many runs takes about twice what it was charged itself."""
 USUAL_PREFETCH_MAX: Final = 2_048
 """That of a subscriber's persistent session."""
-FIRST_PARTS: Final = 16
+FIRST_CAP_DIVISOR: Final = 16
 """A new reader may take one of so many parts of the spare room."""
-CHANGES_MAX: Final = 500
+CAP_CHANGES_PER_TICK: Final = 500
 """Caps of each kind that change in one tick, unless they fall for consumers that get messages."""
 
 
-class Windows:
+class WindowCaps:
     """Sets `ClientConsumer.cap`. A cap counts messages, each of which may be a run."""
 
-    __slots__ = ("_busy_consumer_count", "_capped_consumers", "_consumers", "_guard")
+    __slots__ = ("_busy_consumer_count", "_capped_consumers", "_consumers", "_memory_guard")
 
     def __init__(self, consumers: Consumers, guard: MemoryGuard) -> None:
         self._consumers = consumers
-        self._guard = guard
+        self._memory_guard = guard
         self._busy_consumer_count = 0  # those with a cap that hold or get messages
         # With the messages that they had sent at the last tick.
         self._capped_consumers: dict[ClientConsumer, int] = {}
 
     def begin(self, consumer: ClientConsumer) -> None:
         """Give a consumer its first cap, if it needs one. Call this before it is attached, and `add` afterwards."""
-        spare = self._guard.available(ASSIGNED_RUN, is_urgent=_is_usual(consumer))
+        spare = self._memory_guard.available(ASSIGNED_RUN, is_urgent=_has_usual_prefetch(consumer))
         if (spare and not consumer.reads_stream) or not self._can_cap(consumer):
             return
         wanted, cap = (
             _wanted_window(consumer),
-            max(spare // FIRST_PARTS, CAP_MIN) if spare else self._share(1),
+            max(spare // FIRST_CAP_DIVISOR, CAP_MIN) if spare else self._fair_share_cap(1),
         )
-        if self._guard.is_holding_back and consumer.reads_stream:
+        if self._memory_guard.is_recovering_from_oom and consumer.reads_stream:
             cap = 1
-        self._guard.spend(ASSIGNED_RUN.times(min(wanted, cap)))
+        self._memory_guard.spend(ASSIGNED_RUN.times(min(wanted, cap)))
         if cap < WINDOW_MAX:  # also if it wants less now: its window may grow
             consumer.cap = cap
 
@@ -77,10 +77,12 @@ class Windows:
         """
         if getter.unacked < getter.peak:
             return
-        if self._guard.is_exhausted(ASSIGNED_RUN, is_urgent=True) and getter.unacked >= self._share(1):
+        if self._memory_guard.is_exhausted(
+            ASSIGNED_RUN, is_urgent=True
+        ) and getter.unacked >= self._fair_share_cap(1):
             raise ResourceError("low on memory: acknowledge messages before you get more")
         getter.peak += 1
-        self._guard.spend(ASSIGNED_RUN)
+        self._memory_guard.spend(ASSIGNED_RUN)
 
     @property
     def is_busy(self) -> bool:
@@ -91,50 +93,52 @@ class Windows:
         """Submit the caps that must change. Call this a few times a second."""
         consumers = self._consumers
         if consumers.assigned_since_tick:
-            self._charge_fed()
-        if len(self._capped_consumers) < len(consumers.by_id) and self._guard.is_exhausted(
+            self._charge_assigned_runs()
+        if len(self._capped_consumers) < len(consumers.by_id) and self._memory_guard.is_exhausted(
             ASSIGNED_RUN, is_urgent=False
         ):
             self._cap_all()
-        self._busy_consumer_count = self._raise() if self._capped_consumers else 0
+        self._busy_consumer_count = self._raise_caps() if self._capped_consumers else 0
 
-    def _charge_fed(self) -> None:
+    def _charge_assigned_runs(self) -> None:
         fed, runs, is_crowded = list(self._consumers.assigned_since_tick), 0, False
         self._consumers.assigned_since_tick.clear()
         for consumer in fed:
-            runs += consumer.count_runs()
-            is_crowded = is_crowded or consumer.read_ahead.count > SLICES_MAX  # it has no more slices
+            runs += consumer.take_run_growth()
+            is_crowded = is_crowded or consumer.read_ahead.count > UNSENT_SLICES_MAX  # it has no more slices
         if runs:
-            self._guard.spend(ASSIGNED_RUN.times(runs))
-        if is_crowded or not self._guard.available(ASSIGNED_RUN):
-            self._lower([consumer for consumer in fed if consumer.id in self._consumers.by_id])
+            self._memory_guard.spend(ASSIGNED_RUN.times(runs))
+        if is_crowded or not self._memory_guard.available(ASSIGNED_RUN):
+            self._lower_caps([consumer for consumer in fed if consumer.id in self._consumers.by_id])
 
     def _cap_all(self) -> None:
         """Else each idle one could still take its whole window, when its queue fills or its client gives credit."""
-        spares_usual = not self._guard.is_exhausted(ASSIGNED_RUN, is_urgent=True)
+        spares_usual = not self._memory_guard.is_exhausted(ASSIGNED_RUN, is_urgent=True)
         uncapped = (
             each
             for each in self._consumers.by_id.values()
-            if each.cap == UNLIMITED and not (spares_usual and _is_usual(each)) and self._can_cap(each)
+            if each.cap == UNLIMITED
+            and not (spares_usual and _has_usual_prefetch(each))
+            and self._can_cap(each)
         )
-        for consumer in list(islice(uncapped, CHANGES_MAX)):
-            self._cap(consumer, self._share(len(self._consumers.by_id)))
+        for consumer in list(islice(uncapped, CAP_CHANGES_PER_TICK)):
+            self._set_cap(consumer, self._fair_share_cap(len(self._consumers.by_id)))
 
-    def _cap(self, consumer: ClientConsumer, cap: int) -> None:
+    def _set_cap(self, consumer: ClientConsumer, cap: int) -> None:
         self._capped_consumers.setdefault(consumer, consumer.assigned_count - consumer.read_ahead.count)
-        consumer.set_cap(cap)
+        consumer.set_window_cap(cap)
 
-    def _lower(self, fed: list[ClientConsumer]) -> None:
-        spare, share = self._spare_runs(), self._share(len(fed))
+    def _lower_caps(self, fed: list[ClientConsumer]) -> None:
+        spare, share = self._spare_runs(), self._fair_share_cap(len(fed))
         for consumer in fed:
-            cap = UNLIMITED if spare[_is_usual(consumer)] else share
-            if consumer.read_ahead.slice_count > SLICES_MAX:
-                cap = min(cap, NARROW_WINDOW)
+            cap = UNLIMITED if spare[_has_usual_prefetch(consumer)] else share
+            if consumer.read_ahead.slice_count > UNSENT_SLICES_MAX:
+                cap = min(cap, CAPPED_WINDOW_MAX)
             # The share changes a little with each tick, which is not worth a command.
             if 2 * cap <= consumer.cap and self._can_cap(consumer):
-                self._cap(consumer, cap)
+                self._set_cap(consumer, cap)
 
-    def _raise(self) -> int:
+    def _raise_caps(self) -> int:
         """Returns how many are busy."""
         hungry: list[ClientConsumer] = []
         idle: list[ClientConsumer] = []
@@ -146,59 +150,66 @@ class Windows:
             buffer, cap = consumer.read_ahead, consumer.cap
             self._capped_consumers[consumer] = sent = consumer.assigned_count - buffer.count
             busy += sent > before or consumer.unacked + buffer.count > 0
-            if 2 * buffer.slice_count > SLICES_MAX or (self._guard.is_holding_back and consumer.reads_stream):
+            if 2 * buffer.slice_count > UNSENT_SLICES_MAX or (
+                self._memory_guard.is_recovering_from_oom and consumer.reads_stream
+            ):
                 continue
             if 2 * (sent - before) >= cap:
                 hungry.append(consumer)
             elif 2 * buffer.count <= cap:
                 (hungry if 2 * consumer.unacked >= cap else idle).append(consumer)
-        spare, share, served = self._spare_runs(), self._share(busy), hungry[:CHANGES_MAX]
+        spare, share, served = self._spare_runs(), self._fair_share_cap(busy), hungry[:CAP_CHANGES_PER_TICK]
         for consumer in served:
             self._capped_consumers[consumer] = self._capped_consumers.pop(
                 consumer
             )  # the others go first in the next tick
-            self._feed(consumer, spare[_is_usual(consumer)] // (2 * len(served)), share)
-        if not hungry and self._guard.is_measured(ASSIGNED_RUN):
-            for consumer in list(islice((each for each in idle if spare[_is_usual(each)]), CHANGES_MAX)):
+            self._raise_cap(consumer, spare[_has_usual_prefetch(consumer)] // (2 * len(served)), share)
+        if not hungry and self._memory_guard.is_measured(ASSIGNED_RUN):
+            for consumer in list(
+                islice((each for each in idle if spare[_has_usual_prefetch(each)]), CAP_CHANGES_PER_TICK)
+            ):
                 self._remove_cap(consumer)
         return busy
 
-    def _feed(self, consumer: ClientConsumer, part: int, share: int) -> None:
+    def _raise_cap(self, consumer: ClientConsumer, part: int, share: int) -> None:
         """Some room stays spare, or the next tick would take the caps back."""
         if part < CAP_MIN:
             part = CAP_MIN * (
-                self._guard.available(ASSIGNED_RUN, is_urgent=_is_usual(consumer)) >= 2 * CAP_MIN
+                self._memory_guard.available(ASSIGNED_RUN, is_urgent=_has_usual_prefetch(consumer))
+                >= 2 * CAP_MIN
             )
         held = consumer.unacked + consumer.read_ahead.count
         cap, enough = max(consumer.cap, held) + part, _wanted_window(consumer) + READ_AHEAD_MAX
         if not part:
             if share >= 2 * consumer.cap:
-                consumer.set_cap(share)
+                consumer.set_window_cap(share)
         elif part >= WINDOW_MAX or cap >= enough:
-            self._guard.spend(ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.cap, 0))))
+            self._memory_guard.spend(ASSIGNED_RUN.times(min(WINDOW_MAX, max(enough - consumer.cap, 0))))
             self._remove_cap(consumer)
         else:
-            self._guard.spend(ASSIGNED_RUN.times(part))
-            consumer.set_cap(cap)
+            self._memory_guard.spend(ASSIGNED_RUN.times(part))
+            consumer.set_window_cap(cap)
 
     def _remove_cap(self, consumer: ClientConsumer) -> None:
         del self._capped_consumers[consumer]
-        consumer.set_cap(UNLIMITED)
+        consumer.set_window_cap(UNLIMITED)
 
     def _spare_runs(self) -> tuple[int, int]:
-        """Runs, by `_is_usual`."""
-        return self._guard.available(ASSIGNED_RUN), self._guard.available(ASSIGNED_RUN, is_urgent=True)
+        """Runs, by `_has_usual_prefetch`."""
+        return self._memory_guard.available(ASSIGNED_RUN), self._memory_guard.available(
+            ASSIGNED_RUN, is_urgent=True
+        )
 
-    def _share(self, others: int) -> int:
+    def _fair_share_cap(self, others: int) -> int:
         """The cap while there is no room: all busy consumers together may hold what a reserve has."""
-        share = self._guard.reserved(ASSIGNED_RUN) // max(self._busy_consumer_count, others, 1)
-        return min(max(share, CAP_MIN), NARROW_WINDOW)
+        share = self._memory_guard.reserved(ASSIGNED_RUN) // max(self._busy_consumer_count, others, 1)
+        return min(max(share, CAP_MIN), CAPPED_WINDOW_MAX)
 
     def _can_cap(self, consumer: ClientConsumer) -> bool:
         return not consumer.no_ack or self._consumers.node.has_version(consumer.group, Behaviour.RELEASE_1_0)
 
 
-def _is_usual(consumer: ClientConsumer) -> bool:
+def _has_usual_prefetch(consumer: ClientConsumer) -> bool:
     return not consumer.reads_stream and (consumer.no_ack or 0 < consumer.window <= USUAL_PREFETCH_MAX)
 
 

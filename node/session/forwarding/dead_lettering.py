@@ -17,7 +17,7 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, merge_ranges
-from node.broker.queues.commands.hollow import Found
+from node.broker.queues.commands.hollow import FoundSpan
 from node.broker.queues.death_headers import (
     is_cycle,
     properties_after_move,
@@ -30,7 +30,7 @@ from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of
 from node.broker.version import Behaviour
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
-from node.message.properties import ORIGINAL_HEADER, BasicProperties
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
@@ -53,9 +53,9 @@ RETRY_MS = 1000
 """Retry interval for an unroutable or rejected dead letter that must not get lost."""
 
 
-CACHED_MAX = 1024
+CACHED_TEMPLATES_MAX = 1024
 """A forwarder caches so many `DeadLetterTemplate`. Most dead letters of a queue are alike."""
-CACHED_BYTES_MAX = 4096
+CACHEABLE_BYTES_MAX = 4096
 """Messages with longer properties are not cached, because the properties are kept twice."""
 
 
@@ -66,7 +66,7 @@ class Arrival(NamedTuple):
         is_dead_letter: as dead letters of another queue.
         bcc: with these BCC keys; see `MessageOptions`.
         has_priority: with a priority above 0, which only AMQP 1.0 gives to a message that states none.
-            Release 1.0 has stored a bare binary body without `ORIGINAL_HEADER`.
+            Release 1.0 has stored a bare binary body without `AMQP10_ORIGINAL_HEADER`.
     """
 
     is_dead_letter: bool
@@ -76,7 +76,11 @@ class Arrival(NamedTuple):
     def priority_of(self, properties: BasicProperties) -> int:
         if properties.priority is not None:
             return properties.priority or STATED_ZERO
-        return ORIGINAL_PRIORITY if self.has_priority or ORIGINAL_HEADER in (properties.headers or ()) else 0
+        return (
+            ORIGINAL_PRIORITY
+            if self.has_priority or AMQP10_ORIGINAL_HEADER in (properties.headers or ())
+            else 0
+        )
 
 
 class DeadLetterTemplate(NamedTuple):
@@ -89,7 +93,7 @@ class DeadLetterTemplate(NamedTuple):
         head: their new exchange and routing key, as in a packed message.
         properties: their new properties, encoded.
         is_cacheable: False: the next message may go to other queues, because the route is random or found none.
-        if_nowhere: why they are dropped if the plan has no queue.
+        drop_reason: why they are dropped if the plan has no queue.
     """
 
     plan: RoutePlan
@@ -99,7 +103,7 @@ class DeadLetterTemplate(NamedTuple):
     head: bytes
     properties: bytes
     is_cacheable: bool
-    if_nowhere: Exit = Exit.UNROUTABLE
+    drop_reason: Exit = Exit.UNROUTABLE
 
 
 class DeadLetterBatch:
@@ -132,7 +136,9 @@ class DeadLetterBatch:
         self.dropped.append((first, last, reason))
 
 
-def _report(node: NodeInterface, group: int, uid: int, in_flight: deque[DeadLetterBatch], last: int) -> None:
+def _submit_done(
+    node: NodeInterface, group: int, uid: int, in_flight: deque[DeadLetterBatch], last: int
+) -> None:
     """It needs no reply: the origin repeats it while this node leads, and the next leader sends all again."""
     dropped: list[tuple[int, int, Exit]] = []
     while in_flight and in_flight[0].last <= last:
@@ -161,11 +167,11 @@ class DeadLetterForwarder:
         self._uid = uid
         self._in_flight: deque[DeadLetterBatch] = deque()
         self._sender = OutboxSender(
-            context, partial(_report, context.node, group, uid, self._in_flight), RETRY_MS
+            context, partial(_submit_done, context.node, group, uid, self._in_flight), RETRY_MS
         )
-        self._current = 0  # the metadata here is as new as the dead letters up to this number
-        self._unroutable = 0  # the last of a run that has found no queue
-        self._version = -1
+        self._synced_through_seq = 0  # the metadata here is as new as the dead letters up to this number
+        self._last_unroutable_seq = 0  # the last of a run that has found no queue
+        self._routes_version = -1
         self._cache: dict[tuple[bytes, bytes, DeathReason, int, Arrival, int], DeadLetterTemplate] = {}
 
     def run(self, task: Task, outbox: Callable[[], Outbox], next_turn: Callable[[], Script]) -> Script:
@@ -179,10 +185,10 @@ class DeadLetterForwarder:
                     yield from sync.await_current(task)
                 else:
                     self.forward(outbox())
-                    if self._unroutable > self._current:
+                    if self._last_unroutable_seq > self._synced_through_seq:
                         # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
                         yield from task.barrier()
-                        self._current = self._unroutable
+                        self._synced_through_seq = self._last_unroutable_seq
                     yield from next_turn()
         finally:
             self._sender.restart()
@@ -191,8 +197,9 @@ class DeadLetterForwarder:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
         sender = self._sender
         if not sender.sent:
-            self._cache.clear()  # the creation of a target may be lost with a batch, and only `_prepare` repeats it
-        record = self._record()
+            # The creation of a target may be lost with a batch, and only `_make_template` repeats it.
+            self._cache.clear()
+        record = self._queue_record()
         if record is None or record.group != self._group:
             return  # the queue, or its move to this group, will soon be in this node's metadata. Or its vhost is gone
         if self._context.node.metadata.is_shard_uncertain(self._uid):
@@ -213,7 +220,7 @@ class DeadLetterForwarder:
                 # be in this node's metadata.
                 return
 
-    def _record(self) -> QueueRecord | None:
+    def _queue_record(self) -> QueueRecord | None:
         metadata = self._context.node.metadata
         return metadata.topology.queue_by_uid(self._uid) or metadata.tombstones.get(self._uid)
 
@@ -237,7 +244,7 @@ class DeadLetterForwarder:
         except RepairPending:
             return False  # the next tick tries again
         except LostEntry:
-            found = Found(b"", 0, 0, left)
+            found = FoundSpan(b"", 0, 0, left)
         end, is_whole = number + found.messages, found.messages == left
         if not found.data:
             self._skip(number, end - 1, Exit.UNREADABLE)
@@ -274,7 +281,7 @@ class DeadLetterForwarder:
                 batch.trace_flags[len(batch.packed)] = trace_flags[record_number]
             batch.add(packed, len(prepared.properties) + len(prepared.bcc))
             if not plan.groups:
-                batch.drop(number, number, prepared.if_nowhere)
+                batch.drop(number, number, prepared.drop_reason)
             number += 1
             if self._context.taps.open and not dead_letter.target:
                 self._context.taps.observe_records(record.vhost, [(1, packed)])
@@ -292,12 +299,12 @@ class DeadLetterForwarder:
 
         Those of a deleted queue wait for no binding: nobody could see them, or give them up.
         """
-        if record.settings.keeps_dead_letters and not (dead_letter.target or self._is_deleted()):
+        if record.settings.holds_unrouted_dead_letters and not (dead_letter.target or self._is_deleted()):
             self._sender.pause()
             return False
-        if number > self._current:
-            self._unroutable = last
-        return number <= self._current
+        if number > self._synced_through_seq:
+            self._last_unroutable_seq = last
+        return number <= self._synced_through_seq
 
     def _prepare_message(
         self, record: QueueRecord, dead_letter: DeadLetter, data: bytes, offset: int, arrival: Arrival
@@ -307,21 +314,21 @@ class DeadLetterForwarder:
         Raises NoPlanYet.
         """
         version = self._context.node.metadata.routes_version + self._context.topics.version
-        if version != self._version or len(self._cache) >= CACHED_MAX:
+        if version != self._routes_version or len(self._cache) >= CACHED_TEMPLATES_MAX:
             self._cache.clear()
-            self._version = version
+            self._routes_version = version
         head, properties, body, end = parts_of(data, offset)
         key = (head, properties, dead_letter.reason, dead_letter.ts // 1000, arrival, dead_letter.target)
         prepared = self._cache.get(key)
         if prepared is None:
             message, _ = read_record(data, offset)
-            prepare = self._prepare_moved if dead_letter.target else self._prepare
+            prepare = self._make_move_template if dead_letter.target else self._make_template
             prepared = prepare(record, dead_letter, message, arrival)
-            if prepared.is_cacheable and len(properties) + len(arrival.bcc) <= CACHED_BYTES_MAX:
+            if prepared.is_cacheable and len(properties) + len(arrival.bcc) <= CACHEABLE_BYTES_MAX:
                 self._cache[key] = prepared
         return prepared, joined_record(prepared.head, prepared.properties, body), end
 
-    def _prepare(
+    def _make_template(
         self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
     ) -> DeadLetterTemplate:
         """Route a dead letter, and add its x-death headers."""
@@ -331,7 +338,7 @@ class DeadLetterForwarder:
         before = message.properties
         routing_keys = routing_keys_of(message.routing_key, before)
         bcc = arrival.bcc if own_key is None else b""
-        keys = [own_key] if own_key is not None else routing_keys + commands.unpack_keys(bcc)
+        keys = [own_key] if own_key is not None else routing_keys + commands.unpack_bcc_keys(bcc)
         properties = with_death_headers(
             before,
             dead_letter,
@@ -359,7 +366,7 @@ class DeadLetterForwarder:
             )  # fmt: skip
         packed = pack_record(cut_to_shortstr(exchange), cut_to_shortstr(keys[0]), properties, b"")
         head, encoded, _, _ = parts_of(packed, 0)
-        is_cacheable = plan is not NOWHERE and not view.is_drawn
+        is_cacheable = plan is not NOWHERE and not view.is_route_random
         return DeadLetterTemplate(
             plan, arrival.priority_of(properties), -1, bcc, head, encoded, is_cacheable, if_nowhere
         )
@@ -368,7 +375,7 @@ class DeadLetterForwarder:
         router = self._context.router
         return router.plan_to(router.node_plans(queue.vhost), [queue])
 
-    def _prepare_moved(
+    def _make_move_template(
         self, record: QueueRecord, dead_letter: DeadLetter, message: Record, arrival: Arrival
     ) -> DeadLetterTemplate:
         """Rewrite a moved message for its target queue."""
@@ -432,8 +439,8 @@ class DeadLetterForwarder:
         return Outcome.REFUSED if is_kept else Outcome.ARRIVED
 
     def _is_at_least_once(self) -> bool:
-        record = self._record()
-        return record is not None and record.settings.keeps_dead_letters
+        record = self._queue_record()
+        return record is not None and record.settings.holds_unrouted_dead_letters
 
 
 def _drop_unchecked_topic(headers: dict[str, Any], key: str) -> None:

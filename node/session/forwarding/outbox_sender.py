@@ -70,10 +70,10 @@ class OutboxSender:
 
     def __init__(self, context: SessionContext, report: Callable[[int], None], pause_ms: int) -> None:
         self._context = context
-        self._report = report
+        self._report_arrived = report
         self._pause_ms = pause_ms
         self._resume_ms = 0
-        self._has_failed = self._has_waited = False
+        self._has_failed = self._was_rate_limited = False
         self._in_flight: deque[_Batch] = deque()
         self.in_flight_bytes = self.sent = 0
 
@@ -91,11 +91,11 @@ class OutboxSender:
     def admit(self, plan: RoutePlan, size_bytes: int) -> bool:
         """Count a message against the limits of copies. False: it must not be sent before the end of a pause."""
         copies, now_ms = self._context.throttles.copies, self._context.node.now_ms()
-        if wait_ms := copies.take(plan, 0, now_ms) if not self._has_waited else 0:
+        if wait_ms := copies.take(plan, 0, now_ms) if not self._was_rate_limited else 0:
             self._resume_ms = max(self._resume_ms, now_ms + wait_ms)
         else:
             copies.take(plan, size_bytes, now_ms)
-        self._has_waited = wait_ms > 0  # the next one passes, or clients could starve it
+        self._was_rate_limited = wait_ms > 0  # the next one passes, or clients could starve it
         return not wait_ms
 
     def restart(self) -> None:
@@ -138,4 +138,4 @@ class OutboxSender:
             self.restart()
             self.pause()
         if last:
-            self._report(last)
+            self._report_arrived(last)

@@ -32,7 +32,7 @@ EAGERLY_COUNTED_QUEUES_MAX = 1000
 """A message to more queues is counted for each of them only with the next samples, which are spread over ticks."""
 UNCOUNTED_ROUTES_MAX: Final = 4
 
-SIZES_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
+SIZE_BUCKETS_BYTES: Final = (100, 1000, 10_000, 100_000, 1_000_000, 10_000_000, 50_000_000, 100_000_000)
 
 _Key = TypeVar("_Key", bound=Hashable)
 
@@ -118,7 +118,7 @@ class QueueTraffic(Traffic):
         self.get_empty = self.redeliver = self.ack = 0
         self._older_sample = self._newer_sample = _first_sample(now_ms)
 
-    def sample_among(self, samples: dict[Counts, tuple[int, Counts]], now_ms: int) -> None:
+    def sample_interned(self, samples: dict[Counts, tuple[int, Counts]], now_ms: int) -> None:
         """`samples` has those that others have taken at this time."""
         counts = self.read(self)
         self._older_sample, self._newer_sample = (
@@ -156,9 +156,9 @@ class NodeCounters:
     """
 
     __slots__ = (
-        "_checked_version",
-        "_collect_routes",
+        "_checked_routes_version",
         "_drop_leftovers",
+        "_flush_route_counts",
         "_now_ms",
         "_traffic_by_label",
         "_uncounted_publishes",
@@ -187,7 +187,7 @@ class NodeCounters:
         self.vhost_latencies: defaultdict[str, Latencies] = defaultdict(Latencies)
         self.churn = Churn(now_ms())
         self.forced_closes = {"cut_off": 0, "session_expired": 0}
-        self.sizes = Histogram(SIZES_BYTES)
+        self.sizes = Histogram(SIZE_BUCKETS_BYTES)
         self.protocols: dict[str, Counter[str]] = {}
         self.publishers: Counter[str] = Counter()
         self.stream_publishers = 0
@@ -195,20 +195,20 @@ class NodeCounters:
         # By label and vhost, since the last `collect`.
         self._traffic_by_label: dict[tuple[str, str], Traffic] = {}
         self._uncounted_publishes: Counter[frozenset[int]] = Counter()  # published messages, by their queues
-        self._checked_version = -1  # of the routes, when all `queues` were last looked up
-        self._collect_routes, self._drop_leftovers = collect, drop_leftovers
+        self._checked_routes_version = -1  # of the routes, when all `queues` were last looked up
+        self._flush_route_counts, self._drop_leftovers = collect, drop_leftovers
         self._now_ms, self.due_ms = now_ms, now_ms()
 
     def vhost(self, name: str) -> Traffic:
         return self._traffic_of(self.vhosts, name)
 
-    def of_clients(self, label: str, vhost: str) -> Traffic:
+    def protocol_traffic(self, label: str, vhost: str) -> Traffic:
         """Where the clients of a vhost count. A label costs them nothing: `collect` books their counts twice."""
         return self._traffic_of(self._traffic_by_label, (label, vhost)) if label else self.vhost(vhost)
 
     def collect(self) -> None:
         """Bring all counters up to date."""
-        self._collect_routes()
+        self._flush_route_counts()
         for (label, vhost), new in self._traffic_by_label.items():
             of_protocol, of_vhost = self.protocols.setdefault(label, Counter()), self.vhost(vhost)
             for kind, count in zip(new.kinds, new.read(new), strict=True):
@@ -221,7 +221,7 @@ class NodeCounters:
         traffic = self.queues.get(uid)
         if traffic is None:
             traffic = self.queues[uid] = QueueTraffic(self._now_ms())
-            self._checked_version = -1
+            self._checked_routes_version = -1
         return traffic
 
     def latencies_of(self, queue: QueueRecord) -> Latencies:
@@ -236,15 +236,18 @@ class NodeCounters:
 
     def published(self, label: str, vhost: str, exchange: str, uids: frozenset[int], count: int) -> None:
         """Count messages that were published to an exchange and routed to these queues."""
-        for traffic in (self._traffic_of(self.exchanges, (vhost, exchange)), self.of_clients(label, vhost)):
+        for traffic in (
+            self._traffic_of(self.exchanges, (vhost, exchange)),
+            self.protocol_traffic(label, vhost),
+        ):
             traffic.publish += count
             traffic.publish_out += count * len(uids)
         if len(uids) > EAGERLY_COUNTED_QUEUES_MAX:
-            uids = self._put_off(uids, count)
+            uids = self._defer_queue_counts(uids, count)
         for uid in uids:
             self.queue(uid).publish += count
 
-    def _put_off(self, uids: frozenset[int], count: int) -> frozenset[int]:
+    def _defer_queue_counts(self, uids: frozenset[int], count: int) -> frozenset[int]:
         """Returns the queues that must be counted now. A route that has only grown needs no place of its own."""
         for known in self._uncounted_publishes:
             if known is uids or (len(uids) - len(known) <= EAGERLY_COUNTED_QUEUES_MAX and known <= uids):
@@ -266,7 +269,10 @@ class NodeCounters:
         self.churn.sample(self._now_ms())
         unbooked, self._uncounted_publishes = self._uncounted_publishes, Counter()
         version = task.requests.node.metadata.routes_version + task.requests.node.metadata.revision
-        may_have_changed, self._checked_version = unbooked or version != self._checked_version, version
+        may_have_changed, self._checked_routes_version = (
+            unbooked or version != self._checked_routes_version,
+            version,
+        )
         uids = set(self.queues).union(*unbooked) if unbooked else self.queues
         unsampled: list[Traffic | int] = [*self.vhosts.values(), *self.exchanges.values(), *uids]
         for first in range(0, len(unsampled), SAMPLES_PER_TICK):
@@ -288,7 +294,7 @@ class NodeCounters:
                     for route in unbooked:
                         if each in route:
                             traffic.publish += unbooked[route]
-                    traffic.sample_among(samples, now_ms)
+                    traffic.sample_interned(samples, now_ms)
 
     def vhost_names(self) -> set[str]:
         return {*self.vhosts, *self.vhost_latencies}

@@ -11,7 +11,14 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from cluster.types import METADATA_GROUP
-from node.broker.events import ACTOR, EVENT_EXCHANGE, EVENT_VHOST, INTERNAL_USER, Event, event_properties
+from node.broker.events import (
+    ACTOR_HEADER,
+    EVENT_EXCHANGE,
+    EVENT_VHOST,
+    INTERNAL_USER,
+    Event,
+    event_properties,
+)
 from node.broker.metadata.effects import RowsChanged
 from node.broker.metadata.events import events_of
 from node.message.properties import BasicProperties
@@ -25,9 +32,9 @@ from node.session.worker import Worker
 
 BACKLOG_ROWS_MAX = 200_000
 """While so many changed rows wait to become events, further changes are dropped."""
-STEPS_MAX = 500
+EVENTS_PER_TICK_MAX = 500
 """Events that are made from changed rows between two ticks. One command can delete very many queues."""
-HELD_MAX = 10_000
+HELD_EVENTS_MAX = 10_000
 """Events that wait for a plan, as while one of their queues moves to another shard. Further ones are dropped."""
 
 
@@ -52,7 +59,7 @@ class EventPublisher:
         self._held_events: deque[tuple[str, BasicProperties]] = deque()  # with their routing keys
         self._backlog: deque[_Change] = deque()
         self._backlog_rows = 0
-        self._steps_left = STEPS_MAX
+        self._tick_events_left = EVENTS_PER_TICK_MAX
         self._alarms = {"disk": False, "memory": False}
 
     def publish(self, event: Event, time_ms: int | None = None) -> None:
@@ -64,7 +71,7 @@ class EventPublisher:
             if not (self._held_events and plan.groups):
                 self._submit(plan, key, properties)
                 return
-        if len(self._held_events) < HELD_MAX:
+        if len(self._held_events) < HELD_EVENTS_MAX:
             self._held_events.append((key, properties))
             self._worker.run(self._catch_up)
         else:
@@ -106,22 +113,22 @@ class EventPublisher:
             self.publish(event, time_ms)
 
     def _catch_up(self, task: Task) -> Script:
-        while self._held_events or self._backlog or self._steps_left < STEPS_MAX:
+        while self._held_events or self._backlog or self._tick_events_left < EVENTS_PER_TICK_MAX:
             while self._held_events:
                 plan = yield from self.sender.await_plan(task, EVENT_VHOST, *self._held_events[0])
                 self._submit(plan, *self._held_events.popleft())
-            yield from self.sender.await_turn(task)
-            self._steps_left = STEPS_MAX
+            yield from self.sender.await_capacity(task)
+            self._tick_events_left = EVENTS_PER_TICK_MAX
             self._drain()
 
     def _drain(self) -> None:
         while self._backlog and not self._is_busy():
             change = self._backlog[0]
             for event in change.events if self._node.metadata.topology.has_event_bindings else ():
-                self._steps_left -= 1
+                self._tick_events_left -= 1
                 if event is not None:
                     self.publish(
-                        event._replace(headers={**event.headers, ACTOR: change.actor}), change.time_ms
+                        event._replace(headers={**event.headers, ACTOR_HEADER: change.actor}), change.time_ms
                     )
                 if self._is_busy():
                     return
@@ -129,7 +136,7 @@ class EventPublisher:
             self._backlog_rows -= change.row_count
 
     def _is_busy(self) -> bool:
-        return bool(self._held_events) or self._steps_left <= 0 or self.sender.is_busy
+        return bool(self._held_events) or self._tick_events_left <= 0 or self.sender.is_busy
 
 
 def _actor(waiter: Waiter | None) -> str:

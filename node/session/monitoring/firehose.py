@@ -16,7 +16,7 @@ from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, RUN_BYTES_MAX_DEFAULT
 from node.message import codec
 from node.message.field_types import FieldValue, Table, cut_to_shortstr
-from node.message.properties import ORIGINAL_HEADER, BasicProperties, encode_header
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, encode_header
 from node.message.records import Record, head_of, read_record, stored_form
 from node.session.monitoring.sender import BoundedSender
 from node.session.pending_requests import PendingRequests, Script, Task
@@ -26,14 +26,14 @@ from node.session.worker import Worker
 
 BACKLOG_BYTES_MAX = 16 << 20
 """Messages that wait to be copied. Further ones get no copy."""
-WAITING_BYTES: Final = 400
+COPY_OVERHEAD_BYTES: Final = 400
 """What each of them counts for beside its record."""
 COPIES_PER_TICK_MAX: Final = 250
-COPY_WORK: Final = 64
+WORK_PER_COPY: Final = 64
 """To make a copy costs about as much as to encode so many values. Those with many count for more than one."""
 HEADER_BYTES_MAX: Final = FRAME_MAX_BYTES_DEFAULT - 4096
 """Of a copy. The rest of a frame is for what the broker adds to a message, such as `x-death`."""
-_OWN_HEADERS: Final = (b"\x0dexchange_nameS", b"\x04nodeS", b"\x0aconnectionS")
+_COPY_MARKER_HEADERS: Final = (b"\x0dexchange_nameS", b"\x04nodeS", b"\x0aconnectionS")
 """The encoded names of three headers of a copy. They have strings, which every protocol carries."""
 
 
@@ -83,11 +83,11 @@ class Firehose:
         if not self._node.metadata.topology.is_trace_key_bound(client.vhost, key):
             return
         for record in codec.split([packed]):
-            if all(map(head_of(record).__contains__, _OWN_HEADERS)):
+            if all(map(head_of(record).__contains__, _COPY_MARKER_HEADERS)):
                 continue
             if self._backlog_bytes < BACKLOG_BYTES_MAX and not self.sender.is_at_quota(client.vhost):
                 self._backlog.append(_PendingCopy(client, key, detail, record))
-                self._backlog_bytes += len(record) + WAITING_BYTES
+                self._backlog_bytes += len(record) + COPY_OVERHEAD_BYTES
             else:
                 self.sender.drop(1)
         if not self._worker.is_busy:
@@ -95,16 +95,16 @@ class Firehose:
 
     def _copy_all(self, task: Task) -> Script:
         while self._backlog:
-            yield from self.sender.await_turn(task)
+            yield from self.sender.await_capacity(task)
             yield from self._copy_batch(task)
 
     def _copy_batch(self, task: Task) -> Script:
         """Neighbours that go the same way are one command. A message that meets a bug is not tried again."""
         sender, backlog = self.sender, self._backlog
         plan, copies, size_bytes, work = NOWHERE, list[bytes](), 0, 0
-        while backlog and work < COPIES_PER_TICK_MAX * COPY_WORK and not sender.is_busy:
+        while backlog and work < COPIES_PER_TICK_MAX * WORK_PER_COPY and not sender.is_busy:
             client, key, detail, packed = backlog.popleft()
-            self._backlog_bytes -= len(packed) + WAITING_BYTES
+            self._backlog_bytes -= len(packed) + COPY_OVERHEAD_BYTES
             headers: Table = {"node": self._node.node_name, **client._asdict()}
             if isinstance(detail, RoutePlan):
                 headers["routed_queues"] = [queue.name for queue in detail.records]
@@ -126,7 +126,7 @@ class Firehose:
                 plan, copies, size_bytes = following, [], 0
             copies.append(stored_form(Record(TRACE_EXCHANGE, key, header, original.body)))
             size_bytes += len(copies[-1])
-            work += COPY_WORK + len(original.header) // 32
+            work += WORK_PER_COPY + len(original.header) // 32
         sender.submit(plan, copies)
 
 
@@ -138,7 +138,7 @@ def _copy_properties(original: Record, headers: Table) -> tuple[BasicProperties,
     }
     keys: list[FieldValue] = [original.routing_key]
     if amqp.headers is not None:
-        amqp.headers.pop(ORIGINAL_HEADER, None)
+        amqp.headers.pop(AMQP10_ORIGINAL_HEADER, None)
         if isinstance(more_keys := amqp.headers.get("CC"), list):
             keys += [key for key in more_keys if isinstance(key, str)]
     if amqp.timestamp is not None:

@@ -13,27 +13,27 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Final
 
-from cluster.replication.histogram import LATENCIES_MS
+from cluster.replication.histogram import LATENCY_BUCKETS_MS
 
 BOUNDS_MS: Final = (
-    *LATENCIES_MS,
+    *LATENCY_BUCKETS_MS,
     30_000,
     *[minutes * 60_000 for minutes in (1, 2, 5, 10, 30, 60, 3 * 60, 6 * 60, 24 * 60, 7 * 24 * 60)],
 )
-SUM: Final = len(BOUNDS_MS) + 1
+SUM_INDEX: Final = len(BOUNDS_MS) + 1
 """The position of the sum within a half."""
 IN_QUEUE: Final = 0
-AT_CONSUMER: Final = SUM + 1
+AT_CONSUMER: Final = SUM_INDEX + 1
 """Where each half begins."""
-NOTHING: Final = (0,) * (2 * AT_CONSUMER)
+EMPTY_HISTOGRAMS: Final = (0,) * (2 * AT_CONSUMER)
 PERIOD_MS: Final = 150_000
 """What is recent was counted in this period or the one before. They begin at the same times on all nodes."""
 
 _SUM_BITS: Final = 128
 _SUM_MASK: Final = (1 << _SUM_BITS) - 1
-_COUNTS: Final = struct.Struct(f"<{2 * SUM}Q")
-_UNITS: Final = tuple(
-    1 << (half * _SUM_BITS if at == SUM else 2 * _SUM_BITS + 64 * (2 * at + half))
+_BUCKET_COUNTS_STRUCT: Final = struct.Struct(f"<{2 * SUM_INDEX}Q")
+_PACKED_INCREMENTS: Final = tuple(
+    1 << (half * _SUM_BITS if at == SUM_INDEX else 2 * _SUM_BITS + 64 * (2 * at + half))
     for half in (0, 1)
     for at in range(AT_CONSUMER)
 )
@@ -44,12 +44,17 @@ _UNITS: Final = tuple(
 def pack_times(half: int, duration_ms: int, count: int) -> int:
     """What so many equal times add to `Latencies.packed`. A negative one counts as 0: clocks differ."""
     if duration_ms <= 0:
-        return _UNITS[half] * count
-    return (_UNITS[half + bisect_left(BOUNDS_MS, duration_ms)] + _UNITS[half + SUM] * duration_ms) * count
+        return _PACKED_INCREMENTS[half] * count
+    return (
+        _PACKED_INCREMENTS[half + bisect_left(BOUNDS_MS, duration_ms)]
+        + _PACKED_INCREMENTS[half + SUM_INDEX] * duration_ms
+    ) * count
 
 
 def _unpack(packed: int) -> list[int]:
-    counts = _COUNTS.unpack((packed >> 2 * _SUM_BITS).to_bytes(_COUNTS.size, "little"))
+    counts = _BUCKET_COUNTS_STRUCT.unpack(
+        (packed >> 2 * _SUM_BITS).to_bytes(_BUCKET_COUNTS_STRUCT.size, "little")
+    )
     return [*counts[::2], packed & _SUM_MASK, *counts[1::2], packed >> _SUM_BITS & _SUM_MASK]
 
 
@@ -92,7 +97,7 @@ class Latencies:
     def mean_wait_ms(self, now_ms: int) -> float:
         """The recent mean time in the queue."""
         recent = self.recent(now_ms)
-        return recent[SUM] / sum(recent[:SUM]) if recent and recent[SUM] else 0
+        return recent[SUM_INDEX] / sum(recent[:SUM_INDEX]) if recent and recent[SUM_INDEX] else 0
 
     def _begin_period(self, now_ms: int) -> None:
         """If one is due. Nothing was added since the last one ended, so this needs no timer."""

@@ -19,9 +19,9 @@ from node.session.publishing.router import MetadataBehind, QueueMoving, Router
 
 IN_FLIGHT_BYTES_MAX = 8 << 20
 """Messages that are submitted and not stored yet. What can wait does so at half of this; others are dropped at it."""
-SHORTAGE_BYTES_MAX = 1 << 20
+ALARM_SENT_BYTES_MAX = 1 << 20
 """Messages that are sent during an alarm of disk or memory. After that, only urgent ones are."""
-REPORT_MS = 10_000
+DROP_LOG_INTERVAL_MS = 10_000
 """Between two lines of the log about dropped messages."""
 
 
@@ -30,7 +30,7 @@ class BoundedSender:
 
     Attributes:
         dropped: since the node has started.
-        shortage_bytes: sent since the present alarm of disk or memory has begun.
+        alarm_sent_bytes: sent since the present alarm of disk or memory has begun.
     """
 
     def __init__(
@@ -48,7 +48,9 @@ class BoundedSender:
         self._pressure = pressure
         self._outputs = outputs
         self._stored_signal = Signal()
-        self._in_flight_bytes = self._report_ms = self._reported = self.dropped = self.shortage_bytes = 0
+        self._in_flight_bytes = self._next_report_ms = self._reported_drops = self.dropped = (
+            self.alarm_sent_bytes
+        ) = 0
         self.timer_due_ms = NEVER_MS
 
     @property
@@ -58,7 +60,7 @@ class BoundedSender:
     def is_at_quota(self, vhost: str) -> bool:
         return vhost in self._pressure.full_vhosts
 
-    def await_turn(self, task: Task) -> Script:
+    def await_capacity(self, task: Task) -> Script:
         """Wait until the next portion may be sent."""
         yield from task.next_tick()
         while self.is_busy:
@@ -100,8 +102,8 @@ class BoundedSender:
             return False
         if self._pressure.shortage is None or is_urgent:
             return True
-        self.shortage_bytes += size_bytes
-        return self.shortage_bytes <= SHORTAGE_BYTES_MAX
+        self.alarm_sent_bytes += size_bytes
+        return self.alarm_sent_bytes <= ALARM_SENT_BYTES_MAX
 
     def _enqueue(
         self, task: Task, group: int, targets: bytes, records: Sequence[bytes], size_bytes: int
@@ -123,8 +125,8 @@ class BoundedSender:
     def drop(self, count: int) -> None:
         """Count messages that are lost, and report them soon."""
         self.dropped += count
-        self._requests.timers.at(self._report_ms, self)
+        self._requests.timers.at(self._next_report_ms, self)
 
     def on_timer(self, now_ms: int) -> None:
-        self._outputs.append(EventsDropped(self.dropped - self._reported, self._exchange))
-        self._reported, self._report_ms = self.dropped, now_ms + REPORT_MS
+        self._outputs.append(EventsDropped(self.dropped - self._reported_drops, self._exchange))
+        self._reported_drops, self._next_report_ms = self.dropped, now_ms + DROP_LOG_INTERVAL_MS

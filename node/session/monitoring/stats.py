@@ -33,8 +33,8 @@ def state_of(consumer: ClientConsumer, session: ClientSession, now_ms: int) -> t
         return STUCK if _stuck_after_ms(consumer, session) else IDLE, now_ms - beyond.since_ms
     progress = consumer.progress
     batches, is_active = progress.batches, now_ms - progress.active_ms < IDLE_MS
-    if batches or (progress.returning_ms and is_active):
-        quiet_ms = now_ms - (progress.returning_ms or progress.active_ms)
+    if batches or (progress.requeuing_since_ms and is_active):
+        quiet_ms = now_ms - (progress.requeuing_since_ms or progress.active_ms)
     elif session.unread_bytes:
         quiet_ms = now_ms - session.read_ms
     elif is_active:
@@ -53,7 +53,9 @@ def _stuck_after_ms(consumer: ClientConsumer, session: ClientSession) -> int:
         return STUCK_MS
     settings = record.settings
     # After a requeue, it may wait for the limit until it counts as idle. That time alone must not make it stuck.
-    is_waiting = settings.stuck_after_ms and settings.limits_deliveries and consumer.progress.returning_ms
+    is_waiting = (
+        settings.stuck_after_ms and settings.limits_deliveries and consumer.progress.requeuing_since_ms
+    )
     return settings.stuck_after_ms + (IDLE_MS if is_waiting else 0)
 
 
@@ -116,6 +118,6 @@ def _reason_for(state: str, session: ClientSession, consumer: ClientConsumer, no
         return "blocked"
     if not session.writable or (session.unread_bytes and now_ms - session.read_ms >= SLOW_HOLD_MS):
         return "not_reading"
-    if consumer.progress.returning_ms and now_ms - consumer.progress.active_ms < STUCK_MS:
+    if consumer.progress.requeuing_since_ms and now_ms - consumer.progress.active_ms < STUCK_MS:
         return "requeues_all"
     return "no_acks" if state == STUCK else None

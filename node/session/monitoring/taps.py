@@ -19,7 +19,7 @@ TAPS_MAX: Final = 16
 TAPS_PER_USER_MAX: Final = 8
 LEASE_MS: Final = 10_000
 """A tap ends so long after its last read."""
-COPIES_MAX: Final = 50
+BUFFERED_COPIES_MAX: Final = 50
 """Between two reads. Further messages are only counted."""
 COPIED_BYTES_MAX: Final = 256 << 10
 """The same in bytes."""
@@ -69,9 +69,9 @@ class _Tap(Timer):
 
     def add(self, at_ms: int, count: int, read: Callable[[], Iterable[TruncatedMessage]]) -> None:
         self.skipped += count
-        if len(self.copies) == COPIES_MAX or self.size_bytes >= COPIED_BYTES_MAX:
+        if len(self.copies) == BUFFERED_COPIES_MAX or self.size_bytes >= COPIED_BYTES_MAX:
             return
-        for record, body_bytes in islice(read(), COPIES_MAX - len(self.copies)):
+        for record, body_bytes in islice(read(), BUFFERED_COPIES_MAX - len(self.copies)):
             self.copies.append(Copy(at_ms, record, body_bytes))
             self.skipped -= 1
             self.size_bytes += len(record.header) + len(record.body)

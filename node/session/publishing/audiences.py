@@ -10,16 +10,16 @@ from node.broker.metadata.records import QueueRecord
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import NOWHERE, RoutePlan, new_plan
 
-AUDIENCES_MAX: Final = 8
-STEP_QUEUES = 16_384
+WIDE_PLANS_MAX: Final = 8
+QUEUES_PER_STEP = 16_384
 """So many queues are added in one attempt."""
-PATIENT_ATTEMPTS: Final = 8
+ATTEMPTS_PER_STEP_DOUBLING: Final = 8
 """After so many attempts in a row the steps grow: changes of the metadata may keep undoing them."""
-ALIKE_RATIO: Final = 8
+SURPLUS_QUEUES_DIVISOR: Final = 8
 """A plan succeeds another if that has at most one queue too many in so many."""
 
 
-class Audiences:
+class WidePlanCache:
     """The recent wide plans of a node, without inboxes.
 
     Args:
@@ -28,68 +28,68 @@ class Audiences:
 
     __slots__ = (
         "_attempts",
-        "_is_used",
+        "_is_used_since_sweep",
+        "_last_partial_step_ms",
         "_node",
-        "_paused_ms",
         "_plans",
-        "_prepare",
+        "_prepare_queues",
+        "_queues_version",
         "_remaining_queues",
-        "_version",
     )
 
     def __init__(self, node: NodeInterface, prepare: Callable[[Sequence[QueueRecord]], None]) -> None:
         self._node = node
-        self._prepare = prepare
+        self._prepare_queues = prepare
         self._plans: list[RoutePlan] = []  # the one used last comes first
         self._remaining_queues: list[int] = []  # the queues that it still lacked
-        self._version = -1
+        self._queues_version = -1
         self._attempts = 0
-        self._paused_ms = -1  # when an attempt last fell short
-        self._is_used = False
+        self._last_partial_step_ms = -1  # when an attempt last fell short
+        self._is_used_since_sweep = False
 
     def plan_for(self, uids: frozenset[int]) -> RoutePlan | None:
         """The plan for these queues of the metadata. None: it is not complete yet, so ask again in a later turn."""
-        if len(uids) > STEP_QUEUES and self._paused_ms == self._node.clock.now_ms:
+        if len(uids) > QUEUES_PER_STEP and self._last_partial_step_ms == self._node.clock.now_ms:
             return None  # else publishers that wait together would take all steps in one turn
-        metadata, self._is_used = self._node.metadata, True
-        if self._version != metadata.queues_version:
-            self._version = metadata.queues_version
+        metadata, self._is_used_since_sweep = self._node.metadata, True
+        if self._queues_version != metadata.queues_version:
+            self._queues_version = metadata.queues_version
             self.clear()
-        step = STEP_QUEUES << self._attempts // PATIENT_ATTEMPTS
+        step = QUEUES_PER_STEP << self._attempts // ATTEMPTS_PER_STEP_DOUBLING
         if (
             min(len(uids), len(self._remaining_queues)) > step
         ):  # only the first and the last step compare all queues
             earlier = plan = self._plans[0]
             missing = self._remaining_queues
         else:
-            earlier, gone = self._closest(uids)
+            earlier, gone = self._closest_plan(uids)
             plan = earlier.without(gone) if gone else earlier
             missing = sorted(uids - plan.uids) if len(plan.uids) < len(uids) else []
         if missing:
             queues = list(filter(None, map(metadata.topology.queue_by_uid, missing[:step])))
-            self._prepare(queues)
+            self._prepare_queues(queues)
             plan = plan.joined(new_plan(queues)) if plan.uids else new_plan(queues)
-        self._plans = [plan, *[each for each in self._plans if each is not earlier]][:AUDIENCES_MAX]
+        self._plans = [plan, *[each for each in self._plans if each is not earlier]][:WIDE_PLANS_MAX]
         self._remaining_queues = missing[step:]
         if self._remaining_queues:
-            self._attempts, self._paused_ms = self._attempts + 1, self._node.clock.now_ms
+            self._attempts, self._last_partial_step_ms = self._attempts + 1, self._node.clock.now_ms
             return None
         self._attempts = 0
         return plan
 
-    def _closest(self, uids: frozenset[int]) -> tuple[RoutePlan, frozenset[int]]:
+    def _closest_plan(self, uids: frozenset[int]) -> tuple[RoutePlan, frozenset[int]]:
         """The largest plan that is of use, and its queues that are not wanted."""
         for plan in sorted(self._plans, key=lambda each: -len(each.uids)):
-            gone_max = len(plan.uids) // ALIKE_RATIO
+            gone_max = len(plan.uids) // SURPLUS_QUEUES_DIVISOR
             if len(plan.uids) - gone_max <= len(uids) and len(gone := plan.uids - uids) <= gone_max:
                 return plan, gone
         return NOWHERE, frozenset()
 
     def sweep(self) -> bool:
         """Drop the plans, unless one was used since the last call. Returns whether none is left."""
-        if not self._is_used:
+        if not self._is_used_since_sweep:
             self.clear()
-        self._is_used = False
+        self._is_used_since_sweep = False
         return not self._plans
 
     def clear(self) -> None:

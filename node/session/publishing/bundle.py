@@ -76,7 +76,7 @@ class Bundle:
         if self.header_options:
             each = [self.header_options.get(position, NO_HEADER_OPTIONS) for position in range(self.count)]
             dedup_ids, *columns[1:] = zip(*each, strict=True)
-        parts = self._positions(node, priorities, columns) if self.count > 1 else ()
+        parts = self._positions_by_command(node, priorities, columns) if self.count > 1 else ()
         if len(parts) <= 1:
             self._set_options(priorities[0] if priorities else 0, dedup_ids, columns)
             return [self]
@@ -100,7 +100,7 @@ class Bundle:
             bundles.append(part)
         return bundles
 
-    def _positions(
+    def _positions_by_command(
         self, node: NodeInterface, priorities: Sequence[int], columns: list[Sequence[int]]
     ) -> Sequence[Sequence[int]]:
         """The messages of each command, in the order of their first."""
@@ -110,7 +110,7 @@ class Bundle:
             is_numbered = self.options is not None and self.options.source_uid  # a command has no gaps then
             order = (
                 sorted(parts[0], key=priority_at)
-                if self.plan.is_by_priority and not is_numbered
+                if self.plan.may_sort_by_priority and not is_numbered
                 else parts[0]
             )
             parts = sorted([list(same) for _, same in groupby(order, priority_at)])

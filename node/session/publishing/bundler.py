@@ -21,8 +21,8 @@ from node.session.publishing.publisher import Publisher
 from node.session.publishing.receipt import GroupReceipt, Receipt, RefusableReceipt
 from node.session.publishing.route_cache import RETURN_PLAN, RoutePlan
 
-OVERLAPS_MIN: Final = 2
-COPIES_MAX: Final = 8
+OVERLAPS_BEFORE_SORTING: Final = 2
+QUEUE_COPIES_MAX: Final = 8
 COPIED_BYTES_MAX: Final = 4096
 """A plan with more queues, or whose first messages are larger, is not sorted by queue: a group stores them once."""
 JOINED_PIECE_BYTES_MAX: Final = 4096
@@ -42,7 +42,7 @@ class Bundler:
     """
 
     __slots__ = (
-        "_by_queue", "_overlaps", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq",
+        "_by_queue", "_overlap_count", "_publisher", "_receipt_by_groups", "_receipts", "_uids", "bundles", "next_seq",
         "size_bytes",
     )  # fmt: skip
 
@@ -52,7 +52,7 @@ class Bundler:
         self.size_bytes = 0
         self.bundles: dict[RoutePlan, OpenBundles] = {}
         self._by_queue: dict[int, Bundle] = {}  # by uid; all open bundles, or none
-        self._overlaps = 0
+        self._overlap_count = 0
         self._receipts: list[Receipt] = []
         self._receipt_by_groups: dict[tuple[int, ...], Receipt] = {}  # those that any bundle may join
         self._uids: set[int] = set()  # of all bundles, once there are two
@@ -70,8 +70,10 @@ class Bundler:
         The plan leads to at least one queue. The arguments are the fields of a `Part`.
         """
         self.size_bytes += size_bytes
-        may_bypass = not self.bundles and plan.groups == self._publisher.session.context.local_transient
-        if may_bypass and header_options is None and self._try_bypass(plan, count, packed):
+        may_bypass = (
+            not self.bundles and plan.groups == self._publisher.session.context.local_transient_groups
+        )
+        if may_bypass and header_options is None and self._try_direct_delivery(plan, count, packed):
             self._confirm_unstored(count, size_bytes)
             return
         packed_bytes, opened = len(packed), self.bundles.get(plan)
@@ -143,7 +145,7 @@ class Bundler:
                 session.release(receipt.size_bytes)
                 transaction.keep(bundles, receipt.size_bytes)
 
-    def _try_bypass(self, plan: RoutePlan, count: int, packed: bytes) -> bool:
+    def _try_direct_delivery(self, plan: RoutePlan, count: int, packed: bytes) -> bool:
         """Write messages straight to their consumer, if their local transient queue would do nothing else.
 
         Returns whether it did.
@@ -197,27 +199,27 @@ class Bundler:
     def _make_room(self, plan: RoutePlan, count: int, packed_bytes: int) -> tuple[Bundle, ...]:
         """Submit the open bundles if they must leave first. Returns those of the plan's queues, if it is sorted so."""
         if self._by_queue:
-            if not self._may_copy(plan, count, packed_bytes):
-                self._restart()
+            if not self._may_sort_by_queue(plan, count, packed_bytes):
+                self._submit_and_reset()
         elif plan not in self.bundles and self._overlaps_open(plan):
-            self._overlaps += 1
-            self._restart()
+            self._overlap_count += 1
+            self._submit_and_reset()
         if (
-            self._overlaps < OVERLAPS_MIN
+            self._overlap_count < OVERLAPS_BEFORE_SORTING
             or (self.bundles and not self._by_queue)
-            or not self._may_copy(plan, count, packed_bytes)
+            or not self._may_sort_by_queue(plan, count, packed_bytes)
         ):
             return ()
         bundles = self._queue_bundles(plan)
         if not _have_room(bundles, packed_bytes):
-            self._restart()
+            self._submit_and_reset()
             bundles = self._queue_bundles(plan)
         return bundles
 
-    def _may_copy(self, plan: RoutePlan, count: int, packed_bytes: int) -> bool:
+    def _may_sort_by_queue(self, plan: RoutePlan, count: int, packed_bytes: int) -> bool:
         """A refusal names positions in a bundle, and only the plan has the options. Inboxes have no record."""
         return (
-            len(plan.uids) == len(plan.records) <= COPIES_MAX
+            len(plan.uids) == len(plan.records) <= QUEUE_COPIES_MAX
             and packed_bytes <= count * COPIED_BYTES_MAX
             and not plan.may_refuse
             and plan.options is None
@@ -239,7 +241,7 @@ class Bundler:
         self._uids.update(plan.uids)
         return is_overlapping
 
-    def _restart(self) -> None:
+    def _submit_and_reset(self) -> None:
         """Submit the open bundles."""
         self.submit()
         self.bundles.clear()

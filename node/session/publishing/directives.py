@@ -11,11 +11,11 @@ from typing import NamedTuple
 
 from node.broker.argument_tables import show
 from node.broker.queue_arguments import EXPIRY_MS_MAX
-from node.broker.queues.commands import pack_keys
-from node.broker.queues.death_headers import keys_in
+from node.broker.queues.commands import pack_bcc_keys
+from node.broker.queues.death_headers import routing_keys_in
 from node.errors import PreconditionFailed
 from node.limits import COPY_KEYS_MAX
-from node.message.content_header import DELIVERY_TIME
+from node.message.content_header import DELIVERY_TIME_HEADER
 from node.message.field_types import (
     Byte,
     FieldValue,
@@ -29,7 +29,7 @@ from node.message.field_types import (
     type_name,
 )
 from node.message.properties import (
-    ORIGINAL_HEADER,
+    AMQP10_ORIGINAL_HEADER,
     DirectiveProperties,
     decode_directives,
     decode_header,
@@ -43,7 +43,7 @@ from node.session.topology import direct_reply
 
 CACHED_MAX = 1024
 """Sets of properties whose directives are cached: most publishers use the same for each message."""
-CACHED_BYTES_MAX = 512
+CACHEABLE_BYTES_MAX = 512
 """The longest of them, encoded."""
 DELAY_MS_MAX = (1 << 32) - 1
 """As the plugin for delayed messages takes at most."""
@@ -55,11 +55,11 @@ _PROPERTIES_OFFSET = 12
 _DELAY_NAME = encode_shortstr("x-delay")
 _SIGNED_TYPES: dict[type, type[int]] = {kind: kind for kind in (int, Long, Short, Byte)}
 """An x-delay of these types keeps its type when it is negated. Any other becomes a long."""
-_ESCAPES = {
+_ERLANG_ESCAPES = {
     ord(byte): "\\" + letter for byte, letter in zip('\b\t\n\v\f\r\x1b"\\', 'btnvfre"\\', strict=True)
 }
 """How Erlang writes control characters and quotes in a string."""
-_EXACT_TIME = re.compile(DELIVERY_TIME + b"\x83(.{8})", re.DOTALL)
+_DELIVERY_TIME_PATTERN = re.compile(DELIVERY_TIME_HEADER + b"\x83(.{8})", re.DOTALL)
 """That key and its timestamp, in a map of AMQP 1.0."""
 _INTEGER = re.compile(r"([+-]?[0-9]+)(.*)", re.DOTALL)
 
@@ -73,7 +73,7 @@ class Directives(NamedTuple):
         keys: the routing keys of CC and BCC.
         user_id: as the publisher claims; None: it claims nothing.
         is_rewritten: its properties are stored otherwise than they came: see `stored_header`.
-        has_original: it has `ORIGINAL_HEADER`.
+        has_original_header: it has `AMQP10_ORIGINAL_HEADER`.
         error: why it must be refused with 406, "": it is right.
     """
 
@@ -82,7 +82,7 @@ class Directives(NamedTuple):
     keys: tuple[str, ...] = ()
     user_id: str | None = None
     is_rewritten: bool = False
-    has_original: bool = False
+    has_original_header: bool = False
     error: str = ""
 
 
@@ -93,12 +93,12 @@ def directives_of(session: ClientSession, header: bytes) -> Directives:
         PreconditionFailed: 406, a property has a value that it must not have, or names another user.
     """
     properties = header[_PROPERTIES_OFFSET:]
-    directives = _parse_cached(properties) if len(properties) <= CACHED_BYTES_MAX else _parse(properties)
+    directives = _parse_cached(properties) if len(properties) <= CACHEABLE_BYTES_MAX else _parse(properties)
     if directives.user_id is not None and directives.user_id != session.user:
         _check_impersonator(session, directives.user_id)
     if directives.error:
         raise PreconditionFailed(directives.error)
-    if directives.has_original and not session.keeps_original:
+    if directives.has_original_header and not session.keeps_original:
         return directives._replace(is_rewritten=True)
     return directives
 
@@ -106,7 +106,7 @@ def directives_of(session: ClientSession, header: bytes) -> Directives:
 def stored_header(publisher: Publisher, header: bytes) -> bytes:
     """The content header that is stored for a message whose properties are rewritten.
 
-    BCC and a client's own `ORIGINAL_HEADER` are removed, and direct replies get an address.
+    BCC and a client's own `AMQP10_ORIGINAL_HEADER` are removed, and direct replies get an address.
 
     Raises:
         PreconditionFailed: 406, it asks for a direct reply, and its publisher has no consumer for it.
@@ -119,7 +119,7 @@ def stored_header(publisher: Publisher, header: bytes) -> bytes:
     if properties.headers is not None:
         properties.headers.pop("BCC", None)
         if not publisher.session.keeps_original:
-            properties.headers.pop(ORIGINAL_HEADER, None)
+            properties.headers.pop(AMQP10_ORIGINAL_HEADER, None)
     return encode_header(size_bytes, properties)
 
 
@@ -180,11 +180,11 @@ def _validate(properties: DirectiveProperties) -> Directives:
     options = HeaderOptions(_dedup_id(headers), delay_ms, deliver_at_ms)
     return Directives(
         options if options != NO_HEADER_OPTIONS else None,
-        pack_keys(bcc) if bcc else b"",
+        pack_bcc_keys(bcc) if bcc else b"",
         cc + bcc,
         properties.user_id,
         "BCC" in headers or properties.reply_to == direct_reply.QUEUE,
-        ORIGINAL_HEADER in headers,
+        AMQP10_ORIGINAL_HEADER in headers,
     )
 
 
@@ -206,8 +206,8 @@ def _check_expiration(text: str) -> None:
 def _erlang_string(text: str) -> str:
     """A list of bytes as Erlang prints it: as text where all of it is printable Latin-1, else as numbers."""
     encoded = text.encode("utf-8", "surrogateescape")
-    if all(byte in _ESCAPES or 32 <= byte < 127 or byte >= 160 for byte in encoded):
-        shown = encoded.decode("latin-1").translate(_ESCAPES).encode("latin-1")
+    if all(byte in _ERLANG_ESCAPES or 32 <= byte < 127 or byte >= 160 for byte in encoded):
+        shown = encoded.decode("latin-1").translate(_ERLANG_ESCAPES).encode("latin-1")
         return f'"{shown.decode("utf-8", "surrogateescape")}"'
     return f"[{','.join(map(str, encoded))}]"
 
@@ -222,7 +222,7 @@ def _routing_keys(headers: Table, name: str) -> tuple[str, ...]:
         raise PreconditionFailed(f'invalid message: {{unacceptable_type_in_header,"{name}",{kind}}}')
     if len(value) > COPY_KEYS_MAX:
         raise PreconditionFailed(f"invalid message: header {name} has more than {COPY_KEYS_MAX} entries")
-    return tuple(dict.fromkeys(keys_in(value)))
+    return tuple(dict.fromkeys(routing_keys_in(value)))
 
 
 def _milliseconds(headers: Table, name: str, value_max: int) -> int:
@@ -242,9 +242,11 @@ def _delivery_time_ms(headers: Table) -> int:
 
     A timestamp of AMQP 1.0 is cut to seconds in its header. The original has the milliseconds.
     """
-    value, original = headers["x-opt-delivery-time"], headers.get(ORIGINAL_HEADER)
+    value, original = headers["x-opt-delivery-time"], headers.get(AMQP10_ORIGINAL_HEADER)
     if isinstance(value, Timestamp):
-        exact = map(int.from_bytes, _EXACT_TIME.findall(original if isinstance(original, bytes) else b""))
+        exact = map(
+            int.from_bytes, _DELIVERY_TIME_PATTERN.findall(original if isinstance(original, bytes) else b"")
+        )
         time_ms = next((each for each in exact if each // 1000 == value), value * 1000)
     else:
         time_ms = _integer(value) or 0

@@ -8,7 +8,7 @@ from typing import final
 
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.metadata.records import QueueRecord
-from node.broker.queues.commands.publishing import ID_BYTES, PublishingIds
+from node.broker.queues.commands.publishing import PUBLISHING_ID_BYTES, PublishingIds
 from node.errors import AmqpError, NotFound, PreconditionFailed
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.published_run import PublishedRun
@@ -27,7 +27,7 @@ class NamedPublisher:
         refusal: why it may publish no more.
     """
 
-    __slots__ = ("_first_seq", "_ids", "_name", "plan", "refusal")
+    __slots__ = ("_first_seq", "_name", "_publishing_ids", "plan", "refusal")
 
     def __init__(self, record: QueueRecord, name: bytes) -> None:
         self.plan = RoutePlan(((record.group, (record.uid,)),), (record,))
@@ -35,14 +35,14 @@ class NamedPublisher:
         self.refusal: AmqpError | None = None
         self._name = name
         self._first_seq = 0
-        self._ids = b""
+        self._publishing_ids = b""
 
     def begin(self, first_seq: int, ids: bytes) -> None:
         """Take the ids of the burst that is published next; see `PublishingIds`.
 
         Messages with the same id must be in one run, and none may be special. So they become one command.
         """
-        self._first_seq, self._ids = first_seq, ids
+        self._first_seq, self._publishing_ids = first_seq, ids
 
     def stop(self, error: AmqpError) -> None:
         """Take no more messages, because one was refused with this error."""
@@ -52,27 +52,27 @@ class NamedPublisher:
 
     def ids_of(self, first_seq: int, last_seq: int) -> PublishingIds:
         start, stop = first_seq - self._first_seq, last_seq + 1 - self._first_seq
-        ids = self._ids[ID_BYTES * start : ID_BYTES * stop]
-        assert len(ids) == ID_BYTES * (stop - start), "`begin` has the ids of each burst"
+        ids = self._publishing_ids[PUBLISHING_ID_BYTES * start : PUBLISHING_ID_BYTES * stop]
+        assert len(ids) == PUBLISHING_ID_BYTES * (stop - start), "`begin` has the ids of each burst"
         return PublishingIds(self._name, ids)
 
     def end_burst(self, next_seq: int) -> None:
         """Free the ids, unless a part of the burst is still to come."""
-        if ID_BYTES * (next_seq - self._first_seq) >= len(self._ids):
-            self._ids = b""
+        if PUBLISHING_ID_BYTES * (next_seq - self._first_seq) >= len(self._publishing_ids):
+            self._publishing_ids = b""
 
 
 class NamedBundler(ReportingBundler):
     """Each bundle has its own receipt. `bundles` stays empty, so that every run comes to `add`."""
 
-    __slots__ = ("_named",)
+    __slots__ = ("_named_publisher",)
 
     def __init__(
         self, publisher: Publisher, first_seq: int, outcomes: Outcomes | None, named: NamedPublisher
     ) -> None:
         assert outcomes is not None, "a refusal must not close the channel"
         super().__init__(publisher, first_seq, outcomes)
-        self._named = named
+        self._named_publisher = named
 
     def add(
         self,
@@ -83,7 +83,7 @@ class NamedBundler(ReportingBundler):
         header_options: HeaderOptions | None = None,  # noqa: ARG002 - no message is special
     ) -> None:
         self.size_bytes += size_bytes
-        named, receipts = self._named, self._receipts
+        named, receipts = self._named_publisher, self._receipts
         if named.refusal is not None:
             self._outcomes.refused(self.next_seq, self.next_seq + count - 1, named.refusal)
             self._skip(count, size_bytes)
@@ -102,17 +102,19 @@ class NamedBundler(ReportingBundler):
         receipt.ranges = [(self.next_seq - bundle.count, self.next_seq - 1)]
 
     def drop(self, plan: RoutePlan, count: int, packed: bytes, size_bytes: int) -> None:
-        named = self._named
+        named = self._named_publisher
         stream = resource_name("queue", named.plan.records[0].name, self._publisher.session.vhost)
         named.refusal = named.refusal or NotFound(f"no {stream}")
         self.add(plan, count, packed, size_bytes)
 
     def refuse(self, run: PublishedRun, error: AmqpError) -> PublishedRun:
-        self._named.stop(error)
+        self._named_publisher.stop(error)
         return super().refuse(run, error)
 
     def submit(self) -> None:
         for receipt in self._receipts:
-            receipt.bundles[0].options = NO_OPTIONS._replace(named=self._named.ids_of(*receipt.ranges[0]))
-        self._named.end_burst(self.next_seq)
+            receipt.bundles[0].options = NO_OPTIONS._replace(
+                named=self._named_publisher.ids_of(*receipt.ranges[0])
+            )
+        self._named_publisher.end_burst(self.next_seq)
         super().submit()

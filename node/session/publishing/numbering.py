@@ -75,8 +75,8 @@ class NumberedBundler(Bundler):
         if self._numbering.unroutable is not None:
             self._refuse(count, size_bytes)
             return
-        if not self._continues(plan, len(packed)):
-            self._begin(plan)
+        if not self._fits_last_bundle(plan, len(packed)):
+            self._open_bundle(plan)
         receipt = self._receipts[-1]
         bundle = receipt.bundles[0]
         if header_options is not None:
@@ -85,7 +85,7 @@ class NumberedBundler(Bundler):
         bundle.packed.append(packed)
         bundle.packed_bytes += len(packed)
         receipt.size_bytes += size_bytes
-        self._pass(count, size_bytes)
+        self._advance_numbers(count, size_bytes)
         receipt.ranges = [(self.next_seq - bundle.count, self.next_seq - 1)]
 
     def drop(self, plan: RoutePlan, count: int, packed: bytes, size_bytes: int) -> None:
@@ -99,13 +99,13 @@ class NumberedBundler(Bundler):
         else:
             self._refuse(count, size_bytes)
 
-    def _continues(self, plan: RoutePlan, packed_bytes: int) -> bool:
+    def _fits_last_bundle(self, plan: RoutePlan, packed_bytes: int) -> bool:
         if not self._receipts or self._receipts[-1].ranges[0][1] + 1 != self.next_seq:
             return False
         bundle = self._receipts[-1].bundles[0]
         return bundle.plan is plan and bundle.packed_bytes + packed_bytes <= RUN_BYTES_MAX_DEFAULT
 
-    def _begin(self, plan: RoutePlan) -> None:
+    def _open_bundle(self, plan: RoutePlan) -> None:
         numbering, bundle, receipt = self._numbering, Bundle(plan), NumberedReceipt(self._publisher, plan)
         bundle.options = (plan.options or NO_OPTIONS)._replace(
             source_uid=numbering.sequence, source_low=numbering.low, source_seq=numbering.next_number
@@ -116,9 +116,9 @@ class NumberedBundler(Bundler):
     def _refuse(self, count: int, size_bytes: int) -> None:
         self._publisher.confirm([(self.next_seq, self.next_seq + count - 1)], ok=False)
         self._publisher.session.release(size_bytes)
-        self._pass(count, size_bytes)
+        self._advance_numbers(count, size_bytes)
 
-    def _pass(self, count: int, size_bytes: int) -> None:
+    def _advance_numbers(self, count: int, size_bytes: int) -> None:
         self.size_bytes += size_bytes
         self.next_seq += count
         self._numbering.next_number += count

@@ -10,7 +10,7 @@ from functools import partial
 from node.errors import SoftError
 from node.message import codec
 from node.message.published_run import SPECIAL_FLAG, PublishedRun, exchange_of
-from node.session.clients.client_events import traced_client
+from node.session.clients.client_events import firehose_client
 from node.session.flow_control.accounting import RUN_BYTES, charged_bytes
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.named import NamedBundler, NamedPublisher
@@ -21,7 +21,7 @@ from node.session.publishing.route_cache import RoutePlan
 from node.session.publishing.sorter import key_class, sort_runs
 from node.session.publishing.uncached import route
 
-Unroutable = dict[tuple[Hashable, int], RoutePlan]
+UnroutablePlans = dict[tuple[Hashable, int], RoutePlan]
 """The plans of a burst that lead nowhere, by key class and flags. No cache has them: each burst needs its barrier."""
 
 
@@ -66,7 +66,7 @@ def publish(
     else:
         bundler, runs = NumberedBundler(publisher, first_seq, numbering), numbering.addressed(runs)
     sizes = context.counters.sizes
-    unroutable: Unroutable = {}
+    unroutable: UnroutablePlans = {}
     done = published = 0
     try:
         while True:
@@ -76,7 +76,7 @@ def publish(
                 break
             before_bytes = bundler.size_bytes
             try:
-                if not _add_routed(publisher, runs[done], bundler, unroutable, is_current=is_current):
+                if not _route_and_add(publisher, runs[done], bundler, unroutable, is_current=is_current):
                     break
             except SoftError as error:
                 done += _refuse(publisher, runs, done, bundler, error, bundler.size_bytes - before_bytes)
@@ -101,8 +101,13 @@ def publish(
     return done
 
 
-def _add_routed(
-    publisher: Publisher, run: PublishedRun, bundler: Bundler, unroutable: Unroutable, *, is_current: bool
+def _route_and_add(
+    publisher: Publisher,
+    run: PublishedRun,
+    bundler: Bundler,
+    unroutable: UnroutablePlans,
+    *,
+    is_current: bool,
 ) -> bool:
     """Route a run whose plan is not cached, and add it. False: it must wait; see `route`."""
     args, count, packed = run
@@ -112,7 +117,7 @@ def _add_routed(
     if (plan := unroutable.get((key, flags))) is not None:
         plans.sent(exchange_of(args), plan, count)
         if is_traced:
-            _copy(publisher, args, plan, packed)
+            _copy_to_firehose(publisher, args, plan, packed)
         bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
         return True
     parts, error = route(publisher, run, is_current=is_current)
@@ -123,7 +128,7 @@ def _add_routed(
     for part in parts:
         plans.sent(exchange_of(args), part.plan, part.count)
         if is_traced:
-            _copy(publisher, args, part.plan, part.packed)
+            _copy_to_firehose(publisher, args, part.plan, part.packed)
         if part.plan.groups:
             bundler.add(*part)
         else:
@@ -133,8 +138,8 @@ def _add_routed(
     return bool(parts)
 
 
-def _copy(publisher: Publisher, args: bytes, plan: RoutePlan, packed: bytes) -> None:
-    client = traced_client(publisher.session, publisher.channel_number)
+def _copy_to_firehose(publisher: Publisher, args: bytes, plan: RoutePlan, packed: bytes) -> None:
+    client = firehose_client(publisher.session, publisher.channel_number)
     publisher.session.context.firehose.published(client, exchange_of(args), plan, packed)
 
 

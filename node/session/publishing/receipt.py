@@ -26,7 +26,8 @@ class Receipt:
     """
 
     __slots__ = (
-        "_awaited_replies", "_count", "_trace_flags", "bundles", "groups", "only", "publisher", "ranges", "session",
+        "_awaited_replies", "_message_count", "_trace_flags", "bundles", "groups", "only",
+        "publisher", "ranges", "session",
         "size_bytes",
     )  # fmt: skip
 
@@ -38,7 +39,7 @@ class Receipt:
         self.size_bytes = 0
         self.bundles: list[Bundle] = []
         self._awaited_replies = len(self.groups)
-        self._count = 0  # messages that were submitted
+        self._message_count = 0  # messages that were submitted
         self.only = plan.only
         self._trace_flags: list[tuple[int, TraceFlag]] | None = None  # with the positions of their messages
 
@@ -47,7 +48,7 @@ class Receipt:
         session, publisher = self.session, self.publisher
         publisher.in_flight += 1
         for bundle in bundles:
-            self._count += bundle.count
+            self._message_count += bundle.count
             if bundle.trace_flags:
                 self._trace_flags = [*(self._trace_flags or ()), *bundle.trace_flags.items()]
             if bundle.plan.only != self.only:
@@ -55,7 +56,7 @@ class Receipt:
         if session.context.throttles.copies.active:
             session.context.throttles.pace(session, bundles)
         is_deferred = not self.ranges and session.context.lag_control.apply_backpressure(
-            publisher, self.only, self._count, self.size_bytes
+            publisher, self.only, self._message_count, self.size_bytes
         )
         submit, last = session.node.submit, bundles[-1]
         for position, group in enumerate(self.groups):
@@ -65,7 +66,7 @@ class Receipt:
             parts: list[bytes] = []
             parts_bytes = 0
             for bundle in bundles:
-                if bundle.plan.has_unique:
+                if bundle.plan.has_dedup_queue:
                     session.context.consumers.submit_settlements(group)
                 if parts and parts_bytes + bundle.packed_bytes > RUN_BYTES_MAX_DEFAULT:
                     submit(group, tuple(parts), is_deferred=is_deferred)
@@ -93,7 +94,9 @@ class Receipt:
             if not self.ranges:
                 self._finish()
             elif context.node.lease.is_valid and not context.metadata_sync.became_current.waits:
-                context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
+                context.lag_control.confirm_or_defer(
+                    self.publisher, self.only, self._message_count, self._finish
+                )
             else:
                 context.requests.run(self._finish_when_leased, owner=self.session)
 
@@ -102,7 +105,9 @@ class Receipt:
         sync = self.session.context.metadata_sync
         # A lease is valid again a moment before the earlier confirms are resumed, and this one must not overtake them.
         yield from task.wait(sync.became_current) if sync.became_current.waits else sync.await_current(task)
-        self.session.context.lag_control.confirm_in_time(self.publisher, self.only, self._count, self._finish)
+        self.session.context.lag_control.confirm_or_defer(
+            self.publisher, self.only, self._message_count, self._finish
+        )
 
     def expired(self) -> None:
         """Messages have no deadline: a confirm comes late rather than wrongly."""
@@ -117,7 +122,7 @@ class Receipt:
     def _finish(self) -> None:
         try:
             if self._trace_flags:
-                self._note_answer(ok=True)
+                self._trace_confirm(ok=True)
             if self.ranges:
                 self.publisher.confirm(self.ranges)
             self.publisher.answer_received()
@@ -130,7 +135,7 @@ class Receipt:
         All of them are nacked. Some may be stored twice when the publisher resends them, but none is lost.
         """
         if self.ranges:
-            self._note_answer(ok=False)
+            self._trace_confirm(ok=False)
             if refused.refusals and isinstance(self.publisher, ExplainingPublisher):
                 _, _, uid, is_full = refused.refusals[0]
                 self.publisher.refused_by(self.ranges, uid, is_full=is_full)
@@ -138,13 +143,13 @@ class Receipt:
                 self.publisher.confirm(self.ranges, ok=False)
         self.ranges, self._trace_flags = [], None
 
-    def _note_answer(self, *, ok: bool) -> None:
+    def _trace_confirm(self, *, ok: bool) -> None:
         for position, trace_flag in self._trace_flags or ():
             self.session.context.publish_tracer.answered(
-                self.session, trace_flag, ok=ok and self._is_taken(position)
+                self.session, trace_flag, ok=ok and self._is_accepted(position)
             )
 
-    def _is_taken(self, _position: int, /) -> bool:
+    def _is_accepted(self, _position: int, /) -> bool:
         return True
 
 
@@ -196,19 +201,19 @@ class RefusableReceipt(Receipt):
         self._refused_ranges += refused.ranges
         self._refusals += refused.refusals or [(*each, 0, True) for each in refused.ranges]
 
-    def _is_taken(self, position: int, /) -> bool:
+    def _is_accepted(self, position: int, /) -> bool:
         return not any(first <= position <= last for first, last in self._refused_ranges)
 
     def _finish(self) -> None:
         taken, refused = _split_confirms(self.ranges, sorted(self._refused_ranges))
         if refused and isinstance(self.publisher, ExplainingPublisher):
-            self._explain(self.publisher)
+            self._report_refusing_queues(self.publisher)
         elif refused:
             self.publisher.confirm(refused, ok=False)
         self.ranges = taken
         super()._finish()
 
-    def _explain(self, publisher: ExplainingPublisher) -> None:
+    def _report_refusing_queues(self, publisher: ExplainingPublisher) -> None:
         by_queue: dict[tuple[int, bool], list[tuple[int, int]]] = {}
         for first, last, uid, is_full in disjoint_refusals(self._refusals):
             by_queue.setdefault((uid, is_full), []).append((first, last))

@@ -15,7 +15,7 @@ from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
-from node.broker.queues.commands.special_ids import IF_CONSUMED, UNWARNED
+from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, NO_REFUSAL_EXPECTED_BIT
 from node.broker.version import Behaviour
 from node.session.interfaces import NodeInterface
 
@@ -26,14 +26,14 @@ Inbox = tuple[int, int]
 
 PLANS_MAX = 16_384
 """Plans cached for one user in one vhost, some 8 MB; the cache is cleared when there are more."""
-TARGETS_MAX = 262_144
+CACHED_TARGETS_MAX = 262_144
 """The same for the queues of all these plans together, some 15 MB, beside those of the newest plan."""
-WIDE_MIN = 256
+WIDE_PLAN_QUEUES_MIN = 256
 """A plan with so many queues is wide: it is worth the work that saves a step for each."""
 
 VARIANTS_MAX = 1024
 """Variants of one plan for different BCC keys."""
-BCC_BYTES_MAX = 512
+CACHEABLE_BCC_BYTES_MAX = 512
 """A plan whose options have longer BCC keys is not cached."""
 NO_OPTIONS = commands.MessageOptions()
 
@@ -50,23 +50,23 @@ class RoutePlan:
         records: of those that the metadata has.
         only: the uid of the queue, if there is just one and the messages have no options. Otherwise 0.
         may_refuse: one of them refuses messages when it is full.
-        has_unique: one of them has x-message-deduplication, so the messages must not overtake acks.
-        id_flags: for the request ids of its commands: `UNWARNED` unless `may_refuse`, else 0.
+        has_dedup_queue: one of them has x-message-deduplication, so the messages must not overtake acks.
+        id_flags: for the request ids of its commands: `NO_REFUSAL_EXPECTED_BIT` unless `may_refuse`, else 0.
         priority_max: the highest priority that one of them distinguishes.
         has_quorum_priorities: one of them has x-quorum-priorities, which `priority_max` leaves out.
-        is_by_priority: all of them distinguish the same priorities, so no order need be kept between those.
+        may_sort_by_priority: all of them distinguish the same priorities, so no order need be kept between those.
         options: the BCC keys or the numbers of the messages; None: they have none. `Bundle.divide` adds the others.
     """
 
     __slots__ = (
-        "_if_consumed",
-        "_variants",
+        "_if_consumed_variant",
+        "_variants_by_options",
         "groups",
+        "has_dedup_queue",
         "has_quorum_priorities",
-        "has_unique",
         "id_flags",
-        "is_by_priority",
         "may_refuse",
+        "may_sort_by_priority",
         "only",
         "options",
         "priority_max",
@@ -76,92 +76,100 @@ class RoutePlan:
     )  # fmt: skip
 
     def __init__(self, route: Route, records: Sequence[QueueRecord] = ()) -> None:
-        self.groups, self.targets = _by_command([(group, commands.targets(uids)) for group, uids in route])
+        self.groups, self.targets = _targets_by_command(
+            [(group, commands.pack_targets(uids)) for group, uids in route]
+        )
         self.uids = frozenset(chain(*[uids for _, uids in route]))
         self.only = min(self.uids) if len(self.uids) == 1 else 0
         self.records = records
-        settings = [record.settings for record in (records if len(records) < WIDE_MIN else _unlike(records))]
+        settings = [
+            record.settings
+            for record in (
+                records if len(records) < WIDE_PLAN_QUEUES_MIN else _distinct_by_arguments(records)
+            )
+        ]
         self.may_refuse = any(queue.can_refuse for queue in settings)
-        self.id_flags = 0 if self.may_refuse else UNWARNED
-        self.has_unique = self.has_quorum_priorities = False
+        self.id_flags = 0 if self.may_refuse else NO_REFUSAL_EXPECTED_BIT
+        self.has_dedup_queue = self.has_quorum_priorities = False
         for queue in settings:
-            self.has_unique |= queue.is_unique
+            self.has_dedup_queue |= queue.is_unique
             self.has_quorum_priorities |= queue.has_quorum_priorities
         priorities = [queue.priority_max for queue in settings]
         self.priority_max = max(priorities, default=0)
-        self.is_by_priority = 0 < min(priorities, default=0) == self.priority_max
+        self.may_sort_by_priority = 0 < min(priorities, default=0) == self.priority_max
         if self.has_quorum_priorities:
-            self.is_by_priority = all(queue.has_quorum_priorities for queue in settings)
-        self._variants: dict[commands.MessageOptions, RoutePlan] = {}
-        self._if_consumed: tuple[RoutePlan, ...] | None = None  # empty: it would not differ
+            self.may_sort_by_priority = all(queue.has_quorum_priorities for queue in settings)
+        self._variants_by_options: dict[commands.MessageOptions, RoutePlan] = {}
+        self._if_consumed_variant: tuple[RoutePlan, ...] | None = None  # empty: it would not differ
         self.options: commands.MessageOptions | None = None
 
     def joined(self, other: "RoutePlan") -> "RoutePlan":
         """The plan for the queues of both, without a step for each. They share no queue, and have no options."""
         targets = zip(self.groups + other.groups, self.targets + other.targets, strict=True)
         plan = RoutePlan(())
-        plan.groups, plan.targets = _by_command(targets)
+        plan.groups, plan.targets = _targets_by_command(targets)
         plan.uids, plan.records = self.uids | other.uids, [*self.records, *other.records]
         plan.may_refuse, plan.id_flags = self.may_refuse or other.may_refuse, self.id_flags & other.id_flags
-        plan.has_unique = self.has_unique or other.has_unique
+        plan.has_dedup_queue = self.has_dedup_queue or other.has_dedup_queue
         plan.has_quorum_priorities = self.has_quorum_priorities or other.has_quorum_priorities
         plan.priority_max = max(self.priority_max, other.priority_max)
-        plan.is_by_priority = self.is_by_priority and (
-            not other.records or (other.is_by_priority and self.priority_max == other.priority_max)
+        plan.may_sort_by_priority = self.may_sort_by_priority and (
+            not other.records or (other.may_sort_by_priority and self.priority_max == other.priority_max)
         )
         return plan
 
     def without(self, uids: frozenset[int]) -> "RoutePlan":
         """The plan for its other queues. It has no inboxes and no options, and stays as careful as it was."""
         plan, targets = copy(self), []
-        plan._variants, plan._if_consumed = {}, None
+        plan._variants_by_options, plan._if_consumed_variant = {}, None
         for group, encoded in zip(self.groups, self.targets, strict=True):
             if left := list(filterfalse(uids.__contains__, struct.unpack(f">{len(encoded) // 8}Q", encoded))):
-                targets.append((group, commands.targets(left)))
-        (plan.groups, plan.targets), plan.uids = _by_command(targets), self.uids - uids
+                targets.append((group, commands.pack_targets(left)))
+        (plan.groups, plan.targets), plan.uids = _targets_by_command(targets), self.uids - uids
         plan.records = [record for record in self.records if record.uid not in uids]
         return plan
 
     def following(self, record: QueueRecord) -> "RoutePlan":
         """The same plan, after one of its queues has moved to the shard of this record."""
         plan, targets = copy(self), []
-        plan._variants, plan._if_consumed = {}, None
+        plan._variants_by_options, plan._if_consumed_variant = {}, None
         for group, encoded in zip(self.groups, self.targets, strict=True):
             uids = struct.unpack(f">{len(encoded) // 8}Q", encoded)
-            moved = [uid for uid in uids if uid & ~IF_CONSUMED == record.uid]
+            moved = [uid for uid in uids if uid & ~IF_HAS_CONSUMER_BIT == record.uid]
             parts = ((group, [uid for uid in uids if uid not in moved]), (record.group, moved))
-            targets += [(each, commands.targets(part)) for each, part in parts if part]
-        plan.groups, plan.targets = _by_command(targets)
+            targets += [(each, commands.pack_targets(part)) for each, part in parts if part]
+        plan.groups, plan.targets = _targets_by_command(targets)
         plan.records = [record if each.uid == record.uid else each for each in self.records]
         return plan
 
     def if_consumed(self, is_optional: Callable[[int], bool]) -> "RoutePlan":
-        """The plan for messages that some queues take only while they have a consumer; see `IF_CONSUMED`.
+        """The plan for messages that some queues take only while they have a consumer; see `IF_HAS_CONSUMER_BIT`.
 
         `is_optional` tells those by their uids, and must always give the same answer.
         """
-        if self._if_consumed is None:
-            self._if_consumed = ()
+        if self._if_consumed_variant is None:
+            self._if_consumed_variant = ()
             targets = tuple([commands.marked_if_consumed(each, is_optional) for each in self.targets])
             if targets != self.targets:
                 plan = copy(self)
-                plan._variants, plan.targets, plan.options, plan.only = {}, targets, NO_OPTIONS, 0
-                self._if_consumed = (plan,)
-        return self._if_consumed[0] if self._if_consumed else self
+                plan._variants_by_options, plan.targets, plan.options, plan.only = {}, targets, NO_OPTIONS, 0
+                self._if_consumed_variant = (plan,)
+        return self._if_consumed_variant[0] if self._if_consumed_variant else self
 
     def with_options(self, options: commands.MessageOptions) -> "RoutePlan":
         """The plan for messages that have the same route and these options."""
         if not self.groups or options == NO_OPTIONS:
             return self
-        plan = self._variants.get(options)
+        plan = self._variants_by_options.get(options)
         if plan is None:
             plan = copy(self)
-            plan._variants = {}  # not the dict of this plan, which will hold the new one: a reference cycle
+            # Not the dict of this plan, which will hold the new one: a reference cycle.
+            plan._variants_by_options = {}
             plan.options, plan.only = options, 0
-            if len(self._variants) >= VARIANTS_MAX:
-                self._variants.clear()
-            if len(options.bcc) <= BCC_BYTES_MAX and not options.source_uid:
-                self._variants[options] = plan
+            if len(self._variants_by_options) >= VARIANTS_MAX:
+                self._variants_by_options.clear()
+            if len(options.bcc) <= CACHEABLE_BCC_BYTES_MAX and not options.source_uid:
+                self._variants_by_options[options] = plan
         return plan
 
 
@@ -174,7 +182,7 @@ def new_plan(records: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()) -> R
     return RoutePlan(by_group.items(), records)
 
 
-def _by_command(targets: Iterable[tuple[int, bytes]]) -> tuple[tuple[int, ...], tuple[bytes, ...]]:
+def _targets_by_command(targets: Iterable[tuple[int, bytes]]) -> tuple[tuple[int, ...], tuple[bytes, ...]]:
     """The groups and the targets of as few enqueue commands as can name these queues."""
     by_group: dict[int, bytes] = {}
     for group, encoded in targets:
@@ -189,7 +197,7 @@ def _by_command(targets: Iterable[tuple[int, bytes]]) -> tuple[tuple[int, ...], 
     return groups, pieces
 
 
-def _unlike(records: Sequence[QueueRecord]) -> Collection[QueueRecord]:
+def _distinct_by_arguments(records: Sequence[QueueRecord]) -> Collection[QueueRecord]:
     """One queue for each set of arguments."""
     return {record.effective_arguments: record for record in records}.values()
 
@@ -219,7 +227,7 @@ class CacheEntry:
 
 Indexes = dict[bytes, tuple[KeyIndex | Callable[[str], bool], ...] | None]
 """For each exchange, what decides the class of a key. A function tells whether a topic permission allows the key."""
-Account = Callable[[str, frozenset[int], int], None]
+PublishCounter = Callable[[str, frozenset[int], int], None]
 """Takes an exchange, the uids of queues, and how many messages went that way."""
 
 
@@ -232,20 +240,20 @@ class PlanCache:
     """
 
     __slots__ = (
-        "_account",
         "_by_key",
         "_by_targets",
+        "_count_published",
+        "_routes_version",
         "_target_count",
-        "_version",
         "allows_key",
         "indexes",
         "vhost",
     )
 
-    def __init__(self, vhost: str, account: Account) -> None:
+    def __init__(self, vhost: str, account: PublishCounter) -> None:
         self.vhost = vhost
-        self._account = account
-        self._version = -1
+        self._count_published = account
+        self._routes_version = -1
         self._by_key: dict[Hashable, CacheEntry] = {}
         self._by_targets: dict[Hashable, RoutePlan] = {}
         self._target_count = 0
@@ -257,9 +265,9 @@ class PlanCache:
 
         Those of plain messages have the encoded destination or its key class as their key.
         """
-        if version != self._version:
+        if version != self._routes_version:
             self.clear()
-            self._version = version
+            self._routes_version = version
         return self._by_key
 
     def clear(self) -> None:
@@ -274,12 +282,12 @@ class PlanCache:
         """Flush the hit counts to the node's counters."""
         for entry in self._by_key.values():
             if entry.count:
-                self._account(entry.exchange, entry.plan.uids, entry.count)
+                self._count_published(entry.exchange, entry.plan.uids, entry.count)
                 entry.count = 0
 
     def sent(self, exchange: str, plan: RoutePlan, count: int) -> None:
         """Count messages whose plan was not cached."""
-        self._account(exchange, frozenset() if isinstance(plan, ReplyPlan) else plan.uids, count)
+        self._count_published(exchange, frozenset() if isinstance(plan, ReplyPlan) else plan.uids, count)
 
     def keep(self, key: Hashable, exchange: str, plan: RoutePlan) -> None:
         """Cache a plan until the routes change."""
@@ -293,7 +301,7 @@ class PlanCache:
     def evict(self, key: Hashable) -> None:
         entry = self._by_key.pop(key, None)
         if entry is not None and entry.count:
-            self._account(entry.exchange, entry.plan.uids, entry.count)
+            self._count_published(entry.exchange, entry.plan.uids, entry.count)
 
     def to(self, records: Sequence[QueueRecord], inboxes: Sequence[Inbox]) -> RoutePlan:
         """The plan for these queues and inboxes. Only the `Router` may ask for it."""
@@ -309,7 +317,7 @@ class PlanCache:
         return self._add((audience.uids, *inboxes), plan)
 
     def _add(self, key: Hashable, plan: RoutePlan) -> RoutePlan:
-        if len(self._by_targets) >= PLANS_MAX or self._target_count > TARGETS_MAX:
+        if len(self._by_targets) >= PLANS_MAX or self._target_count > CACHED_TARGETS_MAX:
             self.clear()
         self._by_targets[key] = plan
         self._target_count += len(plan.uids)
@@ -321,7 +329,7 @@ class ExpiringPlanCache(PlanCache):
 
     __slots__ = ("_ends_ms", "_now_ms")
 
-    def __init__(self, vhost: str, account: Account, now_ms: Callable[[], int], ends_ms: int) -> None:
+    def __init__(self, vhost: str, account: PublishCounter, now_ms: Callable[[], int], ends_ms: int) -> None:
         super().__init__(vhost, account)
         self._now_ms = now_ms
         self._ends_ms = ends_ms

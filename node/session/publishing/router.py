@@ -17,10 +17,10 @@ from node.broker.topics.names import record_key_of, topic_of
 from node.message.properties import BasicProperties
 from node.session.interfaces import NodeInterface
 from node.session.monitoring.counters import NodeCounters
-from node.session.publishing.audiences import Audiences
+from node.session.publishing.audiences import WidePlanCache
 from node.session.publishing.route_cache import (
     NOWHERE,
-    WIDE_MIN,
+    WIDE_PLAN_QUEUES_MIN,
     CacheEntry,
     ExpiringPlanCache,
     Inbox,
@@ -32,7 +32,7 @@ from node.session.topology.moving_queues import MovingQueues
 from node.session.topology.queue_creation import QueueCreator
 
 CACHED_TOPIC_SIZE_MAX: Final = 512
-CREATIONS_MAX = 2_048
+CREATIONS_PER_TURN_MAX = 2_048
 """Queues that one message has created in their groups in one turn."""
 
 
@@ -44,7 +44,7 @@ class QueueMoving(NoPlanYet):
     """One of its queues moves to another shard. Wait for `MovingQueues.ended`."""
 
 
-class QueuesComing(QueueMoving):
+class QueuesNotReady(QueueMoving):
     """It has more new queues than a turn has time for. The same signal fires soon."""
 
 
@@ -56,12 +56,12 @@ class Router:
     """One for each node. It has the route caches of the node."""
 
     __slots__ = (
-        "_audiences",
         "_cleared_version",
         "_counters",
-        "_creator",
         "_plans",
+        "_queue_creator",
         "_token_plans",
+        "_wide_plans",
         "moves",
         "node",
         "topics",
@@ -72,9 +72,9 @@ class Router:
     ) -> None:
         self.node = node
         self.moves = moves
-        self._creator = creator
+        self._queue_creator = creator
         self._cleared_version = -1
-        self._audiences = Audiences(node, self._prepare)
+        self._wide_plans = WidePlanCache(node, self._ensure_queues)
         self._counters = counters
         self._plans: dict[tuple[str, str, str], PlanCache] = {}  # by vhost, user and label
         self._token_plans: dict[int, PlanCache] = {}  # of the connections with a grant
@@ -111,7 +111,7 @@ class Router:
         vhost, topology, topics = plans.vhost, self.node.metadata.topology, self.topics
         queues: Sequence[QueueRecord]
         inboxes: Sequence[Inbox] = ()
-        if topics.concerns(vhost, exchange):
+        if topics.may_reach_subscribers(vhost, exchange):
             if not is_current and topics.is_behind:
                 raise MetadataBehind
             queues, is_reached = topology.route_via(vhost, exchange, routing_keys, message, TOPIC_EXCHANGE)
@@ -122,7 +122,7 @@ class Router:
                 if uids:
                     if queues:
                         uids = uids.union([queue.uid for queue in queues])
-                    if len(uids) >= WIDE_MIN and accepts is None:
+                    if len(uids) >= WIDE_PLAN_QUEUES_MIN and accepts is None:
                         return self._wide_plan(plans, uids, inboxes)
                     queues = list(filter(None, map(topology.queue_by_uid, sorted(uids))))
         elif routing_keys[1:]:  # one walk for all keys: CC may have thousands
@@ -137,29 +137,29 @@ class Router:
         self, plans: PlanCache, queues: Sequence[QueueRecord], inboxes: Sequence[Inbox] = ()
     ) -> RoutePlan:
         """The plan for a message whose queues are known. Raises QueueMoving."""
-        if len(queues) >= WIDE_MIN:
+        if len(queues) >= WIDE_PLAN_QUEUES_MIN:
             return self._wide_plan(plans, frozenset([queue.uid for queue in queues]), inboxes)
-        self._prepare(queues)
+        self._ensure_queues(queues)
         return plans.to(queues, inboxes)
 
     def _wide_plan(self, plans: PlanCache, uids: frozenset[int], inboxes: Sequence[Inbox]) -> RoutePlan:
         plan = plans.wide(uids, inboxes)
         if plan is not None:
             return plan
-        if (audience := self._audiences.plan_for(uids)) is None:
+        if (audience := self._wide_plans.plan_for(uids)) is None:
             self.moves.retry_soon(ticks=2)  # after a long attempt, the first is overdue and follows at once
-            raise QueuesComing
+            raise QueuesNotReady
         return plans.add_wide(audience, inboxes)
 
-    def _prepare(self, queues: Sequence[QueueRecord]) -> None:
+    def _ensure_queues(self, queues: Sequence[QueueRecord]) -> None:
         """Have their groups know them. Raises QueueMoving."""
         if self.moves.is_any_moving(queue.uid for queue in queues):
             raise QueueMoving
-        for count, queue in enumerate(filterfalse(self._creator.is_created, queues)):
-            if count == CREATIONS_MAX:
+        for count, queue in enumerate(filterfalse(self._queue_creator.is_created, queues)):
+            if count == CREATIONS_PER_TURN_MAX:
                 self.moves.retry_soon()
-                raise QueuesComing
-            self._creator.ensure(queue)
+                raise QueuesNotReady
+            self._queue_creator.ensure(queue)
 
     # The caches
 
@@ -190,9 +190,9 @@ class Router:
         if plans is not None:
             plans.account()
 
-    def evict_creations(self) -> None:
+    def forget_created_queues(self) -> None:
         """Have all queues created in their groups again before their next use, because commands were lost."""
-        self._creator.created.clear()
+        self._queue_creator.created.clear()
         self._clear_plans()
 
     def flush_counts(self) -> None:
@@ -208,14 +208,14 @@ class Router:
         keys = [key for key in self._plans if key[:2] in owners]
         for key in keys:
             self._plans.pop(key).clear()
-        if keys and self.topics.is_watching:
+        if keys and self.topics.has_watched_plans:
             self.topics.evict_all()
 
     def clear_stale_plans(self) -> None:
         """A cache clears itself only when it is used. Until then its plans would keep the records of deleted queues."""
         version = self.node.metadata.routes_version
         if version != self._cleared_version:
-            if self._audiences.sweep():
+            if self._wide_plans.sweep():
                 self._cleared_version = version
             for plans in (*self._plans.values(), *self._token_plans.values()):
                 plans.known(version)
@@ -226,7 +226,7 @@ class Router:
         self.topics.evict_all()
 
     def _clear_plans(self) -> None:
-        self._audiences.clear()
+        self._wide_plans.clear()
         for plans in (*self._plans.values(), *self._token_plans.values()):
             plans.clear()
 

@@ -16,9 +16,9 @@ from node.session.flow_control.accounting import RUN_BYTES
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import CacheEntry, Indexes
 
-PATHS_MAX: Final = 32
+TRIE_PATHS_MAX: Final = 32
 """A key that follows more paths of a trie at once has no class. It is matched once, and cached by itself."""
-_CLASSLESS: Final = (b"$", TEMPORARY_KEY_PREFIX.encode())
+_CLASSLESS_KEY_PREFIXES: Final = (b"$", TEMPORARY_KEY_PREFIX.encode())
 
 
 def sort_runs(  # noqa: PLR0917 - called for each burst
@@ -58,7 +58,7 @@ def key_class(args: bytes, indexes: Indexes) -> tuple[Hashable, ...] | None:
     key_at = 1 + args[0]
     exchange, encoded = args[1:key_at], args[key_at + 1 : -1]
     searched = indexes.get(exchange)
-    if searched is None or encoded.startswith(_CLASSLESS):
+    if searched is None or encoded.startswith(_CLASSLESS_KEY_PREFIXES):
         return None
     try:
         routing_key = encoded.decode()
@@ -70,7 +70,7 @@ def key_class(args: bytes, indexes: Indexes) -> tuple[Hashable, ...] | None:
             signatures.append(index.get(routing_key))
         elif callable(index):
             signatures.append(index(routing_key))
-        elif (reached := index.reached_within(routing_key, PATHS_MAX)) is None:
+        elif (reached := index.match_within_limit(routing_key, TRIE_PATHS_MAX)) is None:
             return None
         else:
             signatures += [node.signature for node in reached if node.signature is not None]

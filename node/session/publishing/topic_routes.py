@@ -17,12 +17,12 @@ from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import Inbox, PlanCache
 
 TOPIC_EXCHANGE: Final = "amq.topic"
-WATCHED_MAX: Final = 65_536
+WATCHED_PLANS_MAX: Final = 65_536
 """Cached plans that depend on filters. If there are more, all are evicted."""
-MATCHES_MAX: Final = 16_384
-MATCHED_TOPIC_SIZE_MAX: Final = 128
+CACHED_MATCHES_MAX: Final = 16_384
+CACHED_TOPIC_SIZE_MAX: Final = 128
 """So many topics, each of at most so many characters, are remembered with their subscribers on this node."""
-FREE_STEPS: Final = 16
+FREE_SCAN_STEPS: Final = 16
 WASTED_STEPS_PER_PLAN: Final = 2
 """A filter like `+/+/x` is compared with all cached topics. Once that has cost about as much as planning them anew, all
 are evicted, so that thousands of such filters do not stall the node."""
@@ -44,29 +44,39 @@ class TopicRoutes:
     """
 
     __slots__ = (
-        "_clear_plans", "_flooded", "_has_changed", "_matches", "_node", "_revision_min", "_wasted_steps",
-        "_watched", "_watched_count", "local", "remote", "version",
+        "_broadcast_nodes",
+        "_clear_plans",
+        "_has_ever_changed",
+        "_match_cache",
+        "_node",
+        "_revision_min",
+        "_wasted_scan_steps",
+        "_watched",
+        "_watched_count",
+        "local",
+        "remote",
+        "version",
     )  # fmt: skip
 
     def __init__(self, node: NodeInterface, clear_plans: Callable[[], None]) -> None:
         self._node = node
         self._clear_plans = clear_plans
         self.local: dict[str, FilterTrie[Any, Subscription]] = {}
-        self._matches: dict[tuple[str, str], Sequence[Mapping[Any, Subscription]]] = {}
+        self._match_cache: dict[tuple[str, str], Sequence[Mapping[Any, Subscription]]] = {}
         self.remote: dict[int, Filters] = {}
-        self._flooded: tuple[int, ...] = ()
+        self._broadcast_nodes: tuple[int, ...] = ()
         self._revision_min = 0
         self._watched: dict[str, TopicTree[list[tuple[PlanCache, Hashable]]]] = {}
-        self._watched_count = self._wasted_steps = 0
-        self._has_changed = False
+        self._watched_count = self._wasted_scan_steps = 0
+        self._has_ever_changed = False
         self.version = 0
 
     # Routing
 
-    def concerns(self, vhost: str, exchange: str) -> bool:
+    def may_reach_subscribers(self, vhost: str, exchange: str) -> bool:
         """Whether a message to this exchange may reach a subscriber. Never before the first client of topics."""
         metadata = self._node.metadata
-        if not (self._has_changed or metadata.subscribers.shard_count):
+        if not (self._has_ever_changed or metadata.subscribers.shard_count):
             return False
         return exchange == TOPIC_EXCHANGE or (
             exchange != "" and metadata.topology.may_lead_to(vhost, TOPIC_EXCHANGE)
@@ -95,32 +105,36 @@ class TopicRoutes:
         uids: frozenset[int] = frozenset().union(*matched)
         if sender in uids and all(each[sender].no_local for each in matched if sender in each):
             uids -= {sender}
-        nodes = [*self._flooded]
+        nodes = [*self._broadcast_nodes]
         nodes += [
             peer
             for peer, filters in self.remote.items()
-            if peer not in self._flooded and vhost in filters and filters[vhost].matching(topic)
+            if peer not in self._broadcast_nodes and vhost in filters and filters[vhost].matching(topic)
         ]
         if is_local and self.local_matches(vhost, topic):
             nodes.append(node.node_id)
         if not nodes:
             return uids, ()
-        inbox = commands.INBOX | metadata.vhosts.uid_of(vhost)
+        inbox = commands.INBOX_TARGET_BIT | metadata.vhosts.uid_of(vhost)
         groups = map(transient_group_of, sorted(nodes))
         return uids, [(group, inbox) for group in groups if node.has_group(group)]
 
     def local_matches(self, vhost: str, topic: str) -> Sequence[Mapping[Any, Subscription]]:
         """The subscribers of each filter in `local` that matches."""
-        matched = self._matches.get((vhost, topic))
+        matched = self._match_cache.get((vhost, topic))
         if matched is None:
             is_wanted = vhost in self.local and not topic.startswith(TEMPORARY_TOPIC_PREFIX)
             matched = self.local[vhost].matching(topic) if is_wanted else ()
-            if matched and len(topic) <= MATCHED_TOPIC_SIZE_MAX and len(self._matches) < MATCHES_MAX:
-                self._matches[vhost, topic] = matched
+            if (
+                matched
+                and len(topic) <= CACHED_TOPIC_SIZE_MAX
+                and len(self._match_cache) < CACHED_MATCHES_MAX
+            ):
+                self._match_cache[vhost, topic] = matched
         return matched
 
     def forget_matches(self) -> None:
-        self._matches.clear()
+        self._match_cache.clear()
 
     @property
     def is_behind(self) -> bool:
@@ -130,14 +144,14 @@ class TopicRoutes:
     # Cached plans
 
     @property
-    def is_watching(self) -> bool:
+    def has_watched_plans(self) -> bool:
         return bool(self._watched)
 
     def watch(self, vhost: str, topic: str, plans: PlanCache, key: Hashable) -> bool:
         """Evict `key` from `plans` when a filter of the topic changes. False: do not cache it now."""
         if self.is_behind:
             return False
-        if self._watched_count >= WATCHED_MAX:
+        if self._watched_count >= WATCHED_PLANS_MAX:
             self.evict_all()
         tree = self._watched.get(vhost)
         if tree is None:
@@ -157,8 +171,8 @@ class TopicRoutes:
             return
         steps = list(tree.scan(topic_filter))
         found = [(topic, watchers) for topic, watchers in steps if watchers is not None]
-        self._wasted_steps += max(len(steps) - len(found) - FREE_STEPS, 0)
-        if self._wasted_steps > WASTED_STEPS_PER_PLAN * self._watched_count:
+        self._wasted_scan_steps += max(len(steps) - len(found) - FREE_SCAN_STEPS, 0)
+        if self._wasted_scan_steps > WASTED_STEPS_PER_PLAN * self._watched_count:
             self.evict_all()
             return
         for topic, watchers in found:
@@ -169,8 +183,8 @@ class TopicRoutes:
 
     def flood(self, nodes: tuple[int, ...]) -> None:
         """Send every message to these nodes: they have clients, and their filters are not known here."""
-        if nodes != self._flooded:
-            self._flooded = nodes
+        if nodes != self._broadcast_nodes:
+            self._broadcast_nodes = nodes
             self.evict_all()
 
     def expect(self, revision: int) -> None:
@@ -181,8 +195,8 @@ class TopicRoutes:
 
     def evict_all(self) -> None:
         self._note_change()
-        self._wasted_steps = 0
-        self._matches.clear()
+        self._wasted_scan_steps = 0
+        self._match_cache.clear()
         watched, self._watched, self._watched_count = self._watched, {}, 0
         for tree in watched.values():
             for _, watchers in tree.items():  # noqa: PERF102 - no dict
@@ -191,6 +205,6 @@ class TopicRoutes:
 
     def _note_change(self) -> None:
         self.version += 1
-        if not self._has_changed:  # the plans so far are not watched
-            self._has_changed = True
+        if not self._has_ever_changed:  # the plans so far are not watched
+            self._has_ever_changed = True
             self._clear_plans()

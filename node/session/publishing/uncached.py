@@ -24,8 +24,8 @@ from node.session.access.access_control import (
     TopicPermissions,
     check_access,
     check_topic,
-    key_check,
     may_write_any_key,
+    routing_key_checker,
     topic_error,
     topic_permissions,
 )
@@ -49,7 +49,7 @@ _LENGTHS = struct.Struct(">II")
 _FLAGS_BYTES = 1
 
 
-class Messages:
+class MessageCursor:
     """A cursor over the messages of a run. To an exchange it is the current message (`RoutableMessage`).
 
     Attributes:
@@ -112,7 +112,7 @@ class Messages:
         return random_integer(self._random_bytes, bound)
 
 
-class Part(NamedTuple):
+class RoutedPart(NamedTuple):
     """Messages that follow each other and have one plan: what `Bundler.add` takes.
 
     Args:
@@ -131,25 +131,25 @@ class Part(NamedTuple):
 
 def route(
     publisher: Publisher, run: PublishedRun, *, is_current: bool
-) -> tuple[list[Part], AmqpError | None]:
+) -> tuple[list[RoutedPart], AmqpError | None]:
     """Route a run whose plan is not cached.
 
     Returns:
         Its parts, in order, and the error of the message after them. Neither: some message is unroutable, which
         counts only when the metadata `is_current`; or the router has no plan yet; or a server has not
-        decided the permissions yet (`try_permissions`).
+        decided the permissions yet (`prefetch_permissions`).
 
     Raises:
         AccessRefused: 403, the user may not write to the exchange, or it is internal.
         NotFound: 404, there is no such exchange.
     """
     session = publisher.session
-    if session.grant is not None and not is_decided(session, partial(try_permissions, session, [run])):
+    if session.grant is not None and not is_decided(session, partial(prefetch_permissions, session, [run])):
         return [], None
-    messages = Messages(run, session.node.random_bytes, is_current=is_current)
+    messages = MessageCursor(run, session.node.random_bytes, is_current=is_current)
     try:
         if messages.is_special and (key := _cached_key(session, run[0], messages)) is not None:
-            parts, error = _special_parts(publisher, messages, key)
+            parts, error = _route_with_directives(publisher, messages, key)
         elif _check_destination(session, run, messages):
             parts, error = _parts(publisher, run, messages)
         else:
@@ -163,23 +163,23 @@ def route(
     return parts, error
 
 
-def try_permissions(session: ClientSession, runs: list[PublishedRun]) -> None:
+def prefetch_permissions(session: ClientSession, runs: list[PublishedRun]) -> None:
     """Make each check that `route` will make for these runs, so that a server is asked for all of them at once."""
     for run in runs:
-        messages = Messages(run, session.node.random_bytes)
+        messages = MessageCursor(run, session.node.random_bytes)
         exchange, routing_key, _ = messages.destination
         with suppress(AmqpError):
             _check_exchange(session, exchange, routing_key)
-            if (permissions := _confinement(session, messages)) is not None and TOPIC_HEADER.encode() in run[
-                2
-            ]:
-                _check_named_topics(permissions, Messages(run, session.node.random_bytes))
+            if (
+                permissions := _topic_write_permissions(session, messages)
+            ) is not None and TOPIC_HEADER.encode() in run[2]:
+                _check_topic_headers(permissions, MessageCursor(run, session.node.random_bytes))
             while messages.is_special and messages.left:
                 topic_error(session, "write", exchange, directives_of(session, messages.header()).keys)
                 messages.skip()
 
 
-def _cached_key(session: ClientSession, args: bytes, messages: Messages) -> Hashable | None:
+def _cached_key(session: ClientSession, args: bytes, messages: MessageCursor) -> Hashable | None:
     """The key of the cached plan for the destination of a special run, which has then passed its checks before."""
     plans = session.plans
     cached = plans.known(session.node.metadata.routes_version)
@@ -187,7 +187,7 @@ def _cached_key(session: ClientSession, args: bytes, messages: Messages) -> Hash
     return key if key in cached else None
 
 
-def _check_destination(session: ClientSession, run: PublishedRun, messages: Messages) -> bool:
+def _check_destination(session: ClientSession, run: PublishedRun, messages: MessageCursor) -> bool:
     """Raises 403 or 404, as `route`. False: the metadata must be current first."""
     exchange, routing_key, _ = messages.destination
     try:
@@ -196,25 +196,27 @@ def _check_destination(session: ClientSession, run: PublishedRun, messages: Mess
         if messages.is_current:
             raise
         return False
-    if (permissions := _confinement(session, messages)) is not None and TOPIC_HEADER.encode() in run[2]:
-        _check_named_topics(permissions, Messages(run, session.node.random_bytes))
+    if (
+        permissions := _topic_write_permissions(session, messages)
+    ) is not None and TOPIC_HEADER.encode() in run[2]:
+        _check_topic_headers(permissions, MessageCursor(run, session.node.random_bytes))
     return True
 
 
 def _parts(
-    publisher: Publisher, run: PublishedRun, messages: Messages
-) -> tuple[list[Part], AmqpError | None]:
+    publisher: Publisher, run: PublishedRun, messages: MessageCursor
+) -> tuple[list[RoutedPart], AmqpError | None]:
     args, count, packed = run
     session = publisher.session
     shared_key = _key_class(session, args, messages.destination.exchange)
     if messages.is_special:
-        return _special_parts(publisher, messages, shared_key or messages.destination)
+        return _route_with_directives(publisher, messages, shared_key or messages.destination)
     plan = _plan_for(session, messages, ())
     if not messages.was_inspected:
         if plan.groups:
             _cache_plan(session, shared_key or args, messages, plan)
-        return [Part(plan, count, packed, len(packed))], None
-    parts: list[Part] = []
+        return [RoutedPart(plan, count, packed, len(packed))], None
+    parts: list[RoutedPart] = []
     size = 0  # messages that follow each other and go by `plan`
     while True:
         size += 1
@@ -223,19 +225,19 @@ def _parts(
         if following is plan:
             continue
         packed = messages.take()
-        parts.append(Part(plan, size, packed, len(packed)))
+        parts.append(RoutedPart(plan, size, packed, len(packed)))
         if following is None:
             return parts, None
         plan, size = following, 0
 
 
-def _special_parts(
-    publisher: Publisher, messages: Messages, plain_key: Hashable
-) -> tuple[list[Part], AmqpError | None]:
+def _route_with_directives(
+    publisher: Publisher, messages: MessageCursor, plain_key: Hashable
+) -> tuple[list[RoutedPart], AmqpError | None]:
     """Each message is a part: the `Bundler` joins those of one plan. `plain_key`: in the cache, without CC and BCC."""
     session = publisher.session
     cached = session.plans.known(session.node.metadata.routes_version)
-    parts: list[Part] = []
+    parts: list[RoutedPart] = []
     while messages.left:
         header = messages.header()
         try:
@@ -256,7 +258,7 @@ def _special_parts(
             if (
                 plan.groups
                 and not messages.was_inspected
-                and (not directives.keys or _are_short(directives.keys))
+                and (not directives.keys or _are_keys_cacheable(directives.keys))
             ):
                 _cache_plan(session, key, messages, plan)
         if directives.bcc:
@@ -270,13 +272,13 @@ def _special_parts(
         messages.skip()
         record = messages.take()
         stored = messages.rewritten(record, header) if header else record
-        parts.append(Part(plan, 1, stored, len(record), options))
+        parts.append(RoutedPart(plan, 1, stored, len(record), options))
     return parts, None
 
 
 def _key_class(session: ClientSession, args: bytes, exchange: str) -> tuple[Hashable, ...] | None:
     """The cache key that a run shares with other routing keys. None: its own key must be routed."""
-    if session.context.topics.concerns(session.vhost, exchange):
+    if session.context.topics.may_reach_subscribers(session.vhost, exchange):
         return None
     plans, name = session.plans, args[1 : 1 + args[0]]
     if name not in plans.indexes:
@@ -287,29 +289,31 @@ def _key_class(session: ClientSession, args: bytes, exchange: str) -> tuple[Hash
             plans.indexes[name] = None
         else:
             if plans.allows_key is None:
-                plans.allows_key = lru_cache(PLANS_MAX)(key_check(session))
+                plans.allows_key = lru_cache(PLANS_MAX)(routing_key_checker(session))
             plans.indexes[name] = (*indexes, partial(plans.allows_key, exchange))
     return key_class(args, plans.indexes)
 
 
-def _cache_plan(session: ClientSession, key: Hashable, messages: Messages, plan: RoutePlan) -> None:
+def _cache_plan(session: ClientSession, key: Hashable, messages: MessageCursor, plan: RoutePlan) -> None:
     exchange, routing_key, _ = messages.destination
     topics, vhost = session.context.topics, session.vhost
-    if _confinement(session, messages) is not None:
+    if _topic_write_permissions(session, messages) is not None:
         return  # a later message with this key may name another topic
-    if not topics.concerns(vhost, exchange) or topics.watch(vhost, topic_of(routing_key), session.plans, key):
+    if not topics.may_reach_subscribers(vhost, exchange) or topics.watch(
+        vhost, topic_of(routing_key), session.plans, key
+    ):
         session.plans.keep(key, exchange, plan)
 
 
-def _confinement(session: ClientSession, messages: Messages) -> TopicPermissions | None:
+def _topic_write_permissions(session: ClientSession, messages: MessageCursor) -> TopicPermissions | None:
     """The publisher's topic permission, if it has one and the messages may reach the subscribers of topics."""
     exchange, vhost = messages.destination.exchange, session.vhost
-    if exchange != TOPIC_EXCHANGE or not session.context.topics.concerns(vhost, exchange):
+    if exchange != TOPIC_EXCHANGE or not session.context.topics.may_reach_subscribers(vhost, exchange):
         return None
     return topic_permissions(session.node, Identity(session.user, session.grant), vhost, "write", None)
 
 
-def _check_named_topics(permissions: TopicPermissions, messages: Messages) -> None:
+def _check_topic_headers(permissions: TopicPermissions, messages: MessageCursor) -> None:
     """A header chooses among the topics that have one key: `a.b.c` is also that of `a/b.c`. Raises 403."""
     while messages.left:
         topic = messages.headers().get(TOPIC_HEADER)
@@ -321,7 +325,7 @@ def _check_named_topics(permissions: TopicPermissions, messages: Messages) -> No
         messages.skip()
 
 
-def _are_short(keys: tuple[str, ...]) -> bool:
+def _are_keys_cacheable(keys: tuple[str, ...]) -> bool:
     return sum(map(len, keys)) + 8 * len(keys) <= CACHED_KEYS_SIZE_MAX
 
 
@@ -347,7 +351,7 @@ def check_publishable(session: ClientSession, name: str) -> None:
         raise AccessRefused(f"cannot publish to internal {shown}")
 
 
-def _plan_for(session: ClientSession, messages: Messages, more_keys: tuple[str, ...]) -> RoutePlan:
+def _plan_for(session: ClientSession, messages: MessageCursor, more_keys: tuple[str, ...]) -> RoutePlan:
     exchange, routing_key, is_mandatory = messages.destination
     if not exchange and (reply := direct_reply.target(session.node, routing_key)):
         group, uid = reply

@@ -18,7 +18,12 @@ from node.broker.argument_tables import encode_table
 from node.broker.effects import QueueState, Rejection
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata import changes
-from node.broker.metadata.audit.commands import Detail, delete_ended, detail_prefix, note
+from node.broker.metadata.audit.commands import (
+    Detail,
+    delete_ended_queue,
+    detail_prefix,
+    record_external_change,
+)
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns, read_settings
@@ -26,7 +31,7 @@ from node.broker.queues import commands
 from node.errors import AccessRefused, AmqpError, NotFound, ResourceError
 from node.message.field_types import Table
 from node.session.access.access_control import (
-    check_events,
+    check_event_binding,
     require_access,
     require_any_access,
     topic_error,
@@ -49,7 +54,7 @@ from node.session.topology.lookup import (
 SERVER_NAME_PREFIX = "amq.gen-"
 
 Command = Callable[[int], commands.Parts]
-Removal = Generator[None, Any, int | Rejection]
+RemovalScript = Generator[None, Any, int | Rejection]
 """Returns how many messages have gone."""
 
 
@@ -71,17 +76,17 @@ def declare_exchange(
     if isinstance(alternate, str):
         yield from require_access(script, "read", "exchange", name)
         yield from require_access(script, "write", "exchange", alternate)
-        yield from _check_forwarding(
+        yield from _check_forwarding_access(
             script, (alternate, None), partial(_has_alternate, script, name, alternate)
         )
     flags = {"durable": durable, "auto_delete": auto_delete, "internal": internal}
     if repeats.has_exchange(session, name, kind, arguments, **flags):
         return
-    charge = charges.EXCHANGE.with_table(arguments)
+    charge = charges.EXCHANGE.with_arguments(arguments)
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.exchange(session.vhost, name)
     )
-    yield from _change(
+    yield from _change_metadata(
         script, changes.declare_exchange, session.vhost, name, kind, arguments=arguments, **flags
     )
 
@@ -101,7 +106,7 @@ def delete_exchange(script: Sequencer[Any], name: str, *, if_unused: bool) -> Sc
     """It succeeds also if there is no such exchange."""
     session = script.session
     yield from require_access(script, "configure", "exchange", name)
-    yield from _change(script, changes.delete_exchange, session.vhost, name, if_unused=if_unused)
+    yield from _change_metadata(script, changes.delete_exchange, session.vhost, name, if_unused=if_unused)
 
 
 def declare_queue(
@@ -121,16 +126,16 @@ def declare_queue(
     is_server_named = is_server_named or not name
     name = name or generate_name(session, str(arguments.get("x-name-prefix", SERVER_NAME_PREFIX)))
     yield from require_access(script, "configure", "queue", name)
-    yield from _check_dead_letters(script, name, arguments)
+    yield from _check_dead_letter_access(script, name, arguments)
     flags = {"durable": durable, "exclusive": exclusive, "auto_delete": auto_delete}
-    record = repeats.same_queue(session, name, arguments, **flags)
+    record = repeats.find_equivalent_queue(session, name, arguments, **flags)
     if record is not None and (state := (yield from renew_queue(script, record))) is not None:
         session.context.counters.churn.queue_declared += 1
         return record.name, state
-    charge = charges.QUEUE.with_table(arguments)
+    charge = charges.QUEUE.with_arguments(arguments)
     yield from _check_memory(script, charge, lambda: node.metadata.topology.queue(session.vhost, name))
     # Set before the command leaves: even if no answer comes, the end of the session must delete the queue.
-    session.may_own = session.may_own or exclusive
+    session.has_metadata_state = session.has_metadata_state or exclusive
     is_stream = arguments.get("x-queue-type") == "stream"
     while True:  # the deadline of the requests limits how long this can go on
         group = (
@@ -142,7 +147,7 @@ def declare_queue(
             not DORMANT_IN_OLD_QUEUES.isdisjoint(arguments) or implies_unlimited_returns(arguments)
         ):
             yield from new_arguments.prepare(script, name, arguments, group)
-        declared: QueueDeclared = yield from _change(
+        declared: QueueDeclared = yield from _change_metadata(
             script,
             changes.declare_queue,
             session.vhost,
@@ -190,15 +195,15 @@ def renew_queue(script: Sequencer[Any], record: QueueRecord) -> Generator[None, 
     session.context.queue_creator.renew(record)
     state = yield from query_state(script, record.group, record.uid)
     if state is None:  # after the answer, no message may be routed to it
-        yield from _change(script, delete_ended, record)
-    elif may_end_unnoticed(record):
+        yield from _change_metadata(script, delete_ended_queue, record)
+    elif may_delete_itself(record):
         yield from script.barrier()
         if session.node.metadata.topology.queue_by_uid(record.uid) is None:
             return None
     return state
 
 
-def may_end_unnoticed(record: QueueRecord) -> bool:
+def may_delete_itself(record: QueueRecord) -> bool:
     """Whether a shard ends the queue by itself, before the metadata learns of it."""
     return not record.exclusive and (record.auto_delete or record.settings.expires_ms > 0)
 
@@ -215,7 +220,7 @@ def delete_queue(
         error.drop_traceback()
         return 0
     command = partial(commands.delete_queue, uid=record.uid, if_unused=if_unused, if_empty=if_empty)
-    value = yield from _remove(script, _delete_and_record, record, command)
+    value = yield from _remove(script, _delete_and_audit, record, command)
     if isinstance(value, Rejection) and value is not Rejection.NO_QUEUE:
         raise rejection_error(session, value, name)
     return value if isinstance(value, int) else 0
@@ -225,7 +230,7 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
     """Returns how many messages were removed."""
     yield from require_access(script, "read", "queue", name)
     record = yield from find_queue(script, name)
-    value = yield from _remove(script, _purge_and_record, record, partial(commands.purge, uid=record.uid))
+    value = yield from _remove(script, _purge_and_audit, record, partial(commands.purge, uid=record.uid))
     if isinstance(value, Rejection):
         raise rejection_error(script.session, value, name)
     return value
@@ -233,16 +238,16 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
 
 def _remove(
     script: Sequencer[Any],
-    steps: Callable[[Task, QueueRecord, Command], Removal],
+    steps: Callable[[Task, QueueRecord, Command], RemovalScript],
     record: QueueRecord,
     command: Command,
-) -> Removal:
+) -> RemovalScript:
     """The shard may apply the command after the request has timed out, and the audit trail must still get it."""
     script.session.context.consumers.submit_settlements(record.group)
     return script.shield(steps, record, command, has_deadline=script.has_deadlines)
 
 
-def _delete_and_record(task: Task, record: QueueRecord, command: Command) -> Removal:
+def _delete_and_audit(task: Task, record: QueueRecord, command: Command) -> RemovalScript:
     value: int | Rejection = yield from task.ask(record.group, command)
     if value is Rejection.NO_QUEUE:
         yield from task.ask(METADATA_GROUP, changes.delete_queue, record.uid)
@@ -253,44 +258,46 @@ def _delete_and_record(task: Task, record: QueueRecord, command: Command) -> Rem
     return value
 
 
-def _purge_and_record(task: Task, record: QueueRecord, command: Command) -> Removal:
+def _purge_and_audit(task: Task, record: QueueRecord, command: Command) -> RemovalScript:
     value: int | Rejection = yield from task.ask(record.group, command)
     if isinstance(value, int) and value:
         detail = Detail("queue", "purged", record.vhost, record.name, messages=value)
-        yield from task.ask(METADATA_GROUP, note, detail)
+        yield from task.ask(METADATA_GROUP, record_external_change, detail)
     return value
 
 
 def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     session = script.session
     vhost, source, destination, to_exchange, routing_key, arguments = binding
-    yield from check_binding(script, binding)
-    check_events(session, source)
+    yield from check_binding_access(script, binding)
+    check_event_binding(session, source)
     key = (to_exchange, destination, routing_key, encode_table(arguments))
     if repeats.has_binding(session, source, key):
         return
     exists = partial(session.node.metadata.topology.has_binding, vhost, source, key)
     if to_exchange:
-        yield from _check_forwarding(script, (changes.strip_name(destination), None), exists)
-    charge = charges.BINDING.with_table(dict(arguments)).plus(charges.WORD_BYTES * routing_key.count("."))
+        yield from _check_forwarding_access(script, (changes.strip_name(destination), None), exists)
+    charge = charges.BINDING.with_arguments(dict(arguments)).plus(
+        charges.TOPIC_WORD_BYTES * routing_key.count(".")
+    )
     yield from _check_memory(script, charge, exists)
     fields = (vhost, destination, source, routing_key, arguments)
     if to_exchange:
-        yield from _change(script, changes.bind_exchange, *fields)
+        yield from _change_metadata(script, changes.bind_exchange, *fields)
     else:
-        yield from _change(script, changes.bind_queue, *fields, session.id)
+        yield from _change_metadata(script, changes.bind_queue, *fields, session.id)
 
 
 def unbind(script: Sequencer[Any], binding: BindingRecord) -> Script:
     """It succeeds also if there is no such binding."""
     session = script.session
     vhost, source, destination, to_exchange, routing_key, arguments = binding
-    yield from check_binding(script, binding)
+    yield from check_binding_access(script, binding)
     fields = (vhost, destination, source, routing_key, arguments)
     if to_exchange:
-        yield from _change(script, changes.unbind_exchange, *fields)
+        yield from _change_metadata(script, changes.unbind_exchange, *fields)
     else:
-        yield from _change(script, changes.unbind_queue, *fields, session.id)
+        yield from _change_metadata(script, changes.unbind_queue, *fields, session.id)
 
 
 def _check_not_default(exchange: str) -> None:
@@ -298,7 +305,7 @@ def _check_not_default(exchange: str) -> None:
         raise AccessRefused("operation not permitted on the default exchange")
 
 
-def check_binding(script: Sequencer[Any], binding: BindingRecord) -> Script:
+def check_binding_access(script: Sequencer[Any], binding: BindingRecord) -> Script:
     session = script.session
     yield from require_access(
         script, "write", "exchange" if binding.to_exchange else "queue", binding.destination
@@ -311,7 +318,7 @@ def check_binding(script: Sequencer[Any], binding: BindingRecord) -> Script:
         raise AccessRefused("cannot bind or unbind to a volatile (direct reply-to) queue")
 
 
-def _check_dead_letters(script: Sequencer[Any], name: str, arguments: Table) -> Script:
+def _check_dead_letter_access(script: Sequencer[Any], name: str, arguments: Table) -> Script:
     """Raise 403 unless the user may read the queue and write to its dead letter exchange."""
     exchange = (
         read_settings(arguments).dead_letter_exchange if "x-dead-letter-exchange" in arguments else None
@@ -320,10 +327,12 @@ def _check_dead_letters(script: Sequencer[Any], name: str, arguments: Table) -> 
         yield from require_access(script, "read", "queue", name)
         yield from require_access(script, "write", "exchange", exchange)
     if (target := dead_letter_target(arguments)) is not None:
-        yield from _check_forwarding(script, target, partial(_has_dead_letter_target, script, name, target))
+        yield from _check_forwarding_access(
+            script, target, partial(_has_dead_letter_target, script, name, target)
+        )
 
 
-def _check_forwarding(script: Sequencer[Any], target: Target, exists: Callable[[], bool]) -> Script:
+def _check_forwarding_access(script: Sequencer[Any], target: Target, exists: Callable[[], bool]) -> Script:
     """Raise 403 if a new route would pass the user's topic permissions. Anybody may declare again what `exists`."""
     check = partial(forwarding_error, script.session, target)
     if exists() or not (yield from decided(script, script.session, check)):
@@ -370,7 +379,7 @@ def _state_of(script: Sequencer[Any], declared: QueueDeclared) -> Generator[None
     return (yield from renew_queue(script, record))
 
 
-def _change(
+def _change_metadata(
     script: Sequencer[Any],
     command: Callable[Concatenate[int, Fields], commands.Parts],
     /,

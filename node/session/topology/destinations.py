@@ -15,7 +15,7 @@ from typing import Any, Final, NamedTuple
 from node.broker.metadata.records import BindingRecord
 from node.limits import NAME_BYTES_MAX
 from node.message.field_types import Table
-from node.session.access.access_control import check_events
+from node.session.access.access_control import check_event_binding
 from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
@@ -56,8 +56,8 @@ class QueueOptions(NamedTuple):
 
 Declare = Callable[[Sequencer[Any], str, QueueOptions], Generator[None, Any, str]]
 
-DURABLE: Final = QueueOptions({})
-PRIVATE: Final = QueueOptions({}, durable=False, exclusive=True, auto_delete=True)
+DURABLE_OPTIONS: Final = QueueOptions({})
+EXCLUSIVE_OPTIONS: Final = QueueOptions({}, durable=False, exclusive=True, auto_delete=True)
 """Such a queue stays in the memory of its client's node."""
 
 
@@ -83,7 +83,7 @@ def parse_path(text: str) -> Path:
     return Path(kind, TOPIC_EXCHANGE if kind is PathKind.TOPIC else "", names[0])
 
 
-def ensure_queue(script: Sequencer[Any], name: str, options: QueueOptions = DURABLE) -> Script:
+def ensure_queue(script: Sequencer[Any], name: str, options: QueueOptions = DURABLE_OPTIONS) -> Script:
     """Declare a queue unless it exists. One that does may have any settings, and needs no permission to configure.
 
     So the caller checks first that the user may use the queue: a refusal here would tell that it is missing.
@@ -92,18 +92,18 @@ def ensure_queue(script: Sequencer[Any], name: str, options: QueueOptions = DURA
     yield from await_metadata(script)
     record = session.node.metadata.topology.queue(session.vhost, name)
     if record is None or (
-        declare.may_end_unnoticed(record) and (yield from declare.renew_queue(script, record)) is None
+        declare.may_delete_itself(record) and (yield from declare.renew_queue(script, record)) is None
     ):
         yield from declare_with(script, name, options)
     elif record.exclusive and record.settings.expires_ms:
         session.context.queue_creator.renew(record)
 
 
-def bound_queue(
+def declare_and_bind(
     script: Sequencer[Any],
     path: Path,
     name: str = "",
-    options: QueueOptions = PRIVATE,
+    options: QueueOptions = EXCLUSIVE_OPTIONS,
     declare_by: Declare | None = None,
 ) -> Generator[None, Any, str]:
     """Declare the queue of a subscriber to an exchange, and bind it. Returns its name; an empty one is generated.
@@ -113,8 +113,8 @@ def bound_queue(
     yield from declare.check_exchange(script, path.exchange)
     binding = BindingRecord(script.session.vhost, path.exchange, name, False, path.key, {})
     if name:  # a refusal must leave no queue behind
-        yield from declare.check_binding(script, binding)
-        check_events(script.session, path.exchange)
+        yield from declare.check_binding_access(script, binding)
+        check_event_binding(script.session, path.exchange)
     name = yield from (declare_by or declare_with)(script, name, options)
     yield from declare.bind(script, binding._replace(destination=name))
     return name

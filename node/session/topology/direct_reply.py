@@ -12,13 +12,13 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from typing import Final
 
 from cluster.types import transient_group_of
-from node.broker.metadata.records import OUTSIDE_METADATA
+from node.broker.metadata.records import DIRECT_REPLY_UID_BIT
 from node.session.interfaces import NodeInterface
 
 QUEUE: Final = "amq.rabbitmq.reply-to"
 """The name that clients use for their queue of replies. There is no queue with this name."""
 _PREFIX: Final = f"{QUEUE}."
-_NODE_BYTES: Final = 2
+_NODE_ID_BYTES: Final = 2
 UID_BYTES: Final = 8
 _ADDRESS_CHARACTERS: Final = 14  # of base64, without its padding
 _PADDING: Final = "=="
@@ -26,7 +26,7 @@ _PADDING: Final = "=="
 
 def address(node_id: int, uid: int) -> str:
     """Return the routing key by which replies reach a transient queue of a node."""
-    data = node_id.to_bytes(_NODE_BYTES, "big") + uid.to_bytes(UID_BYTES, "big")
+    data = node_id.to_bytes(_NODE_ID_BYTES, "big") + uid.to_bytes(UID_BYTES, "big")
     return _PREFIX + urlsafe_b64encode(data).decode("ascii").removesuffix(_PADDING)
 
 
@@ -39,9 +39,9 @@ def target(node: NodeInterface, routing_key: str) -> tuple[int, int] | None:
         data = urlsafe_b64decode(text + _PADDING)
     except ValueError:
         return None
-    group = transient_group_of(int.from_bytes(data[:_NODE_BYTES], "big"))
-    uid = int.from_bytes(data[_NODE_BYTES:], "big")
+    group = transient_group_of(int.from_bytes(data[:_NODE_ID_BYTES], "big"))
+    uid = int.from_bytes(data[_NODE_ID_BYTES:], "big")
     # A client may forge an address. It must not lead to any other kind of queue, nor to a node that does not exist.
-    if len(data) != _NODE_BYTES + UID_BYTES or not uid & OUTSIDE_METADATA or not node.has_group(group):
+    if len(data) != _NODE_ID_BYTES + UID_BYTES or not uid & DIRECT_REPLY_UID_BIT or not node.has_group(group):
         return None
     return group, uid

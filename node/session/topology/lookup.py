@@ -7,20 +7,20 @@ from typing import Any
 from cluster.types import METADATA_GROUP
 from node.broker.effects import QueueState, Rejection
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.metadata.audit.commands import delete_ended
+from node.broker.metadata.audit.commands import delete_ended_queue
 from node.broker.metadata.records import Owner, QueueRecord
 from node.errors import AccessRefused, AmqpError, InternalError, NotFound, PreconditionFailed
 from node.session.clients.client import ClientSession
 from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import Script, Task
 
-RANDOM_BYTES = 17
+NAME_RANDOM_BYTES = 17
 """Random bytes in a server-generated name. As URL-safe base64, the first 22 characters hold 132 bits of them."""
 
 
 def generate_name(session: ClientSession, prefix: str) -> str:
     """A unique name: `prefix` and 22 random URL-safe characters."""
-    return prefix + urlsafe_b64encode(session.node.random_bytes(RANDOM_BYTES)).decode("ascii")[:22]
+    return prefix + urlsafe_b64encode(session.node.random_bytes(NAME_RANDOM_BYTES)).decode("ascii")[:22]
 
 
 def await_metadata(script: Task) -> Script:
@@ -58,7 +58,7 @@ def auto_delete_record(session: ClientSession, uid: int) -> QueueRecord | None:
     return record if record is not None and record.auto_delete else None
 
 
-def forget_if_ended(script: Task, session: ClientSession, record: QueueRecord) -> Script:
+def finish_auto_delete(script: Task, session: ClientSession, record: QueueRecord) -> Script:
     """If a consumer has just ended its auto-delete queue, wait until no node routes to that any more.
 
     Otherwise a client could know that the queue is gone, and still lose a message to it that should be unroutable.
@@ -66,7 +66,7 @@ def forget_if_ended(script: Task, session: ClientSession, record: QueueRecord) -
     record = yield from session.context.moves.await_end(script, record)
     session.node.query_queue(record.group, record.uid, script.request(record.group))
     if (yield) is Rejection.NO_QUEUE:
-        yield from script.ask(METADATA_GROUP, delete_ended, record)
+        yield from script.ask(METADATA_GROUP, delete_ended_queue, record)
 
 
 def find_queue(

@@ -28,12 +28,12 @@ class MetadataSync:
 
     __slots__ = (
         "_is_current",
-        "_needed_ms",
+        "_last_needed_ms",
         "_next_barrier_passed",
         "_node",
         "_sessions",
         "_shared_barrier_worker",
-        "_syncing",
+        "_sync_worker",
         "_timers",
         "became_current",
         "timer_due_ms",
@@ -44,8 +44,8 @@ class MetadataSync:
         self._node, self._timers = requests.node, requests.timers
         self._sessions = sessions  # of all connected clients
         self.timer_due_ms = NEVER_MS
-        self._needed_ms = 0
-        self._syncing, self.became_current = Worker(requests), Signal()
+        self._last_needed_ms = 0
+        self._sync_worker, self.became_current = Worker(requests), Signal()
         self._shared_barrier_worker, self._next_barrier_passed = (
             Worker(requests),
             Signal(),
@@ -78,9 +78,9 @@ class MetadataSync:
 
     def need(self) -> bool:
         """Whether the metadata is current. Call this before you route: if it is not current, it soon will be."""
-        self._needed_ms = self._node.now_ms()
+        self._last_needed_ms = self._node.now_ms()
         if not self._is_current:
-            self._syncing.run(self._become_current)
+            self._sync_worker.run(self._become_current)
         return self._is_current and self._node.lease.is_valid
 
     def release(self) -> None:
@@ -91,16 +91,16 @@ class MetadataSync:
     def on_timer(self, now_ms: int) -> None:
         """Unsubscribe if nobody has needed the metadata for `LINGER_MS`. Connected clients need it all the time."""
         if self._sessions or self.became_current.waits:
-            self._needed_ms = now_ms
-        if now_ms - self._needed_ms < LINGER_MS:
-            self._timers.at(self._needed_ms + LINGER_MS, self)
+            self._last_needed_ms = now_ms
+        if now_ms - self._last_needed_ms < LINGER_MS:
+            self._timers.at(self._last_needed_ms + LINGER_MS, self)
         elif self._is_current:
             self._is_current = False
             self._node.subscribe_metadata(is_needed=False)
 
     def linger(self) -> None:
         """A client has left, so `LINGER_MS` begins anew."""
-        self._needed_ms = self._node.now_ms()
+        self._last_needed_ms = self._node.now_ms()
 
     def restart(self) -> None:
         """Request a new barrier: the node was cut off for long, so an old one will never pass."""

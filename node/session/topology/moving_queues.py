@@ -13,7 +13,7 @@ from enum import IntEnum, auto
 from functools import partial
 from typing import Any
 
-from node.broker.metadata.records import Move, Phase, QueueRecord
+from node.broker.metadata.records import Move, MovePhase, QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.session.delivery.consumer import ClientConsumer, Consumers
@@ -106,9 +106,9 @@ class MovingQueues:
         """Fire `ended` after so many ticks, for a message that waits for no move. Its attempts take long turns."""
         if not self._is_retry_due:
             self._is_retry_due = True
-            self._requests.run(self._fire_after, ticks)
+            self._requests.run(self._signal_after_ticks, ticks)
 
-    def _fire_after(self, task: Task, ticks: int) -> Script:
+    def _signal_after_ticks(self, task: Task, ticks: int) -> Script:
         try:
             for _ in range(ticks):
                 yield from task.next_tick()
@@ -123,12 +123,12 @@ class MovingQueues:
         ended = [uid for uid, local in list(self._local.items()) if self._advance(uid, local)]
         for uid in ended:
             del self._local[uid]
-            self._reroute(uid)
+            self._reroute_transactions(uid)
         if ended or not (self._local or self._is_retry_due):
             self.ended.fire()
         self.has_work = bool(self._local)
 
-    def _reroute(self, uid: int) -> None:
+    def _reroute_transactions(self, uid: int) -> None:
         if (record := self._node.metadata.topology.queue_by_uid(uid)) is not None:
             bundles = [each for held in self.transactions.values() for each in held if uid in each.plan.uids]
             plans = {plan: plan.following(record) for plan in dict.fromkeys([each.plan for each in bundles])}
@@ -140,11 +140,11 @@ class MovingQueues:
         node, move = self._node, local.move
         record, last = node.metadata.topology.queue_by_uid(uid), node.metadata.moves.last(uid)
         has_groups = node.has_group(move.source) and node.has_group(move.target)
-        if last.id == move.id and last.phase is Phase.DRAINING:
+        if last.id == move.id and last.phase is MovePhase.DRAINING:
             if has_groups and not local.worker.is_busy and local.progress < CutoverProgress.STOPPED:
                 self._stop_publishing(uid, local)
             return False
-        is_ended = last.id != move.id or last.phase is Phase.ENDED
+        is_ended = last.id != move.id or last.phase is MovePhase.ENDED
         if local.progress is CutoverProgress.CLAIMED or (record is not None and record.group == move.source):
             self._end_diversion(local, move.source)
             return is_ended
@@ -203,17 +203,17 @@ class MovingQueues:
 
     def _claim(self, uid: int, local: _LocalMove, group: int) -> None:
         command = (
-            local.diversion.claim if local.diversion else self._follow_undiverted(uid, local.move, group)
+            local.diversion.claim if local.diversion else self._make_empty_queue_claim(uid, local.move, group)
         )
         local.worker.run(self._reach, local, CutoverProgress.CLAIMED, group, command)
 
-    def _follow_undiverted(self, uid: int, move: Move, group: int) -> Callable[[int], commands.Parts]:
+    def _make_empty_queue_claim(self, uid: int, move: Move, group: int) -> Callable[[int], commands.Parts]:
         """Make the claim for a queue that was sealed empty."""
         holders, consumers = self.diversions.find(uid, move), self._consumers_of(uid)
         holders.join(group)
         holders.redirect(group)
         for consumer in consumers:
-            consumer.forget_submitted()
+            consumer.forget_pending_commands()
         windows = [(consumer.id, consumer.open_window) for consumer in consumers]
         return partial(moving.claim_consumers, uid=uid, move=move.id, windows=windows)
 

@@ -4,7 +4,7 @@ from typing import Any
 
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import encode_table
-from node.broker.metadata.declare_checks import check_key_limits
+from node.broker.metadata.declare_checks import check_limits_have_key
 from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.session.clients.sequencer import Sequencer
@@ -21,9 +21,9 @@ def prepare(script: Sequencer[Any], name: str, arguments: Table, group: int) -> 
     if node.metadata.topology.queue(vhost, name) is not None:
         return
     yield from _await_version(script, group)
-    record = node.metadata.topology.proposed_queue(vhost, name, encode_table(arguments))
+    record = node.metadata.topology.preview_queue_record(vhost, name, encode_table(arguments))
     if record is not None and node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
-        check_key_limits(record, arguments)
+        check_limits_have_key(record, arguments)
 
 
 def _await_version(script: Sequencer[Any], group: int) -> Script:

@@ -10,7 +10,7 @@ from node.broker.queues import commands
 from node.broker.queues.moves.commands import await_import
 from node.session.interfaces import NodeInterface
 
-CREATED_MAX = 1 << 20
+REMEMBERED_QUEUES_MAX = 1 << 20
 """A node remembers so many creations. If there are more, it starts over, which only costs redundant commands."""
 
 
@@ -43,7 +43,7 @@ class QueueCreator:
         """Make sure that the group knows the queue. Call this before a command that names the queue."""
         if self.is_created(record):
             return
-        if len(self.created) >= CREATED_MAX:
+        if len(self.created) >= REMEMBERED_QUEUES_MAX:
             self.created.clear()
         self.create(record, is_deferred=is_deferred)
 
@@ -63,7 +63,7 @@ class QueueCreator:
 
 def create_command(metadata: MetadataMachine, record: QueueRecord) -> commands.Parts:
     """The commands that create a queue in its group, with its effective arguments."""
-    table = record.active_table if record.is_before_1_1 else record.table
+    table = record.table_without_dormant if record.is_before_1_1 else record.table
     config = commands.QueueConfig(record.durable, record.exclusive, record.auto_delete, table)
     created = commands.create_queue(0, record.uid, config.encode())
     if (move := metadata.moves.unsettled.get(record.uid)) is not None and move.target == record.group:

@@ -39,7 +39,7 @@ def has_exchange(
     return True
 
 
-def same_queue(
+def find_equivalent_queue(
     session: ClientSession, name: str, arguments: Table, *, durable: bool, exclusive: bool, auto_delete: bool
 ) -> QueueRecord | None:
     """A deletion cancels consumers before the metadata has it. If they declare at once, that must come behind it."""

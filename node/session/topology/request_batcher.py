@@ -12,7 +12,7 @@ from typing import Any, Concatenate, Final, ParamSpec
 
 from cluster.cluster_time import TICK_MS
 from cluster.replication.origin import HELD_TICKS_MAX
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 from node.broker.queues.commands import Parts
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Task
@@ -23,7 +23,7 @@ BATCH_REQUESTS_MAX: Final = 256
 """So many requests are worth a round of their own."""
 ROUND_MS_MAX: Final = HELD_TICKS_MAX * TICK_MS
 """A group that takes longer may have no leader. Nobody waits for it until it has answered."""
-RETURN_MS_MIN: Final = 2
+LINGER_MS_MIN: Final = 2
 """Clients that were answered are awaited for half the time of their round: at least so long, and at most a tick."""
 
 Fields = ParamSpec("Fields")
@@ -34,7 +34,7 @@ class RequestBatcher:
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node
-        self.is_crowded = False
+        self.is_batching = False
         self._in_flight: dict[int, int] = {}  # the group of each request of the last batch
         self._next_batch: dict[int, int] = {}  # and of the next one
         self._late_groups: set[int] = set()
@@ -66,13 +66,13 @@ class RequestBatcher:
         Args:
             will_return: the client is likely to send its next request at once, so the next batch waits a moment.
         """
-        if owner_of(group):  # a transient group takes no round
+        if transient_owner_of(group):  # a transient group takes no round
             self._node.submit(group, command)
             return (yield)
         self._node.submit_held(group, command)
         self._next_batch[request_id] = group
         self._returning_client_count = max(self._returning_client_count - 1, 0)
-        if not self.is_crowded:
+        if not self.is_batching:
             self.send_if_due()
         elif not (self._in_flight or self._returning_client_count):
             self._node.hurry(group)  # the batch stays open until the turn that this causes
@@ -94,10 +94,10 @@ class RequestBatcher:
             self._in_flight.clear()
             self._returning_client_count = 0
         awaited = len(self._in_flight) + self._returning_client_count
-        self.is_crowded = count + awaited >= BATCHING_REQUESTS_MIN
-        if not count or (self.is_crowded and awaited and count < BATCH_REQUESTS_MAX):
+        self.is_batching = count + awaited >= BATCHING_REQUESTS_MIN
+        if not count or (self.is_batching and awaited and count < BATCH_REQUESTS_MAX):
             return
-        self._hurry()
+        self._flush_next_batch()
         if not self._in_flight:
             self._sent_ms, self._due_ms = now_ms, now_ms + ROUND_MS_MAX
         self._in_flight |= {
@@ -107,10 +107,10 @@ class RequestBatcher:
 
     def _end_round(self) -> None:
         now_ms = self._node.now_ms()
-        self._due_ms = now_ms + max(min((now_ms - self._sent_ms) // 2, TICK_MS), RETURN_MS_MIN)
+        self._due_ms = now_ms + max(min((now_ms - self._sent_ms) // 2, TICK_MS), LINGER_MS_MIN)
         if not self._returning_client_count:
-            self._hurry()
+            self._flush_next_batch()
 
-    def _hurry(self) -> None:
+    def _flush_next_batch(self) -> None:
         for group in dict.fromkeys(self._next_batch.values()):
             self._node.hurry(group)

@@ -12,7 +12,7 @@ from node.session.tracing.tracer import Tracer
 
 DELIVERIES_MAX: Final = 8_192
 """Traced messages that the consumers of a node hold. Beyond that, those of the oldest consumer are forgotten."""
-_BEGINNINGS: Final = ("assigned", "read")
+_START_EVENTS: Final = ("assigned", "read")
 
 
 @dataclass(slots=True)
@@ -41,9 +41,9 @@ class DeliveryTracer:
         before = held.pop(effect.delivery_id, None)
         if before is not None:
             self._count -= 1
-            if effect.event not in ("", *_BEGINNINGS) and before.assigned.trace_flag == effect.trace_flag:
+            if effect.event not in ("", *_START_EVENTS) and before.assigned.trace_flag == effect.trace_flag:
                 self._end_delivery(before, effect.event)
-        if effect.event in _BEGINNINGS:
+        if effect.event in _START_EVENTS:
             held[effect.delivery_id] = _Delivery(effect)
             self._count += 1
         elif not held:
@@ -77,9 +77,9 @@ class DeliveryTracer:
         """Acks are batched, so the group learns of one up to a tick later."""
         for delivery in self._deliveries_in_range(holder, first_id, last_id):
             delivery.acked_ms = self._node.cluster_ms()
-        self.end_reads(holder, first_id, last_id, "acked")
+        self.end_stream_deliveries(holder, first_id, last_id, "acked")
 
-    def end_reads(self, holder: int, first_id: int, last_id: int, event: str) -> None:
+    def end_stream_deliveries(self, holder: int, first_id: int, last_id: int, event: str) -> None:
         """A stream keeps its messages, so only this node knows how their deliveries end."""
         held = self.by_holder[holder]
         for delivery in self._deliveries_in_range(holder, first_id, last_id):

@@ -9,7 +9,7 @@ from node.broker.queues.observer import ALWAYS_TRACED_EXITS
 from node.message.ids import MessageIds
 from node.session.clients.connection import ClientConnection
 
-LOSSES: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved"}
+LOSS_EVENTS: Final = frozenset((*ALWAYS_TRACED_EXITS.values(), "unroutable")) - {"moved"}
 """The events by which a message leaves, or never enters, a queue without an ack."""
 
 Details = Mapping[str, str | int | bool]
@@ -48,7 +48,7 @@ class TraceNote(NamedTuple):
 
     @property
     def is_loss(self) -> bool:
-        return self.event in LOSSES
+        return self.event in LOSS_EVENTS
 
 
 def span_of(kind: Literal["publish", "wait", "delivery"], order: tuple[int, ...], since_ms: int) -> Span:

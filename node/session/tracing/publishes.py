@@ -5,7 +5,7 @@ from typing import Final
 
 from cluster.token_bucket import TokenBucket
 from node.broker.queues.commands.tracing import TraceFlag, TraceFlags
-from node.broker.queues.observer import Allowances
+from node.broker.queues.observer import LossReportLimiter
 from node.broker.version import Behaviour
 from node.message import codec
 from node.message.ids import read_ids
@@ -17,9 +17,9 @@ from node.session.tracing.notes import NO_DETAILS, Details, TraceNote, client_de
 from node.session.tracing.rules import Rule, matcher_of, stored_rules
 from node.session.tracing.tracer import Tracer
 
-CHOSEN_PER_S_MAX: Final = 100
+TRACED_PER_S_MAX: Final = 100
 """Messages that a node begins to trace for a header or a rule, and as many sampled ones."""
-DROPPED_PER_S_MAX: Final = 500
+DROP_NOTES_PER_S_MAX: Final = 500
 """Unroutable and refused messages whose ids a node reads, beyond a burst of two seconds."""
 ERROR_SIZE_MAX: Final = 200
 
@@ -29,17 +29,25 @@ class PublishTracer:
     rules: by vhost. Some may have ended.
     """
 
-    __slots__ = ("_allowances", "_buckets", "_dropped_rate_limit", "_node", "_serial", "_tracer", "rules")
+    __slots__ = (
+        "_allowances",
+        "_dropped_rate_limit",
+        "_node",
+        "_serial",
+        "_trace_rate_limits",
+        "_tracer",
+        "rules",
+    )
 
     def __init__(self, node: NodeInterface, tracer: Tracer) -> None:
         self._node = node
         self._tracer = tracer
-        self._buckets = (
-            TokenBucket(CHOSEN_PER_S_MAX, 1000),
-            TokenBucket(CHOSEN_PER_S_MAX, 1000),
+        self._trace_rate_limits = (
+            TokenBucket(TRACED_PER_S_MAX, 1000),
+            TokenBucket(TRACED_PER_S_MAX, 1000),
         )  # by `is_sampled`
-        self._dropped_rate_limit = TokenBucket(DROPPED_PER_S_MAX, 2000)
-        self._allowances = Allowances()
+        self._dropped_rate_limit = TokenBucket(DROP_NOTES_PER_S_MAX, 2000)
+        self._allowances = LossReportLimiter()
         self._serial = 0
         self.rules: dict[str, list[Rule]] = {}
 
@@ -56,7 +64,7 @@ class PublishTracer:
         """Begin the timelines of those among the records that are to be traced."""
         if not all(self._node.has_version(group, Behaviour.RELEASE_1_0) for group in plan.groups):
             return {}
-        trace_flags = self._flag(session.vhost, packed)
+        trace_flags = self._make_trace_flags(session.vhost, packed)
         for trace_flag in trace_flags.values():
             self._note(session, trace_flag, "published", client_details(session) | {"queues": len(plan.uids)})
         return trace_flags
@@ -68,7 +76,7 @@ class PublishTracer:
         self, session: ClientConnection, exchange: str, count: int, read: Callable[[], bytes], error: str = ""
     ) -> None:
         """Note messages that are unroutable, or refused with an `error`. `read` returns their records."""
-        node, source = self._node, self._tracer.source_at(session.vhost, exchange)
+        node, source = self._node, self._tracer.exchange_source(session.vhost, exchange)
         at_ms, has_tokens = node.cluster_ms(), self._dropped_rate_limit.has_refilled(1, node.now_ms())
         granted = self._allowances.take(source, count, at_ms) if has_tokens else 0
         if granted < count:
@@ -79,7 +87,7 @@ class PublishTracer:
         packed, offset = read(), 0
         event, details = "refused" if error else "unroutable", client_details(session)
         details |= {"error": error[:ERROR_SIZE_MAX]} if error else {}
-        trace_flags = self._flag(session.vhost, [packed[: codec.skip(packed, 0, granted)]])
+        trace_flags = self._make_trace_flags(session.vhost, [packed[: codec.skip(packed, 0, granted)]])
         for at in range(granted):
             ids, offset = read_ids(packed, offset)
             self._serial += 1
@@ -89,10 +97,10 @@ class PublishTracer:
             if at in trace_flags:
                 self._note(session, trace_flags[at], event, details, name)
 
-    def _flag(self, vhost: str, packed: list[bytes]) -> TraceFlags:
+    def _make_trace_flags(self, vhost: str, packed: list[bytes]) -> TraceFlags:
         node, found, trace_flags = self._node, self._candidates(vhost, packed), {}
         records = codec.split(packed) if found else []
-        for is_sampled, bucket in zip((False, True), self._buckets, strict=True):
+        for is_sampled, bucket in zip((False, True), self._trace_rate_limits, strict=True):
             left = [at for at in sorted(found, reverse=True) if found[at] is is_sampled]
             while left and bucket.has_refilled(1, node.now_ms()):
                 bucket.take(1, node.now_ms())
@@ -101,7 +109,7 @@ class PublishTracer:
                     token, 0, node.cluster_ms(), is_sampled, read_ids(records[at], 0)[0]
                 )
             if left and not is_sampled:
-                source = self._tracer.source_at(vhost, destination_of(records[left[-1]])[0])
+                source = self._tracer.exchange_source(vhost, destination_of(records[left[-1]])[0])
                 self._tracer.timelines.skip(source, len(left), node.cluster_ms())
         return trace_flags
 

@@ -6,9 +6,9 @@ from typing import Final, NamedTuple
 
 from node.broker.exchanges.topic_trie import TopicTrie
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.metadata.policies.parameter import TRACE_RULE
+from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT
 
-MATCHERS_MAX: Final = 64
+CACHED_MATCHERS_MAX: Final = 64
 """So many stay built."""
 
 
@@ -27,22 +27,22 @@ class Matcher:
     """The rules of a vhost in one trie, so that a key is looked up once."""
 
     def __init__(self, rules: tuple[Rule, ...]) -> None:
-        self._exchanges = TopicTrie[str | None]()
+        self._exchanges_by_pattern = TopicTrie[str | None]()
         for rule in rules:
-            self._exchanges.add(rule.routing_key, rule.exchange)
+            self._exchanges_by_pattern.add(rule.routing_key, rule.exchange)
 
     def matches(self, exchange: str, routing_key: str) -> bool:
-        nodes = self._exchanges.reached(routing_key)
+        nodes = self._exchanges_by_pattern.reached(routing_key)
         return any(wanted in (None, exchange) for node in nodes for wanted in node.bound)
 
 
-matcher_of: Final = lru_cache(MATCHERS_MAX)(Matcher)
+matcher_of: Final = lru_cache(CACHED_MATCHERS_MAX)(Matcher)
 
 
 def stored_rules(metadata: MetadataMachine) -> dict[str, Rule]:
     """By the names of their parameters. Those that have ended stay until the next one is added."""
     return {
         each.name: Rule(*itemgetter(*Rule._fields)(each.value))
-        for each in metadata.parameters.of_components((TRACE_RULE,))
+        for each in metadata.parameters.of_components((TRACE_RULE_COMPONENT,))
         if not each.vhost
     }

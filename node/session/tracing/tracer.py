@@ -12,8 +12,8 @@ from node.session.tracing.ring import NoteRing, Source
 LOSSES_BYTES_MAX: Final = 8 << 20
 TIMELINES_BYTES_MAX: Final = 4 << 20
 """Sampled messages have as much again, so that they push out none that somebody has asked for."""
-DELETED_MAX: Final = 16_384
-DELETED_MS: Final = 30_000
+DELETED_QUEUES_MAX: Final = 16_384
+DELETED_QUEUE_TTL_MS: Final = 30_000
 """The names of so many deleted queues are kept so long. Their groups drop the messages after the metadata does."""
 MISSING_EXCHANGE_SOURCE: Final = "(missing)"
 """The one source of all exchanges that do not exist. Otherwise a client could push out all notes by making up names."""
@@ -47,7 +47,7 @@ class Tracer:
 
     def note(self, note: TraceNote, *, is_sampled: bool = False) -> None:
         vhost, queue = note.vhost, note.queue
-        source = Source(vhost, queue) if queue else self.source_at(vhost, note.ids.exchange)
+        source = Source(vhost, queue) if queue else self.exchange_source(vhost, note.ids.exchange)
         (self.losses if not note.order else self.sampled if is_sampled else self.timelines).add(source, note)
         self.export(note)
 
@@ -67,12 +67,12 @@ class Tracer:
             return Source(record.vhost, record.name)
         return Source(*self.deleted[uid][:2]) if uid in self.deleted else None
 
-    def source_at(self, vhost: str, exchange: str) -> Source:
+    def exchange_source(self, vhost: str, exchange: str) -> Source:
         is_missing = self._node.metadata.topology.exchange(vhost, exchange) is None
         return Source(vhost, "", MISSING_EXCHANGE_SOURCE if is_missing else exchange)
 
     def on_queue_deleted(self, record: QueueRecord) -> None:
-        if len(self.deleted) >= DELETED_MAX:
+        if len(self.deleted) >= DELETED_QUEUES_MAX:
             self.deleted.popitem(last=False)
         self.deleted[record.uid] = (record.vhost, record.name, self._node.now_ms())
 
@@ -83,6 +83,6 @@ class Tracer:
             ring.drop_all_in(vhost)
 
     def expire_deleted(self) -> None:
-        before_ms = self._node.now_ms() - DELETED_MS
+        before_ms = self._node.now_ms() - DELETED_QUEUE_TTL_MS
         while self.deleted and next(iter(self.deleted.values()))[2] < before_ms:
             self.deleted.popitem(last=False)

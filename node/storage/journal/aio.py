@@ -51,7 +51,7 @@ except ImportError:  # installed without a compiler
     _serve, _request, _take_result = serve, request, take_result
 
 
-class PageMemory:
+class AlignedBuffer:
     """`count` bytes of page-aligned memory, as O_DIRECT needs it.
 
     It is in huge pages where the kernel has some. A disk takes a limited number of scattered pieces in one request, and
@@ -74,26 +74,28 @@ class AsyncWrite:
     """At most one write is in flight; `fileno` becomes readable when it has ended."""
 
     def __init__(self) -> None:
-        requests, self._requests = os.pipe()
-        self._results, results = os.pipe()
-        os.set_blocking(self._results, False)
-        self._thread_ends = (requests, results)
-        self._thread = threading.Thread(target=_serve, args=self._thread_ends, name="wal-writer", daemon=True)
+        requests, self._request_fd = os.pipe()
+        self._result_fd, results = os.pipe()
+        os.set_blocking(self._result_fd, False)
+        self._thread_pipe_fds = (requests, results)
+        self._thread = threading.Thread(
+            target=_serve, args=self._thread_pipe_fds, name="wal-writer", daemon=True
+        )
         self._thread.start()
 
     def close(self) -> None:
         """Wait for the write in flight, and end the thread. Only then may the file be closed."""
         if not self._thread.is_alive():
             return
-        os.close(self._requests)
+        os.close(self._request_fd)
         self._thread.join()
-        for fd in (self._results, *self._thread_ends):
+        for fd in (self._result_fd, *self._thread_pipe_fds):
             os.close(fd)
 
     def fileno(self) -> int:
-        return self._results
+        return self._result_fd
 
-    def begin(self, fd: int, memory: PageMemory, start: int, end: int, offset: int) -> None:
+    def begin(self, fd: int, memory: AlignedBuffer, start: int, end: int, offset: int) -> None:
         """Begin to write `memory[start:end]` to the file at the offset.
 
         The memory must not change until the write has ended.
@@ -102,12 +104,12 @@ class AsyncWrite:
             OSError: the write could not begin.
         """
         self._memory = memory  # the thread has only its address
-        _request(self._requests, fd, memory.address + start, end - start, offset)
+        _request(self._request_fd, fd, memory.address + start, end - start, offset)
 
     def wait(self) -> None:
         """Wait until `fileno` is readable."""
         ended = select.poll()
-        ended.register(self._results, select.POLLIN)
+        ended.register(self._result_fd, select.POLLIN)
         ended.poll()
 
     def end(self) -> int:
@@ -116,7 +118,7 @@ class AsyncWrite:
         Raises:
             OSError: the write failed.
         """
-        result: int = _take_result(self._results)
+        result: int = _take_result(self._result_fd)
         del self._memory
         if result < 0:
             raise _os_error(-result)

@@ -28,35 +28,37 @@ DATA_BYTES = 4032
 """Bytes of a record in one block."""
 
 _TAIL_BYTES = BLOCK_BYTES - DATA_BYTES
-_BLOCKS_MAX = 512  # in one call: IOV_MAX of Linux is 1024
+_BLOCKS_PER_READ_MAX = 512  # in one call: IOV_MAX of Linux is 1024
 _SECTORS = BLOCK_BYTES // SECTOR_BYTES
-_WORDS = SECTOR_BYTES // 8  # in a sector
-_BY_SECTOR = [
+_WORDS_PER_SECTOR = SECTOR_BYTES // 8  # in a sector
+_DISPLACED_WORD_SLICES = [
     (
         slice(DATA_BYTES // 8 + sector, None, BLOCK_BYTES // 8),
-        slice((sector + 1) * _WORDS - 1, None, BLOCK_BYTES // 8),
+        slice((sector + 1) * _WORDS_PER_SECTOR - 1, None, BLOCK_BYTES // 8),
     )
     for sector in range(_SECTORS - 1)
 ]
 """Where the words go that stamps replace, and where they are."""
 _WORD = Struct("=Q")
-_HALF = 1 << 32
+_SEQUENCE_MODULUS = 1 << 32
 _FIRST, _INNER, _LAST = 0x55555555, 0, 0xAAAAAAAA  # far apart, so that no flipped bit makes one from another
-_PLACES = (_FIRST, _INNER, _LAST)
-_HALVES_MAX = 1024
+_SECTOR_POSITIONS = (_FIRST, _INNER, _LAST)
+_SEQUENCE_WRAPS_MAX = 1024
 """A sector keeps its stamp until a record reaches it again. Meanwhile the lower half of the sequence may have begun
 again at 0 this many times. At 10,000 records a second that takes 14 years."""
 
 
-BLANK = 0
+BLANK_SEQUENCE = 0
 """The sequence in the stamps of sectors that no record has written yet."""
 
 
-_Run = tuple[int, int, int]
-"""Neighbouring sectors with the same stamp: their place in the record (`_PLACES`), the first sector, how many."""
+_SectorRun = tuple[int, int, int]
+"""Neighbouring sectors with the same stamp: their place in the record (`_SECTOR_POSITIONS`), the first
+sector, how many.
+"""
 
 
-class Written(NamedTuple):
+class WrittenRecord(NamedTuple):
     """The part of a segment that one record has written.
 
     Args:
@@ -76,7 +78,7 @@ def file_bytes(length: int) -> int:
     return -(-length // DATA_BYTES) * BLOCK_BYTES
 
 
-def cut(parts: Iterable[Buffer], start: int, size: int) -> list[memoryview]:
+def slice_parts(parts: Iterable[Buffer], start: int, size: int) -> list[memoryview]:
     """Views of what a record of these parts has in `size` bytes of its blocks, from their byte `start` on."""
     low, high = start // BLOCK_BYTES * DATA_BYTES, (start + size) // BLOCK_BYTES * DATA_BYTES
     views = []
@@ -94,16 +96,18 @@ def fill_reference(  # noqa: PLR0917 - keywords would cost the compiled one time
 
     `is_first`, `is_last`: the record has no more blocks before these, or behind them.
     """
-    stamp = sequence % _HALF | _check(seed, sequence) << 32
+    stamp = sequence % _SEQUENCE_MODULUS | _stamp_checksum(seed, sequence) << 32
     places = _FIRST if is_first else _INNER, _INNER, _LAST if is_last else _INNER
     first, inner, last = (stamp ^ place << 32 for place in places)
     rest = bytes(len(blocks) // BLOCK_BYTES * DATA_BYTES - sum(map(len, parts)))
-    _spread((*parts, rest), blocks)
+    _copy_into_blocks((*parts, rest), blocks)
     words = blocks.cast("Q")
-    for saved, covered in _BY_SECTOR:
+    for saved, covered in _DISPLACED_WORD_SLICES:
         words[saved] = words[covered]
-    words[_WORDS - 1 :: _WORDS] = memoryview(_WORD.pack(inner) * (len(words) // _WORDS)).cast("Q")
-    words[_WORDS - 1], words[-1] = first, last
+    words[_WORDS_PER_SECTOR - 1 :: _WORDS_PER_SECTOR] = memoryview(
+        _WORD.pack(inner) * (len(words) // _WORDS_PER_SECTOR)
+    ).cast("Q")
+    words[_WORDS_PER_SECTOR - 1], words[-1] = first, last
 
 
 try:
@@ -114,11 +118,11 @@ except ImportError:  # installed without a compiler
     fill = fill_reference
 
 
-def _check(seed: bytes, sequence: int) -> int:
+def _stamp_checksum(seed: bytes, sequence: int) -> int:
     return checksum(seed, _WORD.pack(sequence))
 
 
-def _spread(parts: Iterable[Buffer], blocks: memoryview) -> None:
+def _copy_into_blocks(parts: Iterable[Buffer], blocks: memoryview) -> None:
     at, end = 0, DATA_BYTES  # where the next byte goes, and where the data of its block ends
     for part in parts:
         length = len(part)
@@ -141,10 +145,10 @@ def read(fd: int, first: int, count: int) -> memoryview:
     data, tails = bytearray(count * DATA_BYTES), bytearray(count * _TAIL_BYTES)
     views = memoryview(data), memoryview(tails)
     # The kernel itself puts the two parts of each block into two buffers.
-    for start in range(0, count, _BLOCKS_MAX):
+    for start in range(0, count, _BLOCKS_PER_READ_MAX):
         parts = [
             view[block * size : block * size + size]
-            for block in range(start, min(count, start + _BLOCKS_MAX))
+            for block in range(start, min(count, start + _BLOCKS_PER_READ_MAX))
             for view, size in zip(views, (DATA_BYTES, _TAIL_BYTES), strict=True)
         ]
         offset = (first + start) * BLOCK_BYTES
@@ -152,15 +156,17 @@ def read(fd: int, first: int, count: int) -> memoryview:
             check_end(fd, offset + done)
     words, covered = (view.cast("Q") for view in views)
     for sector in range(_SECTORS - 1):
-        words[sector * _WORDS + _WORDS - 1 :: DATA_BYTES // 8] = covered[sector :: _TAIL_BYTES // 8]
+        words[sector * _WORDS_PER_SECTOR + _WORDS_PER_SECTOR - 1 :: DATA_BYTES // 8] = covered[
+            sector :: _TAIL_BYTES // 8
+        ]
     return views[0]
 
 
-def unstamped(stamped: bytes) -> bytes:
+def strip_stamps(stamped: bytes) -> bytes:
     """Like `read`, for blocks in memory."""
     view = memoryview(bytearray(stamped))
     words = view.cast("Q")
-    for saved, covered in _BY_SECTOR:
+    for saved, covered in _DISPLACED_WORD_SLICES:
         words[covered] = words[saved]
     return b"".join([view[at : at + DATA_BYTES] for at in range(0, len(view), BLOCK_BYTES)])
 
@@ -176,9 +182,12 @@ class Stamps:
 
     def __init__(self, seed: bytes) -> None:
         self._seed = seed
-        self._last = BLANK, _check(seed, BLANK)  # the sequence that was read last, and its checksum
+        # The sequence that was read last, and its checksum.
+        self._last_decoded = BLANK_SEQUENCE, _stamp_checksum(seed, BLANK_SEQUENCE)
 
-    def written(self, pieces: Iterable[Buffer], above: int, *, is_lenient: bool = False) -> list[Written]:
+    def written(
+        self, pieces: Iterable[Buffer], above: int, *, is_lenient: bool = False
+    ) -> list[WrittenRecord]:
         """What records with a sequence above `above` have written into these pieces of whole blocks, in their order.
 
         With `is_lenient`, sectors may lack their stamps where they cannot hide a record: within one record, and behind
@@ -187,10 +196,13 @@ class Stamps:
         Raises:
             ValueError: a sector has no valid stamp, so no record of this directory wrote it.
         """
-        runs: dict[int, list[_Run]] = {}  # by sequence
+        runs: dict[int, list[_SectorRun]] = {}  # by sequence
         at = valid_end = 0
         previous: int | None = None  # the sequence of the last valid stamp
-        stamps = (memoryview(piece).cast("Q")[_WORDS - 1 :: _WORDS].tolist() for piece in pieces)
+        stamps = (
+            memoryview(piece).cast("Q")[_WORDS_PER_SECTOR - 1 :: _WORDS_PER_SECTOR].tolist()
+            for piece in pieces
+        )
         for stamp, equal in groupby(chain.from_iterable(stamps)):
             start, at = at, at + len(list(equal))
             sequence, place = self._read(stamp, above)
@@ -209,29 +221,36 @@ class Stamps:
             previous, valid_end = sequence, at
         if valid_end < at:
             raise ValueError(f"the sector at byte {valid_end * SECTOR_BYTES} bears no valid stamp")
-        return [_written(sequence, own_runs, at) for sequence, own_runs in runs.items()]
+        return [_record_from_runs(sequence, own_runs, at) for sequence, own_runs in runs.items()]
 
     def _read(self, stamp: int, above: int) -> tuple[int, int | None]:
-        """The sequence in a stamp, and its sector's place in the record (`_PLACES`). None: the stamp is not valid."""
-        low, check = stamp % _HALF, stamp >> 32
-        sequence, expected = self._last
-        if sequence % _HALF == low and check ^ expected in _PLACES:
+        """The sequence in a stamp, and its sector's place in the record (`_SECTOR_POSITIONS`).
+
+        None: the stamp is not valid.
+        """
+        low, check = stamp % _SEQUENCE_MODULUS, stamp >> 32
+        sequence, expected = self._last_decoded
+        if sequence % _SEQUENCE_MODULUS == low and check ^ expected in _SECTOR_POSITIONS:
             return sequence, check ^ expected
-        newest = above + _HALF // 2
-        newest -= (newest - low) % _HALF
-        blank = (BLANK,) if low == BLANK else ()
-        for sequence in chain(blank, range(newest, max(0, newest - _HALVES_MAX * _HALF), -_HALF)):
-            expected = _check(self._seed, sequence)
-            if check ^ expected in _PLACES:
-                self._last = sequence, expected
+        newest = above + _SEQUENCE_MODULUS // 2
+        newest -= (newest - low) % _SEQUENCE_MODULUS
+        blank = (BLANK_SEQUENCE,) if low == BLANK_SEQUENCE else ()
+        for sequence in chain(
+            blank, range(newest, max(0, newest - _SEQUENCE_WRAPS_MAX * _SEQUENCE_MODULUS), -_SEQUENCE_MODULUS)
+        ):
+            expected = _stamp_checksum(self._seed, sequence)
+            if check ^ expected in _SECTOR_POSITIONS:
+                self._last_decoded = sequence, expected
                 return sequence, check ^ expected
         return 0, None
 
 
-def _written(sequence: int, runs: list[_Run], end: int) -> Written:
+def _record_from_runs(sequence: int, runs: list[_SectorRun], end: int) -> WrittenRecord:
     """`end` is how many sectors the file has."""
     places = [place for place, _ in groupby(place for place, _, _ in runs)]
     first, (place, at, count) = runs[0][1], runs[-1]
     has_no_gap = at + count - first == sum(count for _, _, count in runs)
     is_cut_off = at + count == end and place != _LAST
-    return Written(sequence, first * SECTOR_BYTES, has_no_gap and places == [*_PLACES], is_cut_off)
+    return WrittenRecord(
+        sequence, first * SECTOR_BYTES, has_no_gap and places == [*_SECTOR_POSITIONS], is_cut_off
+    )

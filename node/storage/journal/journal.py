@@ -11,7 +11,7 @@ Every sector is stamped by its record (blocks.py). So a replay can tell a torn r
 Offsets in a `RowLocation` count only the bytes of records, not those of stamps.
 
 This module does not know which segments may be written again: see `release`. Only one thread may use the journal,
-but any thread may call `read`, `drop_pages`, `durable_part` and `blank`.
+but any thread may call `read`, `drop_page_cache`, `durable_part` and `blank`.
 """
 
 import errno
@@ -26,14 +26,14 @@ from node.storage.errors import (
     ConfinedDamage,
     DamagedStore,
     StoreError,
+    as_store_error,
     damaged,
-    described,
     lacks_space,
     unreadable,
 )
 from node.storage.fsync import sync_directory
 from node.storage.journal import blocks, codec, record
-from node.storage.journal.aio import AsyncWrite, PageMemory
+from node.storage.journal.aio import AlignedBuffer, AsyncWrite
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES
 from node.storage.journal.record import Body, Journaled, RowLocation
 from node.storage.journal.replay import ReplayedRecord, Scan
@@ -93,39 +93,39 @@ class Journal:
         segment_bytes: int = SEGMENT_BYTES,
     ) -> None:
         self._directory = directory
-        self._seed = seed
-        self._flushed = self.sequence = self.mark = flushed
-        self._promised = promised
+        self._checksum_seed = seed
+        self._flushed_sequence = self.sequence = self.mark = flushed
+        self._known_durable_sequence = promised
         self._segment_bytes = segment_bytes
-        self._fds: list[int] = []  # to append
-        self._readable: list[int] = []
-        self._buffer = PageMemory(BUFFER_BYTES)
+        self._write_fds: list[int] = []  # to append
+        self._read_fds: list[int] = []
+        self._buffer = AlignedBuffer(BUFFER_BYTES)
         self._in_flight: _PendingAppend | None = None
         self.is_appending = False
         self.unflushed_bytes = self.room_bytes = 0
-        self._written = 0  # how much of the record in flight is written
+        self._written_bytes = 0  # how much of the record in flight is written
         self._disk = AsyncWrite()
         self.segment = 0
-        self._entries = 0  # in the current segment
+        self._segment_entry_count = 0  # in the current segment
         self._filled = [0] * SEGMENTS  # bytes in each segment; 0: it is free
-        self._free: deque[int] = deque()
-        self._freed_at = [flushed] * SEGMENTS  # the sequence when each segment was last released
-        self._withheld: int | None = None
+        self._free_segments: deque[int] = deque()
+        self._freed_at_sequence = [flushed] * SEGMENTS  # the sequence when each segment was last released
+        self._withheld_segment: int | None = None
         self._is_closing = False
-        self._sizes: list[int] = []
+        self._file_sizes: list[int] = []
         try:
             self._open_files(is_new=is_new, sync=sync)
         except OSError as error:
             self.close()
             if lacks_space(error):
-                raise described(error, directory) from error
+                raise as_store_error(error, directory) from error
             raise StoreError(f"journal of data directory {directory} cannot be used: {error}") from error
         except DamagedStore:
             self.close()
             raise
 
     def close(self) -> None:
-        fds, self._fds, self._readable = self._fds + self._readable, [], []
+        fds, self._write_fds, self._read_fds = self._write_fds + self._read_fds, [], []
         self._disk.close()
         for fd in fds:
             os.close(fd)
@@ -136,12 +136,13 @@ class Journal:
         """Find a place for a record of `length` bytes. False: all segments are full until one is released."""
         filled = self._filled[self.segment]
         is_full = (
-            filled + blocks.file_bytes(length) > self._segment_bytes or self._entries >= SEGMENT_ENTRIES_MAX
+            filled + blocks.file_bytes(length) > self._segment_bytes
+            or self._segment_entry_count >= SEGMENT_ENTRIES_MAX
         )
         if filled == 0 or not is_full:
             return True
         # At the end the file grows, because nobody releases segments any more.
-        return self.leave_segment() or self._is_closing
+        return self.roll_segment() or self._is_closing
 
     def allocate(self, length: int) -> bool:
         """After `reserve`, make the file long enough for a large record. False: the disk has no space for that.
@@ -150,27 +151,27 @@ class Journal:
             OSError: nothing may be promised any more.
         """
         segment = self.segment
-        before, needed = self._sizes[segment], self._filled[segment] + blocks.file_bytes(length)
+        before, needed = self._file_sizes[segment], self._filled[segment] + blocks.file_bytes(length)
         if needed <= before:
             return True
         try:
-            self._lengthen(segment, needed)
+            self._extend_segment(segment, needed)
         except OSError as error:
             if not lacks_space(error):
                 raise
-            os.ftruncate(self._fds[segment], before)
-            self._sizes[segment] = before
+            os.ftruncate(self._write_fds[segment], before)
+            self._file_sizes[segment] = before
             return False
         return True
 
-    def leave_segment(self) -> bool:
+    def roll_segment(self) -> bool:
         """Close the current segment, so that it can be flushed. False: a record is in flight, or no segment is free."""
         if self.is_appending:
             return False
         if self._filled[self.segment]:
-            if not self._free:
+            if not self._free_segments:
                 return False
-            self.segment, self._entries = self._free.popleft(), 0
+            self.segment, self._segment_entry_count = self._free_segments.popleft(), 0
         return True
 
     def append(self, body: Body) -> None:
@@ -181,10 +182,10 @@ class Journal:
         """
         segment = self.segment
         offset, length = self._filled[segment], blocks.file_bytes(body.length)
-        if offset + length > self._sizes[segment]:
-            self._lengthen(segment, offset + length)
+        if offset + length > self._file_sizes[segment]:
+            self._extend_segment(segment, offset + length)
         self.sequence += 1
-        head = codec.header(self.sequence, body, self._seed)
+        head = codec.header(self.sequence, body, self._checksum_seed)
         rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
         self._in_flight = segment, (head, body.meta, *body.rows), length, offset, rows_at
         self.is_appending = True
@@ -194,23 +195,23 @@ class Journal:
 
     def repeat(self) -> None:
         """Write the whole record in flight again, after `advance` has failed for lack of space. Raises OSError."""
-        self._written = 0
+        self._written_bytes = 0
         self._write_rest()
 
     def _write_rest(self) -> None:
-        """Begin to write the record in flight from `_written` on, as far as the buffer reaches."""
+        """Begin to write the record in flight from `_written_bytes` on, as far as the buffer reaches."""
         assert self._in_flight is not None
         segment, parts, length, offset, _ = self._in_flight
-        done = self._written
+        done = self._written_bytes
         start = done - done % BUFFER_BYTES
         size = length - start
         is_last = size <= BUFFER_BYTES
         if length > BUFFER_BYTES:
             size = min(size, BUFFER_BYTES)
-            parts = blocks.cut(parts, start, size)
+            parts = blocks.slice_parts(parts, start, size)
         # Whole blocks, so that the kernel need not read the old content of the last one.
-        blocks.fill(self._buffer.view[:size], parts, self._seed, self.sequence, not start, is_last)
-        self._disk.begin(self._fds[segment], self._buffer, done - start, size, offset + done)
+        blocks.fill(self._buffer.view[:size], parts, self._checksum_seed, self.sequence, not start, is_last)
+        self._disk.begin(self._write_fds[segment], self._buffer, done - start, size, offset + done)
 
     def fileno(self) -> int:
         """A descriptor that is readable when the IO of the record in flight has completed."""
@@ -228,30 +229,34 @@ class Journal:
         in_flight = self._in_flight
         assert in_flight is not None
         segment, _, length, offset, rows_at = in_flight
-        self._written += self._disk.end()
-        if self._written < length:  # a large record, or a short write; on a full disk the next call fails
+        self._written_bytes += self._disk.end()
+        if (
+            self._written_bytes < length
+        ):  # a large record, or a short write; on a full disk the next call fails
             self._write_rest()
             return None
-        self._in_flight, self.is_appending, self._written = None, False, 0
+        self._in_flight, self.is_appending, self._written_bytes = None, False, 0
         self.mark = self.sequence
         for write in writes:
-            self._entries += len(write.entries) + len(write.live_rows) + len(write.checkpoint_rows)
+            self._segment_entry_count += (
+                len(write.entries) + len(write.live_rows) + len(write.checkpoint_rows)
+            )
             if write.trims:  # each takes a tenth of the memory
-                self._entries += len(write.trims) // 10
-        room = self._segment_bytes - offset - length if self._entries < SEGMENT_ENTRIES_MAX else 0
+                self._segment_entry_count += len(write.trims) // 10
+        room = self._segment_bytes - offset - length if self._segment_entry_count < SEGMENT_ENTRIES_MAX else 0
         self.room_bytes = room // BLOCK_BYTES * DATA_BYTES
         return codec.locate(writes, segment, rows_at)
 
     def release(self, segment: int) -> None:
         """A segment may be written again: LMDB has its content, and nobody has a location in it any more."""
-        if not self._fds:
+        if not self._write_fds:
             return
         self.unflushed_bytes -= self._filled[segment]
         self._filled[segment] = 0
-        self._freed_at[segment] = self.sequence  # before the file changes: see `durable_part`
-        self._shorten(segment)
-        if segment != self._withheld:
-            self._free.append(segment)
+        self._freed_at_sequence[segment] = self.sequence  # before the file changes: see `durable_part`
+        self._truncate_segment(segment)
+        if segment != self._withheld_segment:
+            self._free_segments.append(segment)
 
     def end(self) -> None:
         """From now on, let full segments grow, because no segment is released any more."""
@@ -264,19 +269,19 @@ class Journal:
         first, start = divmod(location.offset, DATA_BYTES)
         count = -(-(start + location.length) // DATA_BYTES)
         try:
-            data = blocks.read(self._readable[location.segment], first, count)
+            data = blocks.read(self._read_fds[location.segment], first, count)
         except OSError as error:
             raise unreadable(self._directory / f"journal.{location.segment}", error) from error
         return data[start : start + location.length]
 
-    def drop_pages(self, segment: int) -> None:
+    def drop_page_cache(self, segment: int) -> None:
         """Have the kernel drop a segment from its page cache.
 
         A cached page is as large as the read that made it, or as the write where O_DIRECT is not possible: up to
         megabytes. If a part of such a page is written later through the page cache, the whole page counts as changed,
         and is written.
         """
-        os.posix_fadvise(self._fds[segment], 0, 0, os.POSIX_FADV_DONTNEED)
+        os.posix_fadvise(self._write_fds[segment], 0, 0, os.POSIX_FADV_DONTNEED)
 
     # -- scrubbing ---------------------------------------------------------------------------------------
 
@@ -286,25 +291,25 @@ class Journal:
 
     def durable_part(self, segment: int) -> tuple[int, int]:
         """A sequence below those of a segment's durable records, and their bytes. They stay while that does."""
-        freed_at, filled, in_flight = self._freed_at[segment], self._filled[segment], self._in_flight
+        freed_at, filled, in_flight = self._freed_at_sequence[segment], self._filled[segment], self._in_flight
         return freed_at, min(filled, in_flight[3]) if in_flight and in_flight[0] == segment else filled
 
     def withhold(self, segment: int | None) -> bool:
         """Keep a segment out of the ring once it is flushed, in place of any other. True: it is out now."""
-        before, self._withheld = self._withheld, segment
+        before, self._withheld_segment = self._withheld_segment, segment
         if before is not None and before != self.segment and not self._filled[before]:
-            self._free.append(before)
+            self._free_segments.append(before)
         if segment is None or self._filled[segment]:
             return False
         if segment != self.segment:
-            self._free.remove(segment)
-        elif self._free:
-            self.segment, self.room_bytes = self._free.popleft(), 0
+            self._free_segments.remove(segment)
+        elif self._free_segments:
+            self.segment, self.room_bytes = self._free_segments.popleft(), 0
         return segment != self.segment
 
     def blank(self, segment: int) -> None:
         """Fill a withheld segment anew. Raises OSError."""
-        self._fill(segment, 0, self._segment_bytes)
+        self._write_blank_blocks(segment, 0, self._segment_bytes)
 
     # -- replay ------------------------------------------------------------------------------------------
 
@@ -314,31 +319,31 @@ class Journal:
         Raises:
             DamagedStore: a record is missing that may have been acknowledged.
         """
-        scan = Scan(self._directory, self._seed, self._flushed, is_lenient=is_lenient)
-        for segment, size in enumerate(self._sizes):
+        scan = Scan(self._directory, self._checksum_seed, self._flushed_sequence, is_lenient=is_lenient)
+        for segment, size in enumerate(self._file_sizes):
             try:
-                scan.add(segment, self._readable[segment], size)
+                scan.add(segment, self._read_fds[segment], size)
             except OSError as error:
                 raise unreadable(self._directory / f"journal.{segment}", error) from error
-        records = scan.records(self._promised)
-        self.sequence = self.mark = self._flushed + len(records)
+        records = scan.records(self._known_durable_sequence)
+        self.sequence = self.mark = self._flushed_sequence + len(records)
         return records
 
     def begin(self, sequence: int) -> None:
         """Begin an empty journal after all records were flushed. The next record has the number after `sequence`."""
         try:
             for segment in range(SEGMENTS):
-                self._shorten(segment)
+                self._truncate_segment(segment)
         except OSError as error:
             raise StoreError(
                 f"journal of data directory {self._directory} cannot be written: {error}"
             ) from error
         for segment in range(SEGMENTS):
-            self.drop_pages(segment)
-        self.sequence = self.mark = self._flushed = sequence
+            self.drop_page_cache(segment)
+        self.sequence = self.mark = self._flushed_sequence = sequence
         self._filled, self.unflushed_bytes = [0] * SEGMENTS, 0
-        self.segment, self._entries = 0, 0
-        self._free, self._freed_at = deque(range(1, SEGMENTS)), [sequence] * SEGMENTS
+        self.segment, self._segment_entry_count = 0, 0
+        self._free_segments, self._freed_at_sequence = deque(range(1, SEGMENTS)), [sequence] * SEGMENTS
 
     def _open_files(self, *, is_new: bool, sync: bool) -> None:
         flags = os.O_RDWR | os.O_CLOEXEC | (os.O_CREAT | os.O_TRUNC if is_new else 0)
@@ -346,41 +351,41 @@ class Journal:
             path = self._directory / f"journal.{segment}"
             if not (is_new or path.exists()):
                 raise damaged(self._directory, f"{path.name} is missing")
-            self._fds.append(_open(path, flags, sync=sync))
-            self._readable.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
-            size = os.fstat(self._fds[-1]).st_size
+            self._write_fds.append(_open(path, flags, sync=sync))
+            self._read_fds.append(os.open(path, os.O_RDONLY | os.O_CLOEXEC))
+            size = os.fstat(self._write_fds[-1]).st_size
             # After a full disk a part of a block may stand at the end.
-            self._sizes.append(size - size % BLOCK_BYTES)
+            self._file_sizes.append(size - size % BLOCK_BYTES)
             if is_new:
-                self._lengthen(segment, self._segment_bytes)
+                self._extend_segment(segment, self._segment_bytes)
             elif size < self._segment_bytes:
                 what = f"{path.name} has {size} bytes and had {self._segment_bytes} or more"
                 raise damaged(self._directory, what, ConfinedDamage)
         if is_new:
             sync_directory(self._directory)
 
-    def _shorten(self, segment: int) -> None:
+    def _truncate_segment(self, segment: int) -> None:
         """Give a file its usual size again."""
-        if self._sizes[segment] > self._segment_bytes:
-            os.ftruncate(self._fds[segment], self._segment_bytes)
-            self._sizes[segment] = self._segment_bytes
+        if self._file_sizes[segment] > self._segment_bytes:
+            os.ftruncate(self._write_fds[segment], self._segment_bytes)
+            self._file_sizes[segment] = self._segment_bytes
 
-    def _lengthen(self, segment: int, size: int) -> None:
+    def _extend_segment(self, segment: int, size: int) -> None:
         """Make a file at least `size` bytes long, before a record is written there.
 
         Each new sector gets a valid stamp. So if a part of the file is lost later, it does not look like a part that
         was never written.
         """
-        if self._sizes[segment] < size:
-            self._fill(segment, self._sizes[segment], size)
+        if self._file_sizes[segment] < size:
+            self._write_blank_blocks(segment, self._file_sizes[segment], size)
 
-    def _fill(self, segment: int, offset: int, size: int) -> None:
-        memory = PageMemory(FILL_BYTES)
-        blocks.fill(memory.view, (), self._seed, blocks.BLANK, True, True)
+    def _write_blank_blocks(self, segment: int, offset: int, size: int) -> None:
+        memory = AlignedBuffer(FILL_BYTES)
+        blocks.fill(memory.view, (), self._checksum_seed, blocks.BLANK_SEQUENCE, True, True)
         while offset < size:  # a short write; on a full disk the next call fails
             part = memory.view[: min(size - offset, FILL_BYTES)]
-            offset += os.pwrite(self._fds[segment], part, offset)
-            self._sizes[segment] = max(self._sizes[segment], offset)
+            offset += os.pwrite(self._write_fds[segment], part, offset)
+            self._file_sizes[segment] = max(self._file_sizes[segment], offset)
 
 
 def _open(path: Path, flags: int, *, sync: bool) -> int:

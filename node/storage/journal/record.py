@@ -19,7 +19,7 @@ from node.storage.checksum import checksum, matches
 from node.storage.lmdb import schema
 
 MAGIC = b"wjr1"
-PORTION_BYTES = 16 * schema.PIECE_BYTES_MAX
+READ_CHUNK_BYTES = 16 * schema.PIECE_BYTES_MAX
 """A larger row is read in portions, so that it is not in memory twice. Each is a whole number of LMDB's pieces."""
 
 _HEADER = struct.Struct(">4sQII")
@@ -29,13 +29,13 @@ HEADER_BYTES = _HEADER.size + _CHECKSUM.size
 INSTALL, TRUNCATE, ENTRIES, HARD, CHECKPOINT, COMPACT, TRIMS, LIVE = (1 << bit for bit in range(8))
 NO_VALUE = 0xFFFFFFFF
 """In the place of a length: this row of the snapshot is deleted."""
-REPLACED = 1 << 63
+REPLACED_BIT = 1 << 63
 """Marks an index of `GroupWrite.replaced` among the trims. An older release replays the journal before it finds that
 it must stop. It has no row of such a number, and so deletes nothing."""
 
-_WRITE = struct.Struct(">IB")  # group, which fields follow
+_WRITE_HEADER = struct.Struct(">IB")  # group, which fields follow
 _INDEX = struct.Struct(">Q")
-_TWO = struct.Struct(">QQ")
+_INDEX_AND_TERM = struct.Struct(">QQ")
 _ENTRIES = struct.Struct(">QI")  # first index, count
 _LIVE_ROW = struct.Struct(">QI")  # index, length
 _LENGTH = struct.Struct(">I")
@@ -54,10 +54,10 @@ class RowLocation(NamedTuple):
     length: int
 
     def portions(self, start: int = 0) -> Iterator["RowLocation"]:
-        """The places of the row's bytes from `start` on, `PORTION_BYTES` at a time."""
-        for at in range(start, self.length, PORTION_BYTES):
+        """The places of the row's bytes from `start` on, `READ_CHUNK_BYTES` at a time."""
+        for at in range(start, self.length, READ_CHUNK_BYTES):
             yield RowLocation(
-                self.index, self.segment, self.offset + at, min(self.length - at, PORTION_BYTES)
+                self.index, self.segment, self.offset + at, min(self.length - at, READ_CHUNK_BYTES)
             )
 
 
@@ -163,9 +163,9 @@ def _encode_rows(rows: Sequence[SnapshotRow], meta: list[bytes]) -> None:
     meta.append(_LENGTH.pack(len(rows)))
     for key, value in rows:
         meta += (
-            (_blob(key), _LENGTH.pack(NO_VALUE))
+            (_length_prefixed(key), _LENGTH.pack(NO_VALUE))
             if value is None
-            else (_blob(key), _LENGTH.pack(len(value)), value)
+            else (_length_prefixed(key), _LENGTH.pack(len(value)), value)
         )
 
 
@@ -178,7 +178,10 @@ def encode_write(
     meta.append(b"")  # replaced below, when the fields are known
     if write.install is not None:
         fields |= INSTALL
-        meta += (_blob(schema.encode_snapshot(group, write.install)), _INDEX.pack(write.install_applied))
+        meta += (
+            _length_prefixed(schema.encode_snapshot(group, write.install)),
+            _INDEX.pack(write.install_applied),
+        )
         encode_rows(write.install_rows, meta)
     if write.truncate_from is not None:
         fields |= TRUNCATE
@@ -192,17 +195,17 @@ def encode_write(
             meta.append(_LENGTH.pack(length))
     if write.hard_state is not None:
         fields |= HARD
-        meta.append(_blob(schema.encode_hard_state(group, write.hard_state)))
+        meta.append(_length_prefixed(schema.encode_hard_state(group, write.hard_state)))
     if write.checkpoint is not None:
         fields |= CHECKPOINT
-        meta.append(_blob(schema.encode_snapshot(group, write.checkpoint)))
+        meta.append(_length_prefixed(schema.encode_snapshot(group, write.checkpoint)))
         encode_rows(write.checkpoint_rows, meta)
     if write.compact_to is not None:
         fields |= COMPACT
-        meta.append(_TWO.pack(write.compact_to, write.compact_term))
+        meta.append(_INDEX_AND_TERM.pack(write.compact_to, write.compact_term))
     if write.trims or write.replaced:
         fields |= TRIMS
-        trims = [*write.trims, *[index | REPLACED for index in write.replaced]]
+        trims = [*write.trims, *[index | REPLACED_BIT for index in write.replaced]]
         meta.append(_LENGTH.pack(len(trims)))
         meta.append(struct.pack(f">{len(trims)}Q", *trims))
     if write.live_rows:
@@ -212,11 +215,11 @@ def encode_write(
             rows += schema.encode_entry(group, entry)
             rows_bytes += (length := schema.ENTRY_HEAD_BYTES + len(entry.data))
             meta.append(_LIVE_ROW.pack(entry.index, length))
-    meta[begin] = _WRITE.pack(group, fields)
+    meta[begin] = _WRITE_HEADER.pack(group, fields)
     return rows_bytes
 
 
-def _blob(data: bytes) -> bytes:
+def _length_prefixed(data: bytes) -> bytes:
     return _LENGTH.pack(len(data)) + data
 
 
@@ -244,7 +247,7 @@ class _Reader:
 
 
 def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
-    group, fields = reader.numbers(_WRITE)
+    group, fields = reader.numbers(_WRITE_HEADER)
     write = GroupWrite(group)
     entries: list[RowLocation] = []
     live_rows: list[RowLocation] = []
@@ -265,11 +268,11 @@ def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
         write.checkpoint = schema.decode_snapshot(group, reader.blob() or b"")
         write.checkpoint_rows = reader.rows()
     if fields & COMPACT:
-        write.compact_to, write.compact_term = reader.numbers(_TWO)
+        write.compact_to, write.compact_term = reader.numbers(_INDEX_AND_TERM)
     if fields & TRIMS:
         trims = reader.numbers(struct.Struct(f">{reader.number(_LENGTH)}Q"))
-        write.trims = [index for index in trims if index < REPLACED]
-        write.replaced = tuple([index - REPLACED for index in trims if index >= REPLACED])
+        write.trims = [index for index in trims if index < REPLACED_BIT]
+        write.replaced = tuple([index - REPLACED_BIT for index in trims if index >= REPLACED_BIT])
     if fields & LIVE:
         for _ in range(reader.number(_LENGTH)):
             index, length = reader.numbers(_LIVE_ROW)

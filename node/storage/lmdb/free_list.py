@@ -15,7 +15,7 @@ from node.storage.lmdb.integrity import page_layout
 
 # mdb.c: MDB_meta, the end of the header of MDB_page, and MDB_node.
 _META = Struct("<30xH32xQ48xQQ")  # depth and root of the list, last page, transaction
-_PAGE_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
+_PAGE_HEADER_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
 _NODE = Struct(
     "<IHH"
 )  # bytes of the value, flags, bytes of the key; in a branch, the first two are the child
@@ -47,7 +47,7 @@ class FreeList:
         header = self._header_bytes
         page = self._read(number, _BRANCH if depth > 1 else _LEAF, self._page_bytes)
         base = 0 if header == _HEADER_BYTES_0_9 else header
-        _, end = _PAGE_TAIL.unpack_from(page, header - _PAGE_TAIL.size)
+        _, end = _PAGE_HEADER_TAIL.unpack_from(page, header - _PAGE_HEADER_TAIL.size)
         nodes = [base + offset for offset in unpack_from(f"<{(base + end - header) // 2}H", page, header)]
         passed = sum([_NUMBER.unpack_from(page, at + _NODE.size)[0] <= start for at in nodes[1:]])
         for at in nodes[passed:]:
@@ -63,7 +63,7 @@ class FreeList:
     def _read(self, number: int, kind: int, size_bytes: int) -> bytes:
         if number + (size_bytes - 1) // self._page_bytes <= self._last_page:
             data = os.pread(self._fd, size_bytes, number * self._page_bytes)
-            flags, _ = _PAGE_TAIL.unpack_from(data, self._header_bytes - _PAGE_TAIL.size)
+            flags, _ = _PAGE_HEADER_TAIL.unpack_from(data, self._header_bytes - _PAGE_HEADER_TAIL.size)
             if flags & kind and _NUMBER.unpack_from(data)[0] == number:
                 return data
         raise ValueError(f"page {number} of the list of free pages is damaged")
@@ -77,7 +77,7 @@ class FreeList:
         return pages
 
 
-def first_unreusable(environment: Any) -> int:
+def oldest_needed_txn_id(environment: Any) -> int:
     """The records from this id on have pages that a reader or the older meta page needs (mdb.c: mdb_find_oldest).
 
     Only a write transaction keeps it from changing.

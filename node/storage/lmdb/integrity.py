@@ -28,13 +28,13 @@ _MAGIC = Struct("=I").pack(0xBEEFC0DE)
 _META = Struct("=4xI16xI92xQ")  # data version, bytes of a page, number of the last page
 _HEAD_BYTES = 256
 _PAGE_SIZES = [1 << shift for shift in range(12, 17)]
-_ENGINES = {(1, 16): 0, (3, 24): 1}
+_LMDB_VERSION_BY_LAYOUT = {(1, 16): 0, (3, 24): 1}
 """(data version, bytes of a page header) -> major version of the LMDB that writes such files. py-lmdb has both engines,
 and opens a file with the engine that wrote it."""
 
 
 class _MetaPage(NamedTuple):
-    layout: tuple[int, int]  # a key of `_ENGINES`, if it is a known one
+    layout: tuple[int, int]  # a key of `_LMDB_VERSION_BY_LAYOUT`, if it is a known one
     page_bytes: int
     last_page: int
 
@@ -201,7 +201,7 @@ def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
     offset, second = next((each for each in candidates if each[1] is not None), (0, None))
     if first is None or second is None or first.layout != second.layout:
         raise damaged(path, "data.mdb does not begin with two meta pages of LMDB")
-    if not _has_engine(first.layout):
+    if not _is_layout_supported(first.layout):
         what = f"a data.mdb in LMDB's data version {first.layout[0]}, which py-lmdb {lmdb.__version__} cannot read here"
         raise unknown_version(path, what)
     if first.page_bytes != offset:
@@ -221,10 +221,12 @@ def _meta_page(path: Path, fd: int, offset: int) -> _MetaPage | None:
     return _MetaPage((version, at), page_bytes, last_page)
 
 
-def _has_engine(layout: tuple[int, int]) -> bool:
-    if layout not in _ENGINES:
+def _is_layout_supported(layout: tuple[int, int]) -> bool:
+    if layout not in _LMDB_VERSION_BY_LAYOUT:
         return False
     try:
-        return lmdb.version()[0] == _ENGINES[layout] or bool(lmdb.version(lib_version=_ENGINES[layout]))
+        return lmdb.version()[0] == _LMDB_VERSION_BY_LAYOUT[layout] or bool(
+            lmdb.version(lib_version=_LMDB_VERSION_BY_LAYOUT[layout])
+        )
     except (TypeError, lmdb.Error):  # this py-lmdb has one engine only
         return False

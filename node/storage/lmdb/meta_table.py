@@ -10,7 +10,7 @@ from typing import Any, NamedTuple, Self
 import lmdb
 
 from node.storage.checksum import checksum
-from node.storage.errors import damaged, described
+from node.storage.errors import as_store_error, damaged
 
 FORMAT = b"format"
 _CHECKSUM_BYTES = 4
@@ -80,7 +80,7 @@ class MetaTable:
                 with self._lmdb.begin(write=True) as own:
                     self.put(values, own)
             except lmdb.Error as error:
-                raise described(error, self._path) from error
+                raise as_store_error(error, self._path) from error
             return
         for name, text in values.items():
             value = text.encode()

@@ -14,15 +14,15 @@ from node.storage.lmdb.integrity import page_layout
 
 GAP_PAGES_MAX = 8
 """Pages that lie so near each other are read together."""
-SIBLINGS_MAX = 64
+SIBLINGS_PER_READ_MAX = 64
 """Children of a branch that are read together. A walk begins with one, and doubles."""
 READ_BYTES_MAX = 1 << 20
-ROW_WEIGHT = 256
+ROW_OVERHEAD_BYTES = 256
 """Each row counts as so many more bytes, which bounds the rows of a walk."""
 
 # mdb.c: MDB_db, the end of the header of MDB_page, and MDB_node.
 _TABLE = Struct("<6xH32xQ")  # depth, root
-_PAGE_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
+_PAGE_HEADER_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
 # Bytes of the value, flags, bytes of the key; in a branch, the first two are the child.
 _NODE = Struct("<IHH")
 _VALUE_TAIL = Struct("<HI")  # flags, pages
@@ -47,7 +47,7 @@ class PageReader:
         # The kernel's read-ahead would bring other tables, in large folios that a later write dirties as a whole.
         os.posix_fadvise(self._fd, 0, 0, os.POSIX_FADV_RANDOM)
         self._header_bytes, self._page_bytes = page_layout(directory, self._fd)
-        self._is_0_9 = self._header_bytes == _HEADER_BYTES_0_9
+        self._is_lmdb_0_9 = self._header_bytes == _HEADER_BYTES_0_9
 
     def close(self) -> None:
         os.close(self._fd)
@@ -70,7 +70,7 @@ class PageReader:
         for key, size_bytes, page in self._rows([root] if 0 < depth <= _DEPTH_MAX else [], depth, start):
             if key >= stop or (has_more := bytes_max <= 0 and key.endswith(_FIRST_PIECE)):
                 break
-            last, bytes_max = key, bytes_max - size_bytes - ROW_WEIGHT
+            last, bytes_max = key, bytes_max - size_bytes - ROW_OVERHEAD_BYTES
             if page:
                 count = -(-(self._header_bytes + min(size_bytes, READ_BYTES_MAX)) // self._page_bytes)
                 values.append(range(page, page + count))
@@ -108,12 +108,12 @@ class PageReader:
                 if int.from_bytes(found[number][:8], "little") != number:  # garbage can look like a vast tree
                     raise ValueError(f"page {number} has another number")
                 yield found[number]
-            numbers, count = numbers[count:], min(2 * count, SIBLINGS_MAX)
+            numbers, count = numbers[count:], min(2 * count, SIBLINGS_PER_READ_MAX)
 
     def _nodes(self, page: bytes, *, is_leaf: bool) -> list[_Node]:
         header = self._header_bytes
-        base = 0 if self._is_0_9 else header
-        kind, end = _PAGE_TAIL.unpack_from(page, header - _PAGE_TAIL.size)
+        base = 0 if self._is_lmdb_0_9 else header
+        kind, end = _PAGE_HEADER_TAIL.unpack_from(page, header - _PAGE_HEADER_TAIL.size)
         if not kind & (_LEAF if is_leaf else _BRANCH):
             raise ValueError(f"a page of kind {kind}")
         nodes = []

@@ -42,11 +42,11 @@ _ENTRY_HEAD = struct.Struct(">QBQQ")
 ENTRY_HEAD_BYTES = _CHECKSUM.size + _ENTRY_HEAD.size
 """Bytes of an entry's row before its data."""
 _ROW_HEAD = struct.Struct(">II")  # checksum, length of the value
-_HARD = struct.Struct(">QIQ?")
-_HARD_BEFORE = struct.Struct(">QIQ")  # without `recovering`, as older versions wrote it
+_HARD_STATE = struct.Struct(">QIQ?")
+_LEGACY_HARD_STATE = struct.Struct(">QIQ")  # without `recovering`, as older versions wrote it
 _SNAPSHOT = struct.Struct(">QQQI")
 _COMPACTED = struct.Struct(">QQ")
-_SEED = struct.Struct(">IQ")
+_CHECKSUM_SEED = struct.Struct(">IQ")
 
 
 class EntryHead(NamedTuple):
@@ -108,22 +108,22 @@ def row_piece_key(group: int, key: bytes, piece: int) -> bytes:
     )
 
 
-def pieces_of(length: int, head: int) -> int:
+def piece_count(length: int, head: int) -> int:
     """Number of pieces of a value of `length` bytes whose first piece also holds `head` bytes."""
     rest = length - (PIECE_BYTES_MAX - head)
     return 1 if rest <= 0 else 1 + -(-rest // PIECE_BYTES_MAX)
 
 
-def row_pieces(length: int) -> int:
+def row_piece_count(length: int) -> int:
     """Number of pieces of a row of the snapshot with `length` bytes of value."""
-    return pieces_of(length, _ROW_HEAD.size)
+    return piece_count(length, _ROW_HEAD.size)
 
 
 def encode_entry(group: int, entry: Entry) -> tuple[bytes, bytes]:
     """Row of an entry in two parts, which are to be written one behind the other: checksum and head, then the data."""
     data = entry.data
     head = _ENTRY_HEAD.pack(entry.term, entry.kind, entry.ts, len(data))
-    return _CHECKSUM.pack(checksum(_SEED.pack(group, entry.index), head, data)) + head, data
+    return _CHECKSUM.pack(checksum(_CHECKSUM_SEED.pack(group, entry.index), head, data)) + head, data
 
 
 def split(data: Buffer) -> Iterator[Buffer]:
@@ -150,7 +150,7 @@ def checked_entry(group: int, index: int, first: Buffer, data: bytes) -> Entry:
     term, kind, ts, length = entry_head(group, index, first)
     (stored_checksum,) = _CHECKSUM.unpack_from(first, 0)
     head = first[_CHECKSUM.size : ENTRY_HEAD_BYTES]
-    if len(data) != length or not matches(stored_checksum, _SEED.pack(group, index), head, data):
+    if len(data) != length or not matches(stored_checksum, _CHECKSUM_SEED.pack(group, index), head, data):
         raise CorruptRow(group, index, "log row")
     return Entry(index, term, kind, ts, data)
 
@@ -161,12 +161,12 @@ def entry_is_intact(group: int, index: int, row: Buffer) -> bool:
         return False
     (stored_checksum,) = _CHECKSUM.unpack_from(row, 0)
     head, data = row[_CHECKSUM.size : ENTRY_HEAD_BYTES], row[ENTRY_HEAD_BYTES:]
-    return matches(stored_checksum, _SEED.pack(group, index), head, data)
+    return matches(stored_checksum, _CHECKSUM_SEED.pack(group, index), head, data)
 
 
 def pieces_are_intact(group: int, index: int, first: Buffer, further: Callable[[], Iterable[Buffer]]) -> bool:
     """Like `entry_is_intact`, for a row that is read in pieces."""
-    parts = _SEED.pack(group, index), first[_CHECKSUM.size : ENTRY_HEAD_BYTES]
+    parts = _CHECKSUM_SEED.pack(group, index), first[_CHECKSUM.size : ENTRY_HEAD_BYTES]
     stored_checksum = int.from_bytes(first[: _CHECKSUM.size])
     return matches_pieces(stored_checksum, parts, lambda: chain([first[ENTRY_HEAD_BYTES:]], further()))
 
@@ -205,13 +205,13 @@ def decode_row(group: int, key: bytes, pieces: list[Buffer]) -> bytes:
 
 
 def encode_hard_state(group: int, state: HardState) -> bytes:
-    return _with_checksum(group, HARD, _HARD.pack(*state))
+    return _with_checksum(group, HARD, _HARD_STATE.pack(*state))
 
 
 def decode_hard_state(group: int, row: bytes) -> HardState:
     """Raises CorruptRow."""
     body = _verified(group, HARD, row, "hard state")
-    return HardState(*(_HARD if len(body) == _HARD.size else _HARD_BEFORE).unpack(body))
+    return HardState(*(_HARD_STATE if len(body) == _HARD_STATE.size else _LEGACY_HARD_STATE).unpack(body))
 
 
 def encode_snapshot(group: int, meta: SnapshotMeta) -> bytes:

@@ -16,7 +16,7 @@ END_KEY = b"\xff" * 512
 # mdb.c: MDB_meta, MDB_db, the end of the header of MDB_page, and MDB_node.
 _META = Struct("<II16x48s48s8xQ")  # magic, data version, list of free pages, main table, transaction
 _TABLE = Struct("<4xHH32xQ")  # flags, depth, root
-_PAGE_TAIL = Struct("<HHH")  # flags; the bounds of the free space, or the count of overflow pages
+_PAGE_HEADER_TAIL = Struct("<HHH")  # flags; the bounds of the free space, or the count of overflow pages
 _NODE = Struct("<IHH")  # bytes of the value, flags, bytes of the key
 _MAGIC = 0xBEEFC0DE
 _BRANCH, _LEAF, _OVERFLOW, _KINDS = 1, 2, 4, 0x6F
@@ -50,14 +50,14 @@ class Trees:
     def __init__(self, file: DirectFile, *, page_bytes: int, is_0_9: bool) -> None:
         self._file = file
         self._page_bytes = page_bytes
-        self._is_0_9 = is_0_9
+        self._is_lmdb_0_9 = is_0_9
         self._header_bytes = 16 if is_0_9 else 24
 
-    def own_tables(self) -> tuple[bytes, bytes]:
+    def internal_tables(self) -> tuple[bytes, bytes]:
         """The list of free pages and the main table. Raises ValueError."""
         offsets = (self._header_bytes, self._page_bytes + self._header_bytes)
         metas = [_META.unpack(self._file.read(offset, _META.size)) for offset in offsets]
-        if {meta[:2] for meta in metas} != {(_MAGIC, 1 if self._is_0_9 else 3)}:
+        if {meta[:2] for meta in metas} != {(_MAGIC, 1 if self._is_lmdb_0_9 else 3)}:
             raise ValueError("a meta page has changed")
         _, _, free, main, _ = max(metas, key=lambda meta: meta[-1])
         return free, main
@@ -67,7 +67,7 @@ class Trees:
         flags, depth, root = _TABLE.unpack(table)
         if depth:
             order = -1 if flags & _INTEGER_KEYS else 1
-            yield from self._under(root, min(depth, _DEPTH_MAX), (b"", END_KEY), start, order)
+            yield from self._walk_subtree(root, min(depth, _DEPTH_MAX), (b"", END_KEY), start, order)
 
     def last_key(self, table: bytes) -> bytes:
         """END if damage hides it."""
@@ -75,7 +75,7 @@ class Trees:
         key = b""
         with suppress(ValueError, struct.error):
             for level in range(min(depth, _DEPTH_MAX), 0, -1):
-                key, _, _, number = self._page(number, level, -1 if flags & _INTEGER_KEYS else 1)[-1]
+                key, _, _, number = self._read_cells(number, level, -1 if flags & _INTEGER_KEYS else 1)[-1]
             return key
         return END_KEY
 
@@ -90,12 +90,12 @@ class Trees:
         rest = self._file.read(cell.page * self._page_bytes + len(data), size - len(data))
         return data[self._header_bytes :] + rest
 
-    def _under(
+    def _walk_subtree(
         self, number: int, depth: int, bounds: tuple[bytes, bytes], start: bytes, order: int
     ) -> Iterator[Cell | BrokenPage]:
         low, high = bounds
         try:
-            cells = self._page(number, depth, order)
+            cells = self._read_cells(number, depth, order)
         except (ValueError, struct.error) as error:
             yield BrokenPage(low, str(error) if isinstance(error, ValueError) else f"page {number} is torn")
             return
@@ -107,13 +107,15 @@ class Trees:
             yield from [cell for cell in cells if cell.key >= start]
         else:
             for at in range(max(0, bisect_right(keys, start) - 1), len(cells)):
-                yield from self._under(cells[at].page or 0, depth - 1, (keys[at], keys[at + 1]), start, order)
+                yield from self._walk_subtree(
+                    cells[at].page or 0, depth - 1, (keys[at], keys[at + 1]), start, order
+                )
 
-    def _page(self, number: int, depth: int, order: int) -> list[Cell]:
+    def _read_cells(self, number: int, depth: int, order: int) -> list[Cell]:
         """LMDB packs the nodes without gaps. So a wrong count, offset or size shows."""
         page, lower, upper = self._read(number, _LEAF if depth == 1 else _BRANCH, self._page_bytes)
         header = self._header_bytes
-        base, padding, reference_bytes = (0, 0, 8) if self._is_0_9 else (header, 1, 24)
+        base, padding, reference_bytes = (0, 0, 8) if self._is_lmdb_0_9 else (header, 1, 24)
         cells, starts, ends = [], [len(page)], [base + upper]
         for offset in unpack_from(f"<{(base + lower - header) // 2}H", page, header):
             size, flags, key_bytes = _NODE.unpack_from(page, base + offset)
@@ -137,7 +139,9 @@ class Trees:
     def _read(self, number: int, kind: int, size_bytes: int) -> tuple[bytes, int, int]:
         if number < _PAGES_MAX:
             data = self._file.read(number * self._page_bytes, size_bytes)
-            flags, lower, upper = _PAGE_TAIL.unpack_from(data, self._header_bytes - _PAGE_TAIL.size)
+            flags, lower, upper = _PAGE_HEADER_TAIL.unpack_from(
+                data, self._header_bytes - _PAGE_HEADER_TAIL.size
+            )
             if flags & _KINDS == kind and int.from_bytes(data[:8], "little") == number:
                 return data, lower, upper
         raise ValueError(f"page {number} has a wrong header")

@@ -16,7 +16,7 @@ _Key = Annotated[
 ]
 
 
-class Harm(StrEnum):
+class DamageKind(StrEnum):
     """What is damaged, which decides on the repair."""
 
     ENTRY = "entry"
@@ -30,7 +30,7 @@ class Damage(NamedTuple):
 
     part: str
     key: _Key
-    harm: Harm
+    harm: DamageKind
     text: str
     entry: tuple[int, int] = (0, 0)  # group and index
 

@@ -19,20 +19,20 @@ from node.storage.lmdb import schema
 from node.storage.lmdb.meta_table import FORMAT
 from node.storage.scrub.btree import END_KEY, BrokenPage, Cell, Trees
 from node.storage.scrub.direct_file import DirectFile
-from node.storage.scrub.state import Cursor, Damage, Harm, StepResult
+from node.storage.scrub.state import Cursor, Damage, DamageKind, StepResult
 
 STEP_BYTES_MAX = 2 << 20
 STEP_ROWS_MAX = 512
 STEP_S_MAX = 0.05
 """While a step runs, LMDB reuses no page that is freed. A step ends only between two rows."""
-_OWN_TABLES = ("free pages", "main")
+_INTERNAL_TABLES = ("free pages", "main")
 
 _Row = list[Cell] | BrokenPage
 
 
 def table_names(environment: Environment) -> list[str]:
     """`row_pieces` is read with `rows`."""
-    return [*_OWN_TABLES, *[name.decode() for name in list(environment.tables) if name != b"row_pieces"]]
+    return [*_INTERNAL_TABLES, *[name.decode() for name in list(environment.tables) if name != b"row_pieces"]]
 
 
 def check_table(environment: Environment, cursor: Cursor, rows_max: int = STEP_ROWS_MAX) -> StepResult:
@@ -46,8 +46,8 @@ class _TableCheck:
         self._txn = txn
         self._file = file
         self._name = name
-        self._size_bytes = 0
-        self._has_entries = name == "live" or name.startswith("log.")
+        self._checked_bytes = 0
+        self._is_entry_table = name == "live" or name.startswith("log.")
         engine = getattr(environment.lmdb, "lib_version", lmdb.version)()  # an older py-lmdb has only one
         self._trees = Trees(file, page_bytes=environment.lmdb.stat()["psize"], is_0_9=engine[0] == 0)
         # Their entries go piece by piece.
@@ -72,25 +72,25 @@ class _TableCheck:
             if isinstance(row, BrokenPage):
                 damages.append(self._file_damage(*row))
                 continue
-            self._size_bytes += sum([len(cell.key) + cell.size_bytes for cell in row])
+            self._checked_bytes += sum([len(cell.key) + cell.size_bytes for cell in row])
             try:
-                if damage := self._check_entry(row) if self._has_entries else self._check_row(row[0]):
+                if damage := self._check_entry(row) if self._is_entry_table else self._check_row(row[0]):
                     damages.append(damage)
             except (ValueError, struct.error) as error:
                 damages.append(self._file_damage(key, str(error)))
-        return StepResult(damages, rest, self._size_bytes, self._file.cost_bytes)
+        return StepResult(damages, rest, self._checked_bytes, self._file.cost_bytes)
 
     def _table(self, name: str) -> bytes:
-        if name in _OWN_TABLES:
-            return self._trees.own_tables()[_OWN_TABLES.index(name)]
+        if name in _INTERNAL_TABLES:
+            return self._trees.internal_tables()[_INTERNAL_TABLES.index(name)]
         return bytes(self._txn.get(name.encode(), bytes(48)))
 
     def _rows(self, table: bytes, start: bytes) -> Iterator[_Row]:
         """The pieces of an entry are one row."""
         row: list[Cell] = []
-        for cell in self._trees.cells(table, start[:-2] if self._has_entries else start):
+        for cell in self._trees.cells(table, start[:-2] if self._is_entry_table else start):
             if row and not (
-                self._has_entries and isinstance(cell, Cell) and cell.key[:-2] == row[0].key[:-2]
+                self._is_entry_table and isinstance(cell, Cell) and cell.key[:-2] == row[0].key[:-2]
             ):
                 yield row
                 row = []
@@ -112,11 +112,11 @@ class _TableCheck:
             if isinstance(following, BrokenPage):
                 return self._file_damage(*following)
             length = schema.entry_head(group, index, self._trees.value(row[0])).length
-            if not is_live and len(row) < schema.pieces_of(length, schema.ENTRY_HEAD_BYTES):
+            if not is_live and len(row) < schema.piece_count(length, schema.ENTRY_HEAD_BYTES):
                 return None  # a large entry is appended in several transactions
         if not is_live and self._is_intact(group, index, self._pieces("live", schema.live_key(group, index))):
             return None  # it is repaired: readers take the copy beside the log
-        return Damage(self._name, key, Harm.ENTRY, f"entry {index} of group {group}", (group, index))
+        return Damage(self._name, key, DamageKind.ENTRY, f"entry {index} of group {group}", (group, index))
 
     def _is_intact(self, group: int, index: int, row: list[Cell]) -> bool:
         if [int.from_bytes(cell.key[-2:]) for cell in row] != list(range(len(row))):
@@ -142,11 +142,11 @@ class _TableCheck:
             if length != int.from_bytes(value[4:8]) or not matches_pieces(
                 stored, [key], lambda: chain([value[8:]], map(self._trees.value, further))
             ):
-                return Damage(self._name, key, Harm.ROW, f"a row of the checkpoint of group {group}")
+                return Damage(self._name, key, DamageKind.ROW, f"a row of the checkpoint of group {group}")
         elif self._name != "main" and not (
             value.isdigit() if key == FORMAT else matches(stored, key, value[4:])
         ):
-            return Damage(self._name, key, Harm.ROW, f"a row of table {self._name}")
+            return Damage(self._name, key, DamageKind.ROW, f"a row of table {self._name}")
         return None
 
     def _pieces(self, name: str, first: bytes) -> list[Cell]:
@@ -156,8 +156,8 @@ class _TableCheck:
             if isinstance(cell, BrokenPage):
                 raise ValueError(cell.why)  # noqa: TRY004 - the data are wrong, not the type
             pieces.append(cell)
-            self._size_bytes += cell.size_bytes
+            self._checked_bytes += cell.size_bytes
         return pieces
 
     def _file_damage(self, key: bytes, why: str) -> Damage:
-        return Damage(self._name, key, Harm.FILE, f"table {self._name} in data.mdb, where {why}")
+        return Damage(self._name, key, DamageKind.FILE, f"table {self._name} in data.mdb, where {why}")

@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from node.auth.oauth.claims import ResourceServer
 from node.auth.oauth.key_ring import READS_PER_INTERVAL_MAX, KeyRing
 from node.auth.oauth.keys import Key, read_keys
-from node.auth.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY, TokenVerifier
+from node.auth.oauth.tokens import TOKEN_CHARS_MAX, UNKNOWN_KEY_TEXT, TokenVerifier
 from node.session.access.token_scopes import Identity, is_token, read_scopes
 from tests.auth.oauth.signer import AUDIENCE, Signer, public_pem
 
@@ -109,16 +109,16 @@ def refused() -> dict[str, tuple[str, str]]:
     """Tokens, each with its reason. Made for each test: those of the collection might have expired."""
     now_s = int(time.time())
     return {
-        "no signature": (forged({"alg": "none"}), UNKNOWN_KEY),
-        "no signature, in capitals": (forged({"alg": "NONE", "kid": SIGNER.key_id}), UNKNOWN_KEY),
-        "no algorithm": (forged({"kid": SIGNER.key_id}), UNKNOWN_KEY),
-        "an algorithm that is no text": (forged({"alg": ["RS256"]}), UNKNOWN_KEY),
-        "the public key as a secret": (signed_with_the_public_key(public_pem(SIGNER.key)), UNKNOWN_KEY),
-        "the set of keys as a secret": (signed_with_the_public_key(SIGNER.key_set), UNKNOWN_KEY),
-        "a stranger's key with a known name": (STRANGER.token(), UNKNOWN_KEY),
+        "no signature": (forged({"alg": "none"}), UNKNOWN_KEY_TEXT),
+        "no signature, in capitals": (forged({"alg": "NONE", "kid": SIGNER.key_id}), UNKNOWN_KEY_TEXT),
+        "no algorithm": (forged({"kid": SIGNER.key_id}), UNKNOWN_KEY_TEXT),
+        "an algorithm that is no text": (forged({"alg": ["RS256"]}), UNKNOWN_KEY_TEXT),
+        "the public key as a secret": (signed_with_the_public_key(public_pem(SIGNER.key)), UNKNOWN_KEY_TEXT),
+        "the set of keys as a secret": (signed_with_the_public_key(SIGNER.key_set), UNKNOWN_KEY_TEXT),
+        "a stranger's key with a known name": (STRANGER.token(), UNKNOWN_KEY_TEXT),
         "a key that it brings along": (
             STRANGER.token(headers={"jwk": STRANGER.member, "kid": "x"}),
-            UNKNOWN_KEY,
+            UNKNOWN_KEY_TEXT,
         ),
         "an extension that must be understood": (
             SIGNER.token(headers={"crit": ["x"]}),
@@ -142,7 +142,7 @@ def refused() -> dict[str, tuple[str, str]]:
         "a name that cannot be sent": (SIGNER.token(sub="\ud800"), "its token is malformed"),
         "deeply nested claims": (
             f"{encode({'alg': 'RS256', 'kid': SIGNER.key_id})}.{encode(b'[' * 9000)}.c2ln",
-            UNKNOWN_KEY,
+            UNKNOWN_KEY_TEXT,
         ),
         "a deeply nested header": (f"{encode(NESTED)}.e30.c2ln", "its token is malformed"),
         "a header that is valid, but nested beyond the limit": (
@@ -172,7 +172,7 @@ def test_part_of_a_token_is_none() -> None:
     header, claims, signature = SIGNER.token("rabbitmq.read:v/*").split(".")
     other = SIGNER.token("rabbitmq.read:*/*").split(".")[1]
     answers = [check(f"{header}.{other}.{signature}"), check(f"{header}.{claims}.{signature[::-1]}")]
-    assert UNKNOWN_KEY in answers
+    assert UNKNOWN_KEY_TEXT in answers
     assert not any(isinstance(answer, Identity) for answer in answers)
 
 
@@ -189,7 +189,7 @@ def test_reads_for_unknown_keys_are_rate_limited() -> None:
     flood = [STRANGER.token(headers={"kid": f"made up {number}"}) for number in range(20)]
     answers = check_all([SIGNER.token(), *flood], source)
     assert isinstance(answers[0], Identity)
-    assert answers[1:] == [UNKNOWN_KEY] * len(flood)
+    assert answers[1:] == [UNKNOWN_KEY_TEXT] * len(flood)
     assert source.reads == READS_PER_INTERVAL_MAX
 
 

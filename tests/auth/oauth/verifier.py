@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Any
 
-from node.auth.oauth.tokens import make_tokens
+from node.auth.oauth.tokens import make_token_verifier
 from node.config.settings import Config
 from node.session.access.token_scopes import Identity
 from tests.auth.oauth.signer import AUDIENCE
@@ -13,7 +13,7 @@ from tests.auth.oauth.signer import AUDIENCE
 def check_with(settings: Mapping[str, Any], *tokens: str) -> list[Identity | str]:
     """The answers, one after the other. Args: settings: without `oauth_`."""
     named = {f"oauth_{name}": value for name, value in {"resource_server_id": AUDIENCE, **settings}.items()}
-    checker = make_tokens(Config(**named))
+    checker = make_token_verifier(Config(**named))
     assert checker is not None
 
     async def main() -> list[Identity | str]:

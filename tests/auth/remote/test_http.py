@@ -12,11 +12,11 @@ from node.auth.remote.http_service import HttpService
 from node.auth.remote.server import RemoteServer
 from node.config.settings import load
 from node.net.tls.ca import CertificateAuthority
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 from tests.auth.remote.service import Service
 
 ANNA = Login("anna", "anna-secret")
-TOPIC = Question("topic", "/", "amq.topic", "write", "a.b")
+TOPIC = AccessQuestion("topic", "/", "amq.topic", "write", "a.b")
 
 
 @pytest.fixture
@@ -25,7 +25,7 @@ def service() -> Iterator[Service]:
         yield running
 
 
-def ask(service: Service, what: Login | Question, client_id: str = "", **settings: str) -> Any:
+def ask(service: Service, what: Login | AccessQuestion, client_id: str = "", **settings: str) -> Any:
     async def run() -> Any:
         backend = HttpService(load(None, {"auth_backends": "http"} | service.settings | settings))
         try:
@@ -43,7 +43,7 @@ def test_requests_are_those_of_rabbitmq(service: Service, method: str) -> None:
     odd = "a&b=c d+%41/ü?#"
     for each in (Login(odd, odd), Login("anna", None, "::1", "/", "c1")):
         ask(service, each, auth_http_method=method)
-    for each in (Question("vhost", "/"), Question("queue", "/", odd, "read"), TOPIC):
+    for each in (AccessQuestion("vhost", "/"), AccessQuestion("queue", "/", odd, "read"), TOPIC):
         assert ask(service, each, "c1", auth_http_method=method) is True
     who = {"username": "anna", "vhost": "/", "tags": "a b"}
     variables = {"variable_map.client_id": "c1", "variable_map.username": "anna", "variable_map.vhost": "/"}

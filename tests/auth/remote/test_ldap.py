@@ -11,7 +11,7 @@ from node.auth.remote.backend import Account, Login, Unavailable
 from node.auth.remote.ldap_directory import LdapDirectory
 from node.config.settings import ConfigError, load
 from node.net.tls.ca import CertificateAuthority
-from node.session.access.remote_grant import Question
+from node.session.access.remote_grant import AccessQuestion
 from tests.auth.remote.slapd import BASE, GROUPS, PEOPLE, READER, Slapd, running_slapd
 
 BY_PATTERN = {"ldap_user_dn_pattern": f"uid=${{username}},{PEOPLE}"}
@@ -19,7 +19,7 @@ BY_LOOKUP = {"ldap_lookup_attribute": "uid", "ldap_lookup_base": BASE, "ldap_loo
 BY_ACCOUNT = BY_LOOKUP | {"ldap_lookup_bind": READER, "ldap_lookup_password": "reader-secret"}
 AS_READER = {"ldap_query_bind": READER, "ldap_query_password": "reader-secret"}
 WAYS = pytest.mark.parametrize("way", [BY_PATTERN, BY_LOOKUP, BY_ACCOUNT], ids=["pattern", "anon", "account"])
-QUEUE = Question("queue", "shop", "orders.1", "read")
+QUEUE = AccessQuestion("queue", "shop", "orders.1", "read")
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +37,7 @@ def log_in(ldap: LdapDirectory, user: str, password: str | None = "{}-secret") -
     return asyncio.run(ldap.log_in(Login(user, password and password.format(user))))
 
 
-def decide(ldap: LdapDirectory, user: str, question: Question) -> bool:
+def decide(ldap: LdapDirectory, user: str, question: AccessQuestion) -> bool:
     account = log_in(ldap, user)
     assert account is not None
     return asyncio.run(ldap.decide(account, question, address="", client_id="c1"))

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Reply
 from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata import changes as commands
@@ -33,7 +33,7 @@ class MetadataDriver:
     def run(self, *command: tuple[bytes, ...], origin: int = NODE) -> list[Any]:
         self.index += 1
         data = HEADER + b"".join(part for parts in command for part in parts)
-        self.effects = self.machine.apply(Meta(self.index, self.now_ms, origin), data, len(HEADER))
+        self.effects = self.machine.apply(ApplyContext(self.index, self.now_ms, origin), data, len(HEADER))
         return [effect.value for effect in self.effects if isinstance(effect, Reply)]
 
     def one(self, command: tuple[bytes, ...], origin: int = NODE) -> Any:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit import outboxes, trail
@@ -62,7 +62,7 @@ def unbind(name: str, key: str = "") -> changes.Parts:
 
 
 def purge(name: str) -> changes.Parts:
-    return audit.note(1, audit.Detail("queue", "purged", "/", name, messages=1))
+    return audit.record_external_change(1, audit.Detail("queue", "purged", "/", name, messages=1))
 
 
 def test_repeated_change_leaves_nothing() -> None:
@@ -120,7 +120,7 @@ def test_queues_of_a_deleted_vhost_share_a_few_records_that_name_them_all() -> N
 def test_exclusive_queue_of_a_lost_node_is_deleted_by_the_broker() -> None:
     driver = Audited()
     driver.queue("q", exclusive=True)
-    driver.machine.origin_gone(Meta(9, WINDOW_MS, NODE))
+    driver.machine.origin_gone(ApplyContext(9, WINDOW_MS, NODE))
     assert driver.sentences(ROUTINE) == [
         "queue 'q' in vhost '/': deleted (the node of its connection has ended)"
     ]
@@ -174,7 +174,11 @@ def test_no_record_has_a_secret_before_or_after_a_change() -> None:
 
 @pytest.fixture
 def small_allowances(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name, count in (("DECLARED_MAX", 5), ("TEMPORARY_MAX", 3), ("OTHERS_MAX", 7)):
+    for name, count in (
+        ("DECLARATION_RECORDS_MAX", 5),
+        ("TEMPORARY_RECORDS_MAX", 3),
+        ("OTHER_RECORDS_MAX", 7),
+    ):
         monkeypatch.setattr(trail, name, count)
 
 
@@ -244,7 +248,7 @@ def test_what_the_broker_deletes_takes_the_room_of_its_maker() -> None:
     driver = Audited()
     for user in ["ann"] * 5 + ["bob"]:
         driver.do(queue("q", auto_delete=True), bind("q"), user=user)
-        driver.run(audit.delete_ended(1, driver.machine.topology.queue("/", "q")))
+        driver.run(audit.delete_ended_queue(1, driver.machine.topology.queue("/", "q")))
     assert driver.records(owner="") == []
     assert [(each.get("user"), each["kind"]) for each in driver.records(owner="bob")] == [
         *(("bob", "queue"), ("bob", "binding"), (None, "queue"), (None, "binding"))
@@ -285,7 +289,7 @@ def test_flood_without_a_stream_displaces_only_the_least_of_its_own(monkeypatch:
 
 def test_many_names_stay_within_bounds_and_within_their_class(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(trail, "TALLIES_MAX", 3)
-    monkeypatch.setattr(trail, "DECLARED_MAX", 400)
+    monkeypatch.setattr(trail, "DECLARATION_RECORDS_MAX", 400)
     monkeypatch.setattr(outboxes, "OUTBOXES_BYTES_MAX", 20_000)
     driver, administrator = (
         Audited(),
@@ -308,7 +312,7 @@ def test_busy_user_who_comes_last_leaves_the_shared_section() -> None:
     for number in range(SECTIONS_MAX):
         driver.do(queue(f"q{number}"), user=f"u{number}")
     driver.do(*[queue(f"a{number}") for number in range(50)])
-    assert len(driver.records(owner="ann")) == 50 - trail.BUSY_RECORDS
+    assert len(driver.records(owner="ann")) == 50 - trail.BUSY_USER_RECORDS_MIN
 
 
 def test_section_is_freed_when_its_records_have_ended() -> None:
@@ -325,7 +329,7 @@ def test_section_is_freed_when_its_records_have_ended() -> None:
 
 
 def test_summary_that_release_1_0_has_begun_ends_in_its_stream(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "DECLARED_MAX", 1)
+    monkeypatch.setattr(trail, "DECLARATION_RECORDS_MAX", 1)
     driver = Audited()
     driver.machine.version = Behaviour.RELEASE_1_0
     driver.do(queue("a"), queue("b"))
@@ -337,7 +341,7 @@ def test_summary_that_release_1_0_has_begun_ends_in_its_stream(monkeypatch: pyte
     assert [(each["action"], each["name"]) for each in driver.records()] == [
         *(("created", "a"), ("deleted", "b"), ("created", "b"), ("created", "c"))
     ]
-    assert len(driver.machine.audit.outboxes.by_stream[trail.MIXED_LASTING]) == 1
+    assert len(driver.machine.audit.outboxes.by_stream[trail.LEGACY_LASTING_STREAM]) == 1
 
 
 def test_odd_name_of_an_actor_shifts_no_field() -> None:
@@ -351,7 +355,7 @@ def test_older_version_records_nothing() -> None:
     driver = Audited()
     driver.machine.version = Behaviour.RELEASE_0_5
     driver.do(queue("q", exclusive=True))
-    driver.machine.origin_gone(Meta(9, 0, NODE))
+    driver.machine.origin_gone(ApplyContext(9, 0, NODE))
     assert driver.records() == []
 
 

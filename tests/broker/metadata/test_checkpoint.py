@@ -9,7 +9,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.errors import UnknownCommand
 from node.broker.metadata import changes as commands
 from node.broker.metadata.fields import pack_fields
@@ -78,8 +78,12 @@ def test_restored_state_is_the_original() -> None:
         assert as_rows(copy) == as_rows(driver.machine)
         assert copy.checkpoint(full=False) == []
     later = b"".join(part for entry in sample() for command in entry for part in command)
-    assert str(copy.apply(Meta(50, 0, 3), later, 0)) == str(driver.machine.apply(Meta(50, 0, 3), later, 0))
-    assert str(copy.origin_gone(Meta(51, 0, 1))) == str(driver.machine.origin_gone(Meta(51, 0, 1)))
+    assert str(copy.apply(ApplyContext(50, 0, 3), later, 0)) == str(
+        driver.machine.apply(ApplyContext(50, 0, 3), later, 0)
+    )
+    assert str(copy.origin_gone(ApplyContext(51, 0, 1))) == str(
+        driver.machine.origin_gone(ApplyContext(51, 0, 1))
+    )
     assert as_rows(copy) == as_rows(driver.machine)
     assert everything(copy) == everything(driver.machine)
 
@@ -131,7 +135,7 @@ def test_a_uid_is_never_given_twice() -> None:
     driver.run(queue("q"), *command)
     copy = restored(as_rows(driver.machine))
     assert copy.revision == driver.machine.revision > (driver.index + 1) << 16
-    copy.apply(Meta(driver.index + 1, 0, NODE), b"".join(queue("p")), 0)
+    copy.apply(ApplyContext(driver.index + 1, 0, NODE), b"".join(queue("p")), 0)
     record = copy.topology.queue("/", "p")
     assert record is not None and record.uid == driver.machine.revision + 1
 

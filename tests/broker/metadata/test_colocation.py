@@ -21,7 +21,7 @@ def plan(driver: MetadataDriver, uid: int, target: int = 2, reason: MoveReason =
 
 
 def begin(driver: MetadataDriver, uid: int) -> bool:
-    return driver.one(changes.begin_move(1, uid, source=1, target=2))
+    return driver.one(changes.begin_queue_cutover(1, uid, source=1, target=2))
 
 
 def targets(driver: MetadataDriver) -> dict[int, int]:
@@ -88,7 +88,7 @@ def test_group_is_planned_redirected_and_cancelled_as_one():
     assert plan(driver, a) and not plan(driver, b, 3, MoveReason.DISK)
     assert targets(driver) == {a: 2, b: 2}
     assert plan(driver, b, 3) and targets(driver) == {a: 3, b: 3}
-    assert driver.one(changes.cancel_plan(1, a, driver.machine.moves.plans[a].id))
+    assert driver.one(changes.cancel_move_plan(1, a, driver.machine.moves.plans[a].id))
     assert not targets(driver)
 
 
@@ -103,7 +103,7 @@ def test_cutover_waits_for_a_queue_that_was_declared_during_the_copy():
 
 
 def test_a_wave_looks_only_at_its_own_queues():
-    driver, uids = with_group(10 * moves.TOGETHER_MAX)
+    driver, uids = with_group(10 * moves.COLOCATED_MOVES_MAX)
     shards, seen = driver.machine.colocation.by_shard(uids[0]), []
 
     class Watched(list):
@@ -112,20 +112,20 @@ def test_a_wave_looks_only_at_its_own_queues():
 
     shards[1] = Watched(shards[1])
     assert plan(driver, uids[0]) and begin(driver, uids[0])
-    assert seen == list(targets(driver)) == uids[: moves.TOGETHER_MAX]
+    assert seen == list(targets(driver)) == uids[: moves.COLOCATED_MOVES_MAX]
 
 
 def test_a_wave_does_not_depend_on_the_order_in_which_queues_have_joined():
-    driver, names = MetadataDriver(), [f"q{n}" for n in range(moves.TOGETHER_MAX + 2)]
+    driver, names = MetadataDriver(), [f"q{n}" for n in range(moves.COLOCATED_MOVES_MAX + 2)]
     uids = [driver.queue(name, group=1).uid for name in names]
     for name in reversed(names):
         driver.run(changes.change_queue(1, "/", name, SHOP))
     assert members(driver, uids[0]) == uids and plan(driver, uids[0])
-    assert list(targets(driver)) == uids[: moves.TOGETHER_MAX]
+    assert list(targets(driver)) == uids[: moves.COLOCATED_MOVES_MAX]
 
 
 def test_large_group_follows_in_waves():
-    driver, uids = with_group(2 * moves.TOGETHER_MAX + 1)
+    driver, uids = with_group(2 * moves.COLOCATED_MOVES_MAX + 1)
     plan(driver, uids[-1])
     waves = []
     while targets(driver):
@@ -136,5 +136,5 @@ def test_large_group_follows_in_waves():
             driver.run(
                 changes.switch_move(1, uid, move.id, source=1, target=2), changes.end_move(1, uid, move.id)
             )
-    assert waves == [moves.TOGETHER_MAX, moves.TOGETHER_MAX, 1]
+    assert waves == [moves.COLOCATED_MOVES_MAX, moves.COLOCATED_MOVES_MAX, 1]
     assert list(driver.machine.colocation.by_shard(uids[0])) == [2]

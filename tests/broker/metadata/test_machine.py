@@ -4,12 +4,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from cluster.replication.state_machine import Meta
-from cluster.types import TRANSIENT_GROUP
+from cluster.replication.state_machine import ApplyContext
+from cluster.types import TRANSIENT_GROUP_BASE
 from node.broker.effects import Reply
 from node.broker.errors import UnknownCommand
 from node.broker.metadata import changes as commands
-from node.broker.metadata.effects import QueueDeleted, QueueEnd, VhostDeleted
+from node.broker.metadata.effects import QueueDeleted, QueueEndReason, VhostDeleted
 from node.broker.metadata.machine import MetadataMachine
 from tests.broker.metadata.driver import NODE, SESSION, MetadataDriver, exchange, message, names, owner, queue
 
@@ -187,7 +187,7 @@ def test_deleted_queue_takes_its_bindings() -> None:
     old = driver.queue("q")
     driver.bind("amq.fanout", "q")
     driver.run(commands.delete_queue(1, old.uid))
-    assert driver.effects[0] == QueueDeleted(old, QueueEnd.DELETED)
+    assert driver.effects[0] == QueueDeleted(old, QueueEndReason.DELETED)
     assert driver.queue("q").uid > old.uid
     assert driver.route("amq.fanout") == []
     assert driver.route("", "q") == ["q"]
@@ -197,7 +197,7 @@ def test_exclusive_queue_lives_with_its_session() -> None:
     """It is in the memory of its node, not durable, and only its own session binds it."""
     driver = MetadataDriver()
     record = driver.queue("q", exclusive=True)
-    assert (record.group, record.durable, record.owner) == (TRANSIENT_GROUP + NODE, False, owner())
+    assert (record.group, record.durable, record.owner) == (TRANSIENT_GROUP_BASE + NODE, False, owner())
     foreign = commands.bind_queue(1, "/", "q", "amq.fanout", "", {}, 8)
     assert driver.error(foreign).startswith("405 cannot obtain exclusive access to locked queue 'q'")
     own = commands.bind_queue(1, "/", "q", "amq.fanout", "", {}, SESSION)
@@ -207,7 +207,7 @@ def test_exclusive_queue_lives_with_its_session() -> None:
     driver.run(commands.close_session(0, SESSION), origin=2)
     assert driver.route("amq.fanout") == ["q"]
     driver.run(commands.close_session(0, SESSION))
-    assert driver.effects == [QueueDeleted(record, QueueEnd.SESSION_CLOSED)]
+    assert driver.effects == [QueueDeleted(record, QueueEndReason.SESSION_CLOSED)]
     assert driver.route("amq.fanout") == []
 
 
@@ -217,10 +217,10 @@ def test_exclusive_queues_go_with_their_node() -> None:
     driver.queue("mine", exclusive=True)
     gone = [driver.queue(f"q{n}", exclusive=True, origin=2, session=n) for n in (1, 2)]
     driver.queue("kept", origin=2)
-    effects = driver.machine.origin_gone(Meta(99, 0, 2))
-    assert effects == [QueueDeleted(record, QueueEnd.ORIGIN_GONE) for record in gone]
+    effects = driver.machine.origin_gone(ApplyContext(99, 0, 2))
+    assert effects == [QueueDeleted(record, QueueEndReason.ORIGIN_GONE) for record in gone]
     assert names(driver.machine.topology.queues()) == ["mine", "kept"]
-    assert driver.machine.origin_gone(Meta(100, 0, 2)) == []
+    assert driver.machine.origin_gone(ApplyContext(100, 0, 2)) == []
 
 
 def test_deleted_vhost_takes_everything() -> None:
@@ -236,7 +236,7 @@ def test_deleted_vhost_takes_everything() -> None:
         commands.bind_queue(1, "v", "q", "amq.topic", "#", {}, SESSION),
     )
     driver.run(commands.delete_vhost(1, "v"))
-    assert driver.effects[:2] == [QueueDeleted(record, QueueEnd.VHOST_DELETED), VhostDeleted("v")]
+    assert driver.effects[:2] == [QueueDeleted(record, QueueEndReason.VHOST_DELETED), VhostDeleted("v")]
     assert driver.machine.topology.route("v", "amq.topic", "", message()) is None
     assert driver.machine.accounts.permission("guest", "v") is None
     error = driver.machine.accounts.check_vhost_access("guest", "v")
@@ -252,7 +252,7 @@ def test_unknown_command_halts_before_anything_ran() -> None:
     assert driver.machine.topology.queue("/", "q") is None
 
 
-@given(st.sampled_from(sorted(commands.FIELDS)), st.data())
+@given(st.sampled_from(sorted(commands.FIELD_FORMATS)), st.data())
 def test_apply_is_total_for_any_bytes_in_the_fields(kind: int, data: st.DataObject) -> None:
     """Also for invalid tables and invalid UTF-8, which no builder produces. The state stays readable."""
     driver = MetadataDriver()
@@ -262,8 +262,8 @@ def test_apply_is_total_for_any_bytes_in_the_fields(kind: int, data: st.DataObje
     text = raw_bytes.map(lambda raw: raw.decode("utf-8", "surrogateescape")) | st.sampled_from(
         ["/", "q", "amq.topic"]
     )
-    values = [data.draw(shapes.get(shape, text)) for shape in commands.FIELDS[kind]]
-    body = commands.pack_fields(commands.FIELDS[kind], tuple(values))
+    values = [data.draw(shapes.get(shape, text)) for shape in commands.FIELD_FORMATS[kind]]
+    body = commands.pack_fields(commands.FIELD_FORMATS[kind], tuple(values))
     driver.run((bytes([kind]) + len(body).to_bytes(4, "big") + body,))
     assert len(list(driver.machine.topology.bindings("/"))) <= 2
     assert driver.machine.checkpoint(full=True)

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata import changes, fields, rows
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit import trail
@@ -69,7 +69,7 @@ def with_many(*makers: Maker, count: int = MANY) -> MetadataDriver:
 
 
 def steps_of(driver: MetadataDriver, command: changes.Parts) -> Iterator[None]:
-    return driver.machine.apply_in_steps(Meta(99, 0, NODE), b"".join(BY_GUEST + command), 0)
+    return driver.machine.apply_in_steps(ApplyContext(99, 0, NODE), b"".join(BY_GUEST + command), 0)
 
 
 def assert_short(steps: Iterator[Any]) -> None:
@@ -83,7 +83,7 @@ def assert_short(steps: Iterator[Any]) -> None:
 
 @pytest.fixture(autouse=True)
 def small_allowance(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(trail, "DECLARED_MAX", trail.TEMPORARY_MAX)
+    monkeypatch.setattr(trail, "DECLARATION_RECORDS_MAX", trail.TEMPORARY_RECORDS_MAX)
 
 
 @pytest.mark.skipif(not fields.COMPILED, reason="the reference codec takes lines of its own")
@@ -124,7 +124,7 @@ def test_large_deletion_pauses(make: Maker, command: changes.Parts) -> None:
 
 def test_end_of_a_node_pauses() -> None:
     machine = with_many(exclusive_queue, binding_to_own_queue).machine
-    assert_short(machine.origin_gone_in_steps(Meta(99, 0, NODE)))
+    assert_short(machine.origin_gone_in_steps(ApplyContext(99, 0, NODE)))
     assert machine.topology.queue_count == 1
 
 
@@ -174,14 +174,14 @@ def test_load_pauses_and_readers_keep_their_references() -> None:
 def test_checkpoint_is_taken_in_parts() -> None:
     machine = with_many(session).machine
     assert_short(iter(machine.take_early_rows, []))
-    assert len(machine.checkpoint(full=False)) <= rows.EARLY_ROWS + 1
+    assert len(machine.checkpoint(full=False)) <= rows.CHECKPOINT_STEP_ROWS + 1
 
 
 @pytest.mark.parametrize("seed", range(5))
 def test_early_rows_and_checkpoints_add_up_while_commands_go_on(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(rows, "EARLY_ROWS", 2)
+    monkeypatch.setattr(rows, "CHECKPOINT_STEP_ROWS", 2)
     rng, driver, store = random.Random(seed), MetadataDriver(), dict[bytes, bytes | None]()
     for _ in range(40):
         for _ in range(rng.randrange(60)):

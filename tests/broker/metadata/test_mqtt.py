@@ -5,10 +5,10 @@ import sys
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Reply
 from node.broker.metadata import changes
-from node.broker.metadata.effects import QueueDeleted, QueueEnd, RowsChanged
+from node.broker.metadata.effects import QueueDeleted, QueueEndReason, RowsChanged
 from node.broker.metadata.events import events_of
 from node.broker.metadata.mqtt import changes as mqtt_changes
 from node.broker.metadata.records import MoveReason, Scope
@@ -67,7 +67,7 @@ def test_the_first_join_fixes_the_shard_count_and_a_join_ends_with_its_epoch(dri
     driver.machine.version = Behaviour.RELEASE_1_0
     assert driver.one(mqtt_changes.join_mqtt(1, 8)) == mqtt.nodes[1] > first
     for node in (1, 2, 3):
-        driver.machine.origin_gone(Meta(driver.index, 0, node))
+        driver.machine.origin_gone(ApplyContext(driver.index, 0, node))
     assert (mqtt.shard_count, mqtt.nodes) == (4, {})
     assert driver.one(mqtt_changes.join_mqtt(1, 8)) > first
 
@@ -85,9 +85,12 @@ def test_subscribing_declares_the_queue_and_tells_every_node_before_the_reply(dr
 def test_a_newer_session_replaces_the_queue_and_an_older_one_is_refused(driver):
     foreign = driver.queue(session_queue_name("c"), exclusive=True)
     old = driver.one(subscribe("c", "old"))
-    assert QueueDeleted(foreign, QueueEnd.REPLACED) in driver.effects
+    assert QueueDeleted(foreign, QueueEndReason.REPLACED) in driver.effects
     new = driver.one(subscribe("c", "new", session=6))
-    assert driver.effects[:2] == [SubscriptionsChanged("/", ("old",)), QueueDeleted(old, QueueEnd.REPLACED)]
+    assert driver.effects[:2] == [
+        SubscriptionsChanged("/", ("old",)),
+        QueueDeleted(old, QueueEndReason.REPLACED),
+    ]
     assert driver.error(subscribe("c", "late")).startswith("405")
     assert [(each.uid, each.filters) for each in driver.machine.subscribers.queues()] == [
         (new.uid, {"new": ONE})
@@ -116,13 +119,13 @@ def test_a_share_routes_through_its_own_queue_and_counts_its_persistent_members(
     mqtt = driver.machine.subscribers
     member = driver.one(subscribe("c", "$share/g/a/#"))
     driver.run(subscribe("d", "$share/g/a/#"), subscribe("d", "$share/g/a/#", options=Subscription(0)))
-    assert (mqtt.persistent_members("/", "$share/g/a/#"), mqtt.matching("/", "a/b")) == (2, [])
+    assert (mqtt.share_member_count("/", "$share/g/a/#"), mqtt.matching("/", "a/b")) == (2, [])
     imported = driver.queue("mqtt-share-g/a/#")
     assert driver.run(share("$share/g/a/#"), share("$share/g/a/#")) == [imported, imported]
     assert driver.effects[:-2] == [SubscriptionsChanged("/", ("a/#",))]
     assert subscribers(driver.machine, "a") == [(imported.uid, ONE)]
     driver.run(changes.delete_queue(1, member.uid))
-    assert mqtt.persistent_members("/", "$share/g/a/#") == 1
+    assert mqtt.share_member_count("/", "$share/g/a/#") == 1
 
 
 def test_subscribing_raises_the_revision_and_leaves_the_routes_of_amqp_alone(driver):
@@ -141,8 +144,8 @@ def test_the_queue_of_a_session_never_leaves_its_home_shard(driver):
     kept, shared = driver.run(subscribe("c", "a"), share("$share/g/a"))
     for each in (kept, shared):
         driver.run(changes.plan_move(1, each.uid, source=each.group, target=1, reason=MoveReason.OPERATOR))
-    assert driver.one(changes.begin_move(1, kept.uid, source=2, target=1)) is False
-    assert driver.one(changes.begin_move(1, shared.uid, source=3, target=1)) is True
+    assert driver.one(changes.begin_queue_cutover(1, kept.uid, source=2, target=1)) is False
+    assert driver.one(changes.begin_queue_cutover(1, shared.uid, source=3, target=1)) is True
 
 
 def test_the_queue_of_a_session_joins_no_colocation_group(driver):
@@ -229,7 +232,7 @@ def view(machine):
     return (
         [(each.uid, each.client_id, each.session, list(each.filters.items())) for each in mqtt.queues()],
         [subscribers(machine, topic, vhost) for topic in ("a", "a/b") for vhost in "/v"],
-        [mqtt.persistent_members(vhost, "$share/g/a") for vhost in "/v"],
+        [mqtt.share_member_count(vhost, "$share/g/a") for vhost in "/v"],
         (mqtt.shard_count, list(mqtt.nodes.items()), mqtt.subscription_count),
         machine.checksums(0, 1000),
         machine.checksums(5, 5),
@@ -243,7 +246,7 @@ def test_checkpoints_restore_what_any_history_has_built(seed):
     for _ in range(120):
         driver.run(some_command(rng, machine), origin=rng.randint(1, 3))
         if rng.random() < 0.1:
-            machine.origin_gone(Meta(driver.index, 0, rng.randint(1, 3)))
+            machine.origin_gone(ApplyContext(driver.index, 0, rng.randint(1, 3)))
         stored.update(machine.checkpoint(full=False))
         other.restore([(key, value) for key, value in stored.items() if value is not None])
         assert view(other) == view(machine)

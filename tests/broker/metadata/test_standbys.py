@@ -2,7 +2,7 @@
 
 from itertools import count
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.sites import Predecessor, is_site_row, predecessor_row
@@ -13,7 +13,7 @@ _INDEXES = count(1)
 
 def apply(machine: MetadataMachine, *commands: changes.Parts) -> None:
     for command in commands:
-        machine.apply(Meta(next(_INDEXES), 1_000, 1), b"".join(command), 0)
+        machine.apply(ApplyContext(next(_INDEXES), 1_000, 1), b"".join(command), 0)
 
 
 def restored(rows: list) -> MetadataMachine:
@@ -47,20 +47,23 @@ def test_tag_that_an_older_release_has_stored_counts_only_when_it_is_given_anew(
 
 
 def test_cleared_retirement_is_remembered_and_told_from_the_next() -> None:
-    machine, retire = MetadataMachine(1), changes.retire(0, "west", is_final=True)
-    apply(machine, retire, changes.retire(0, "west", is_final=False))
+    machine, retire = MetadataMachine(1), changes.retire_cluster(0, "west", is_final=True)
+    apply(machine, retire, changes.retire_cluster(0, "west", is_final=False))
     first = machine.standbys.retirement
-    assert (first.is_final, machine.standbys.was_cleared(first.id)) == (True, False)
+    assert (first.is_final, machine.standbys.was_retirement_cleared(first.id)) == (True, False)
     apply(machine, changes.clear_retirement(0), retire)
     standbys = restored(machine.checkpoint(full=True)).standbys
-    assert (standbys.was_cleared(first.id), standbys.was_cleared(standbys.retirement.id)) == (True, False)
+    assert (
+        standbys.was_retirement_cleared(first.id),
+        standbys.was_retirement_cleared(standbys.retirement.id),
+    ) == (True, False)
 
 
 def test_late_save_does_not_bring_a_forgotten_standby_back() -> None:
     machine = MetadataMachine(1)
     apply(machine, changes.set_standby(0, "west", 1, 1))
     uid = machine.standbys.get("west").uid
-    apply(machine, changes.forget_standby(0, "west"), changes.save_standby(uid, 2))
+    apply(machine, changes.forget_standby(0, "west"), changes.save_standby_instant(uid, 2))
     assert machine.standbys.records() == []
 
 
@@ -70,7 +73,7 @@ def test_copy_has_the_account_of_a_standby_and_nothing_else_of_its_site() -> Non
         machine,
         changes.add_user(0, "u", b"", b"", ("standby",)),
         changes.set_standby(0, "west", 1, 1),
-        changes.retire(0, "west", is_final=True),
+        changes.retire_cluster(0, "west", is_final=True),
     )
     rows = machine.checkpoint(full=True)
     copy = restored([row for row in rows if not is_site_row(row[0])] + [predecessor_row(predecessor)])

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.version import Behaviour
@@ -18,7 +18,7 @@ def test_end_of_a_node_goes_by_the_version_of_its_own_entry(version: Behaviour) 
     restored.restore(driver.machine.checkpoint(full=True))
     for machine in (driver.machine, restored):
         machine.version = version
-        machine.origin_gone(Meta(100, 0, NODE))
+        machine.origin_gone(ApplyContext(100, 0, NODE))
         assert (machine.tombstones.get(uid) is not None) == (version >= Behaviour.RELEASE_1_0)
 
 
@@ -32,5 +32,5 @@ def test_replica_that_was_loaded_gives_the_queues_of_a_lost_node_the_same_tombst
         driver.run(changes.delete_queue(1, first.uid))
     loaded.machine.restore(loaded.machine.checkpoint(full=True))
     for driver in (steady, loaded):
-        driver.machine.origin_gone(Meta(9, 0, NODE))
+        driver.machine.origin_gone(ApplyContext(9, 0, NODE))
     assert steady.machine.checkpoint(full=True) == loaded.machine.checkpoint(full=True)

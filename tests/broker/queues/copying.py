@@ -21,7 +21,7 @@ def copy_of(source: Driver, uid: int, move: int) -> list[Parts]:
     made = [copy_commands.begin_copy(1, uid, 1, move)]
     for index, of_entry in groupby(runs, lambda run: run[0]):
         meta, data = source.log[index - 1]
-        copies = hollow.copies(data, [run[1:4] for run in of_entry], meta.ts, generation=0, index=0)
+        copies = hollow.copy_commands(data, [run[1:4] for run in of_entry], meta.ts, generation=0, index=0)
         placed = [((index, *span[:2]), parts) for span, parts in copies]
         made.append(copy_commands.copy_messages(1, uid, len(made), (source.index, 1), placed))
     made.append(copy_commands.copy_rows(1, uid, len(made), exported.items()))
@@ -40,4 +40,4 @@ def small_copy(uid: int) -> list[Parts]:
 
 def seal_queue(request_id: int, uid: int, move: int, target: int) -> Parts:
     """What a leader of release 1.0 sends for an empty queue."""
-    return frame(CommandKind.SEAL_QUEUE, moving.MOVE.pack(request_id, uid, move) + U64.pack(target))
+    return frame(CommandKind.SEAL_QUEUE, moving.MOVE_HEAD.pack(request_id, uid, move) + U64.pack(target))

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Deliver, QueueEffect, Reply, Slice
 from node.broker.queues import commands
@@ -26,7 +26,7 @@ def enqueue(
 ) -> commands.Parts:
     """Return the command that puts a run into queues."""
     return commands.enqueue(
-        request_id, commands.targets(uids), count, [packed(count) if records is None else records]
+        request_id, commands.pack_targets(uids), count, [packed(count) if records is None else records]
     )
 
 
@@ -47,7 +47,7 @@ def enqueue_with(
     """Return the command that puts a run with options into queues."""
     packed_records = packed(count) if records is None else records
     return commands.enqueue_with(
-        request_id, commands.targets(uids), count, [packed_records], MessageOptions(**options)
+        request_id, commands.pack_targets(uids), count, [packed_records], MessageOptions(**options)
     )
 
 
@@ -81,7 +81,7 @@ class Driver:
     def __init__(self) -> None:
         self.machines = {node: QueueMachine(node) for node in NODES}
         self.store: dict[bytes, bytes] = {}
-        self.log: list[tuple[Meta, bytes | None]] = []
+        self.log: list[tuple[ApplyContext, bytes | None]] = []
         self.index = 0
         self.ts = 1000
 
@@ -169,9 +169,9 @@ class Driver:
         )
         return self.run(command, origin=origin)
 
-    def _next(self, origin: int, data: bytes | None) -> Meta:
+    def _next(self, origin: int, data: bytes | None) -> ApplyContext:
         self.index += 1
         self.ts += 1
-        meta = Meta(self.index, self.ts, origin)
+        meta = ApplyContext(self.index, self.ts, origin)
         self.log.append((meta, data))
         return meta

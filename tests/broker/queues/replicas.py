@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import QueueEffect, Slice
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts
@@ -86,9 +86,9 @@ class Replicas:
             start = end
 
     def _apply(
-        self, data: bytes, origin: int, act: Callable[[QueueMachine, Meta], list[QueueEffect]]
+        self, data: bytes, origin: int, act: Callable[[QueueMachine, ApplyContext], list[QueueEffect]]
     ) -> Effects:
-        meta = Meta(len(self._log), self.now_ms, origin)
+        meta = ApplyContext(len(self._log), self.now_ms, origin)
         self._log.append(data)
         self._times.append(self.now_ms)
         machine, other, restarted = self.machine, self._other, self._restarted()

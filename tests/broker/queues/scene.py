@@ -18,7 +18,7 @@ from node.broker.effects import (
     Slice,
 )
 from node.broker.queues import commands
-from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.commands import MessageOptions, Parts, QueueConfig, pause_queue
 from node.broker.queues.state.consumer import read_ahead_count
 from node.broker.queues.state.runs import Run
@@ -121,11 +121,11 @@ class Scene:
             case ["nacks", *messages]:
                 return commands.nack(number, self._ranges(name, messages))
             case ["returns", "unsent", *messages]:
-                return commands.unsent(number, self._ranges(name, messages))
+                return commands.requeue_unsent(number, self._ranges(name, messages))
             case ["may", "have", count, "ahead"]:
                 return commands.set_read_ahead(number, int(count))
             case ["prefetches", count]:
-                return commands.resize(number, int(count) or commands.UNLIMITED_WINDOW)
+                return commands.resize_window(number, int(count) or commands.UNLIMITED_WINDOW)
             case ["cancels"]:
                 return commands.detach(REQUEST_ID, number)
             case ["disconnects"]:
@@ -159,7 +159,7 @@ class Scene:
             value = self._queues[words.pop(0)]
         places = {}
         for state in MessageState:
-            for step in self._replicas.machine.browse(uid, state, START):
+            for step in self._replicas.machine.browse(uid, state, START_POSITION):
                 for browsed in step:
                     for at in range(browsed.messages):
                         index, offset, record = cursor_after(browsed, at)[3:]
@@ -176,7 +176,7 @@ class Scene:
             yield from self._enqueue([other], list(self._names(dead_letter.run)), options)
 
     def _enqueue(self, uids: list[int], names: list[str], options: MessageOptions | None) -> Iterator[str]:
-        run = (REQUEST_ID, commands.targets(uids), len(names), [_record(name) for name in names])
+        run = (REQUEST_ID, commands.pack_targets(uids), len(names), [_record(name) for name in names])
         command = commands.enqueue(*run) if options is None else commands.enqueue_with(*run, options)
         return self._format_effects(self._replicas.submit(command), published=names)
 

@@ -6,10 +6,10 @@ from collections.abc import Iterator
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import browse, commands, engine
 from node.broker.queues import machine as queue_machine
-from node.broker.queues.browse import START, MessageState
+from node.broker.queues.browse import START_POSITION, MessageState
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
 from node.broker.queues.handlers import admission, reconfigure
@@ -40,15 +40,15 @@ def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
     """So that a few messages reach all boundaries."""
     for module in (lane, queue, delayed, admission):
         monkeypatch.setattr(module, "BLOCK_RUNS", 3)
-    monkeypatch.setattr(dead_letter_outbox, "BLOCK_DEAD_LETTERS", 2)
+    monkeypatch.setattr(dead_letter_outbox, "RUNS_PER_BLOCK", 2)
     monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
     monkeypatch.setattr(refcounts, "COUNTED_RUNS_MAX", 2)
-    monkeypatch.setattr(reconfigure, "RUNS_MAX", 4)
+    monkeypatch.setattr(reconfigure, "BACKFILL_RUNS_MAX", 4)
     monkeypatch.setattr(browse, "DELAYED_AT_ONCE", 4)
 
 
 def seen(machine: QueueMachine, state: MessageState) -> list[browse.BrowsedRun]:
-    return [one for step in machine.browse(Q, state, START) for one in step]
+    return [one for step in machine.browse(Q, state, START_POSITION) for one in step]
 
 
 def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
@@ -207,7 +207,7 @@ def test_many_messages_leave_without_being_unpacked(kind: str, wait_ms: int, com
     driver = filled(kind)
     data = bytes(HEADER_BYTES) + b"".join(command)
     tracemalloc.start()
-    driver.machine.apply(Meta(driver.index + 1, driver.ts + wait_ms, 1), data, HEADER_BYTES)
+    driver.machine.apply(ApplyContext(driver.index + 1, driver.ts + wait_ms, 1), data, HEADER_BYTES)
     assert tracemalloc.get_traced_memory()[1] < 50 * MANY
     assert driver.machine.counts(Q)[0] <= 1
 
@@ -240,7 +240,7 @@ def test_due_retries_stay_packed_while_many_are_ready(monkeypatch: pytest.Monkey
 
 def test_dead_entries_are_handed_over_in_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     """The group keeps them in a list until it has trimmed them."""
-    monkeypatch.setattr(refcounts, "DEAD_MAX", MANY // 2)
+    monkeypatch.setattr(refcounts, "DEAD_PER_TAKE_MAX", MANY // 2)
     driver = filled("plain", 1)
     driver.run(commands.purge(0, Q))
     while driver.machine.is_counting:

@@ -11,11 +11,11 @@ from node.broker.queues.commands.consuming import ALL_IDS
 from node.broker.queues.legacy.empty_moves import export_queue, import_queue
 from node.broker.queues.state import columns
 from node.broker.queues.state.books import (
-    FROM_OUTBOX,
-    FROM_QUEUE,
-    LOSSES,
-    RECENT_MS,
-    TO_OUTBOX,
+    EXITS_FROM_OUTBOX,
+    EXITS_FROM_QUEUE,
+    EXITS_TO_OUTBOX,
+    LOSS_EXITS,
+    LOSS_PERIOD_MS,
     Departure,
     Exit,
 )
@@ -77,9 +77,13 @@ FULL = {"x_max_length": 1, "x_overflow": "reject-publish"}
 )  # fmt: skip
 def test_each_exit_is_booked_with_its_reason(arguments: dict, steps: list, left: dict, lost: int) -> None:
     books = after(*steps, **arguments).machine.books(Q)
-    assert (books.received, books.by_reason(FROM_QUEUE), books.waiting) == (3, left, 3 - sum(left.values()))
-    assert sum(books.by_reason(LOSSES).values()) == lost
-    assert books.by_reason(TO_OUTBOX) == (left if "x_dead_letter_exchange" in arguments else {})
+    assert (books.received, books.by_reason(EXITS_FROM_QUEUE), books.waiting) == (
+        3,
+        left,
+        3 - sum(left.values()),
+    )
+    assert sum(books.by_reason(LOSS_EXITS).values()) == lost
+    assert books.by_reason(EXITS_TO_OUTBOX) == (left if "x_dead_letter_exchange" in arguments else {})
 
 
 def test_dead_letters_that_two_leaders_report_are_booked_once() -> None:
@@ -87,12 +91,12 @@ def test_dead_letters_that_two_leaders_report_are_booked_once() -> None:
     second = commands.dead_letters_done(Q, 3, [(1, 3, Exit.CYCLE)])
     unknown = commands.dead_letters_done(Q, 3, [(1, 3, Exit.ACKED)])
     books = after(THREE, unknown, first, first, second, x_max_length=0, **DLX).machine.books(Q)
-    assert books.by_reason(FROM_OUTBOX) == {"forwarded": 1, "unroutable": 1, "cycle": 1}
+    assert books.by_reason(EXITS_FROM_OUTBOX) == {"forwarded": 1, "unroutable": 1, "cycle": 1}
 
 
 def test_a_loss_is_recent_for_one_to_two_periods() -> None:
-    replicas = after(THREE, RECENT_MS, sized(1), x_max_length=0)
-    found = [replicas.machine.losses(Q, replicas.now_ms + periods * RECENT_MS) for periods in range(3)]
+    replicas = after(THREE, LOSS_PERIOD_MS, sized(1), x_max_length=0)
+    found = [replicas.machine.losses(Q, replicas.now_ms + periods * LOSS_PERIOD_MS) for periods in range(3)]
     assert found == [(4, 4), (4, 1), (4, 0)]
 
 
@@ -159,4 +163,4 @@ def test_a_new_limit_drops_no_message_by_the_mean_size() -> None:
 @pytest.mark.parametrize("sizes", [[0, 0, 0], [7, 7, 7], [9, 70_000, 3]])
 def test_a_block_is_weighed_without_unpacking(counts: list[int], sizes: list[int]) -> None:
     total = sum([count * size for count, size in zip(counts, sizes, strict=True)])
-    assert columns.weighted_total(columns.encode([counts, sizes]), 0, 1) == (sum(counts), total)
+    assert columns.sum_and_weighted_sum(columns.encode([counts, sizes]), 0, 1) == (sum(counts), total)

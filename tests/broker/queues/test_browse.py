@@ -5,7 +5,7 @@ from itertools import chain
 import pytest
 
 from node.broker.queues import commands
-from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
+from node.broker.queues.browse import START_POSITION, BrowsedRun, MessageState, Position, cursor_after
 from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import Driver, config, enqueue_with
 
@@ -13,7 +13,9 @@ Message = tuple[int, int]
 """Log index and record."""
 
 
-def browse_all(machine: QueueMachine, state: MessageState, start: Position = START) -> list[BrowsedRun]:
+def browse_all(
+    machine: QueueMachine, state: MessageState, start: Position = START_POSITION
+) -> list[BrowsedRun]:
     return list(chain.from_iterable(machine.browse(7, state, start)))
 
 

@@ -6,7 +6,7 @@ import sys
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import HEADER_BYTES, Driver
@@ -26,7 +26,7 @@ def test_checksum_is_the_same_after_a_restart(seed: int) -> None:
     first, second, third = [machine.checksums(0, ALL) for machine in machines]
     assert first == second == third
     for machine in machines:
-        machine.origin_gone(Meta(driver.index + 1, driver.ts + 1, 1))
+        machine.origin_gone(ApplyContext(driver.index + 1, driver.ts + 1, 1))
     first, second, third = [machine.checksums(0, ALL) for machine in machines]
     assert first == second == third
 

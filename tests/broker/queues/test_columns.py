@@ -135,7 +135,7 @@ def _publish(draw: random.Random, now: int) -> tuple[list[Parts], list[Parts]]:
         )
         for _ in range(draw.randint(1, 12))
     ]
-    records, target = [packed(1, draw.choice((1, 1, 2))) for _ in each], commands.targets([Q])
+    records, target = [packed(1, draw.choice((1, 1, 2))) for _ in each], commands.pack_targets([Q])
     columns = TimeColumns(*zip(*[options[1:4] for options in each], strict=True))
     together = MessageOptions(dedup_ids=tuple(options.dedup_ids[0] for options in each), columns=columns)
     alone = [commands.enqueue_with(0, target, 1, [one], own) for one, own in zip(records, each, strict=True)]
@@ -147,7 +147,7 @@ def test_columns_do_what_a_command_for_each_message_does(seed: int, monkeypatch:
     """Also across blocks, chunks, restarts and backfills. Node 2 never saves, so its runs are packed otherwise."""
     use_tiny_blocks(monkeypatch)
     monkeypatch.setattr(consumer, "HELD_SHIFT", 2)
-    monkeypatch.setattr(reconfigure, "RUNS_MAX", 1000)  # both need one entry for a backfill
+    monkeypatch.setattr(reconfigure, "BACKFILL_RUNS_MAX", 1000)  # both need one entry for a backfill
     draw, together, alone = random.Random(seed), Numbered(), Numbered()
     for driver in (together, alone):
         driver.queue(Q, CONFIGS[seed % 3])

@@ -2,11 +2,11 @@
 
 import pytest
 
-from cluster.replication.origin import COST_IN_FLIGHT_MAX, COSTLY_IN_FLIGHT_MIN, HEADER, CommandPipeline
+from cluster.replication.origin import BATCH_HEADER, COST_IN_FLIGHT_MAX, COSTLY_IN_FLIGHT_MIN, CommandPipeline
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts
 from node.broker.queues.commands.costs import ShardCosts
-from node.broker.queues.commands.special_ids import IF_CONSUMED, UNWARNED
+from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, NO_REFUSAL_EXPECTED_BIT
 from tests.broker.queues.driver import enqueue
 
 MANY = range(1 << 16, (COST_IN_FLIGHT_MAX + 1) << 16, 1 << 16)
@@ -20,10 +20,10 @@ WIDE, NARROW = enqueue(MANY, 1), enqueue([OTHER], 1)
         (WIDE, (), NARROW, True),
         (WIDE, commands.settle_many([1, 1, 1]), NARROW, True),
         (WIDE, (), enqueue([MANY[7]], 1), False),
-        (WIDE, (), enqueue([MANY[7] | IF_CONSUMED], 1), False),
+        (WIDE, (), enqueue([MANY[7] | IF_HAS_CONSUMER_BIT], 1), False),
         (WIDE, enqueue([MANY[7], OTHER], 1), NARROW, False),
         (WIDE, commands.purge(1, OTHER), NARROW, False),
-        (WIDE, enqueue(MANY, 1, request_id=UNWARNED), NARROW, False),
+        (WIDE, enqueue(MANY, 1, request_id=NO_REFUSAL_EXPECTED_BIT), NARROW, False),
         (enqueue(MANY, 1, request_id=0), (), NARROW, False),
         (WIDE, (), commands.settle_many([1, 1, 1]), False),
     ],
@@ -36,8 +36,8 @@ def test_what_may_overtake(previous: Parts, between: Parts, last: Parts, is_ahea
     (first if is_ahead else held).append(last)
     for expected, applied in ((first, COSTLY_IN_FLIGHT_MIN), (held, pipeline.submitted)):
         (batch,) = pipeline.form(1)
-        assert batch.data[HEADER.size :] == b"".join(sum(expected, ()))
+        assert batch.data[BATCH_HEADER.size :] == b"".join(sum(expected, ()))
         assert not pipeline.form(2)
         pipeline.accept_applied(batch.seq)
         assert pipeline.applied == applied
-    assert not pipeline.has_gathered
+    assert not pipeline.has_unbatched

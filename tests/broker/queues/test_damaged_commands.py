@@ -21,7 +21,7 @@ from node.broker.queues.commands import (
 )
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import announce
-from node.broker.queues.commands.provenance import NOWHERE
+from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import PublishingIds, enqueue_copied
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.queues.legacy.empty_moves import export_queue
@@ -68,9 +68,9 @@ VALID = [
     commands.sync_point(REQUEST_ID),
     commands.dead_letters_done(7, 2),
     commands.drop_source(4),
-    commands.resize(1, 4),
+    commands.resize_window(1, 4),
     commands.probe(REQUEST_ID, 7),
-    commands.answer(REQUEST_ID, 1),
+    commands.answer_probe(REQUEST_ID, 1),
     commands.change_queue(REQUEST_ID, 7, 3, encode_table({"x-max-length": 2, "x-message-ttl": 9})),
     commands.backfill(
         7, 0, 3, [EntryTraits(2, HEADER_BYTES, 5, 7, (1, 2), ((5, 6), (7, -1))), EntryTraits(2, 9, 5, -1, ())]
@@ -91,7 +91,7 @@ VALID = [
     moving.seal_backlog(REQUEST_ID, 7, 5, 2),
     *small_copy(9),
     drop_copy(REQUEST_ID, 9, 1),
-    enqueue_copied(NOWHERE, 5, 1, packed(1), None),
+    enqueue_copied(NO_PROVENANCE, 5, 1, packed(1), None),
     moving.await_import(REQUEST_ID, 7, 5),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
@@ -99,7 +99,7 @@ VALID = [
     locate_held(REQUEST_ID, 7, 5, [(1, 1)]),
     moving.claim_consumers(REQUEST_ID, 7, 5, [(1, 4)]),
     moving.drop_unclaimed(REQUEST_ID, 7, 5, 2),
-    moving.trim_state(REQUEST_ID, 7, 5),
+    moving.trim_to_tombstone(REQUEST_ID, 7, 5),
     mqtt.open_session(
         REQUEST_ID, 1, 5, "c", "ann", clean_start=False, expiry_s=9, will=packed(1, 2), will_delay_s=1
     ),
@@ -120,8 +120,8 @@ VALID = [
     mqtt.drop_vhost(5),
     announce(REQUEST_ID, b"news"),
     mqtt.expire_queue(7),
-    mqtt.hand_over(1, [(1, 2)], 8),
-    commands.vouch(1, 5),
+    mqtt.move_to_member_queue(1, [(1, 2)], 8),
+    commands.confirm_liveness(1, 5),
     enqueue_with([7, 8], 2, packed(2, 2), columns=commands.TimeColumns((5, -1), (0, 9))),
     links.attach_link(REQUEST_ID, 1, 99, 7, prefetch=2, priority=0, link=1, sequence=2),
     links.release_link(7, 1),

@@ -7,17 +7,17 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta, RelayedEffects
+from cluster.replication.state_machine import ApplyContext, RelayedEffects
 from node.broker.effects import Deliver, DeliverMany, Reply
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts
-from node.broker.queues.commands.consuming import ACK
-from node.broker.queues.commands.special_ids import LINKED, UNWARNED
+from node.broker.queues.commands.consuming import ACK_STRUCT
+from node.broker.queues.commands.special_ids import LINKED, NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.fanout import enqueue as fanout
 from node.broker.queues.fanout import loops, loops_reference
 from node.broker.queues.handlers import publishing
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.sizes import count_queue
+from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.state import consumer, lane
 from node.sizes import Holder, Sizes
 from tests.broker.queues.driver import Driver, config, enqueue, enqueue_with, packed
@@ -61,7 +61,10 @@ OPTIONS: list[dict[str, Any]] = [
 def _publish(rng: random.Random, index: int) -> Iterator[Parts]:
     uids, options = rng.sample([*UIDS, 1, 99], rng.randint(6, len(UIDS))), rng.choice(OPTIONS)
     for _ in range(rng.choice((1, 1, 2, 5))):
-        count, request_id = rng.choice((1, 1, 1, 2, 3)), rng.choice((0, 5, 6, UNWARNED, UNWARNED + 7))
+        count, request_id = (
+            rng.choice((1, 1, 1, 2, 3)),
+            rng.choice((0, 5, 6, NO_REFUSAL_EXPECTED_BIT, NO_REFUSAL_EXPECTED_BIT + 7)),
+        )
         records = b"".join([packed(1, rng.choice((0, 1, 10, 10, 10))) for _ in range(count)])
         if "source_uid" in options:
             options = options | {
@@ -75,7 +78,7 @@ def _publish(rng: random.Random, index: int) -> Iterator[Parts]:
 def _acks(rng: random.Random, machine: QueueMachine, origin: int) -> Parts:
     acks = [999, 1, 1]
     for (node, number), (holder, _) in sorted(machine._engine.consumers.by_key.items()):
-        first, last = holder.first_held(1), holder.next_id - 1
+        first, last = holder.first_unacked_id(1), holder.next_id - 1
         ranges = [*[(first, last)] * 4, (first, first), (last, last), (0, 2**64 - 1), (last, first)]
         for pair in rng.sample(ranges, rng.choice((0, 1, 1, 1, 2))) if node == origin else ():
             acks += (number, *pair)
@@ -97,7 +100,7 @@ def _other(rng: random.Random) -> Parts:
         commands.close_session(0, number),
         commands.requeue(number, [(1, 1000)], failed=True),
         commands.set_read_ahead(number, 4),
-        commands.resize(number, rng.choice((0, 2, 2**64 - 1))),
+        commands.resize_window(number, rng.choice((0, 2, 2**64 - 1))),
         commands.get_one(0, number, 200 + uid, uid),
         commands.purge(0, uid),
         commands.pause_queue(0, uid, is_paused=rng.random() < 0.2, by="ann"),
@@ -106,7 +109,7 @@ def _other(rng: random.Random) -> Parts:
 
 
 def _settle_singly(engine: Any, origin: int, acks: bytes, settle: Any) -> None:
-    for number, first, last in ACK.iter_unpack(acks):
+    for number, first, last in ACK_STRUCT.iter_unpack(acks):
         settle(engine, (origin, number), (first, last))
 
 
@@ -129,7 +132,7 @@ def _outcome(machine: QueueMachine) -> tuple[object, ...]:
     queues = machine._engine.queues.values()
     assert all(0 < queue.due_ts <= due for queue in queues if (due := queue.next_due()))
     sums = {queue.uid: (queue.stored_bytes, queue.ready_bytes, queue.unacked_count) for queue in queues}
-    counts = dict(machine.live()), machine.take_traffic(), machine.take_enqueued()
+    counts = dict(machine.live()), machine.take_traffic(), machine.take_enqueued_count()
     return state_bytes(machine), sums, counts, sorted(machine.take_dead()), machine.leader_tasks()
 
 
@@ -137,7 +140,7 @@ def _outcome(machine: QueueMachine) -> tuple[object, ...]:
 def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(fanout, "SPREAD_MAX", 9)
+    monkeypatch.setattr(fanout, "SPREAD_STEP_QUEUES_MAX", 9)
     monkeypatch.setattr(fanout, "COMMANDS_MAX", 4)
     monkeypatch.setattr(lane, "BLOCK_RUNS", 4)
     monkeypatch.setattr(consumer, "HELD_SHIFT", 4)
@@ -161,7 +164,7 @@ def test_bulk_leaves_the_state_and_the_effects_of_single_steps(
             monkeypatch.setattr(loops, "spread", spread)
             monkeypatch.setattr(loops, "settle_each", settle_each)
             machine.relayed = (2,)
-            effects.append(machine.apply(Meta(index, now, origin), data, 0))
+            effects.append(machine.apply(ApplyContext(index, now, origin), data, 0))
         bundled += DeliverMany in map(type, effects[1])
         assert (effects[2], built.take_flows()) == (effects[1], reference.take_flows())
         assert _as_seen(effects[1]) == _as_seen(effects[0])
@@ -204,7 +207,7 @@ def test_a_backlog_takes_a_few_bytes_in_each_queue(
             driver.run(enqueue_with(uids, 1, packed(1, 300), **options))
         sizes = Sizes()
         for queue in queues:
-            count_queue(queue, sizes)
+            count_queue_memory(queue, sizes)
         weights.append((Scale().weigh(queues), sizes.by_holder[Holder.MESSAGE_INDEX]))
     real, reported = [(after - before) / (60 * len(uids)) for before, after in zip(*weights[1:], strict=True)]
     assert real < 20 and reported < 20

@@ -5,14 +5,14 @@ import random
 import pytest
 
 from cluster.interfaces import LostEntry
-from cluster.replication.origin import HEADER
+from cluster.replication.origin import BATCH_HEADER
 from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
 from node.broker.queues.commands import MalformedCommand, MessageOptions, QueueConfig, hollow
-from node.broker.queues.commands.publishing import TimeColumns, placeholder
+from node.broker.queues.commands.publishing import TimeColumns, lost_messages_placeholder
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import PLAIN
+from node.broker.queues.state.runs import PLAIN_TRAITS
 from node.message.properties import BasicProperties
 from node.message.records import pack_record, read_record
 from node.relay import payload
@@ -24,9 +24,9 @@ RECORDS = [pack_record("", f"key{size}", BasicProperties(), b"x" * size) for siz
 OPTIONS = MessageOptions(
     source_uid=5, dedup_ids=(b"id",) * 10, bcc=b"bcc", columns=TimeColumns(range(10), range(100, 110))
 )
-FRONT = HEADER.pack(1, 1, 1) + b"".join(commands.enqueue(1, commands.targets([7]), 10, RECORDS))
-BATCH = FRONT + b"".join(commands.enqueue_with(2, commands.targets([8]), 10, RECORDS, OPTIONS))
-FIRST, SECOND = HEADER.size, len(FRONT)
+FRONT = BATCH_HEADER.pack(1, 1, 1) + b"".join(commands.enqueue(1, commands.pack_targets([7]), 10, RECORDS))
+BATCH = FRONT + b"".join(commands.enqueue_with(2, commands.pack_targets([8]), 10, RECORDS, OPTIONS))
+FIRST, SECOND = BATCH_HEADER.size, len(FRONT)
 HOLLOW = hollow.hollowed(BATCH, [(FIRST, 4, 2), (SECOND, 2, 1), (SECOND, 7, 2)], as_of=9) or b""
 
 
@@ -69,11 +69,13 @@ def test_a_backfill_finds_traits_at_the_numbers_of_the_batch():
 
 
 def test_the_messages_of_a_placeholder_are_gone_for_every_reader():
-    data, span = FRONT + b"".join(placeholder(5)), (SECOND, 1, 3)
+    data, span = FRONT + b"".join(lost_messages_placeholder(5)), (SECOND, 1, 3)
     assert commands.find(data, *span) == (b"", 0, 0, 3)
     assert not list(hollow.kept_parts(data, SECOND))
     assert commands.read_traits(data, 3, SECOND, 1_000, has_sizes=True).sizes == ()
-    assert list(hollow.copies(data, [span], 1_000, generation=0, index=0)) == [(span, placeholder(3))]
+    assert list(hollow.copy_commands(data, [span], 1_000, generation=0, index=0)) == [
+        (span, lost_messages_placeholder(3))
+    ]
     assert hollow.hollowed(data, [(FIRST, 0, 1), span], as_of=9) is None, "the next move needs it"
 
 
@@ -102,7 +104,7 @@ def test_a_late_fetch_does_not_report_live_messages_as_gone():
 def test_a_census_shows_its_own_moment_and_only_what_adds_up():
     queue = Queue(1, QueueConfig())
     for index in range(1, 2_001):
-        queue.put((index, FIRST, 3, 2, 0, 0, PLAIN))
+        queue.put((index, FIRST, 3, 2, 0, 0, PLAIN_TRAITS))
     queue.pack_backlog()
     census = Census([1], {5: 2, 900: 3, 2_000: 2})
     census.visit({1: queue}, 1)
@@ -115,7 +117,7 @@ def test_a_census_shows_its_own_moment_and_only_what_adds_up():
 def test_a_census_visits_few_queues_at_a_time_and_omits_entries_that_change_meanwhile():
     queues = {uid: Queue(uid, QueueConfig()) for uid in range(1, 101)}
     for uid, queue in queues.items():
-        queue.put((min(uid, 3), FIRST, uid, 1, 0, 0, PLAIN))
+        queue.put((min(uid, 3), FIRST, uid, 1, 0, 0, PLAIN_TRAITS))
     census = Census(queues, {1: 1, 2: 1, 3: 98})
     census.visit(queues, 100)
     assert 90 < len(census.unvisited) < 100

@@ -5,13 +5,13 @@ from copy import deepcopy
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state.lane import Lane
-from node.broker.queues.state.runs import LOG_INDEX, PLAIN
-from node.broker.queues.state.unused import EMPTY_DICT, EMPTY_LIST, LISTED_MAX
+from node.broker.queues.state.runs import LOG_INDEX, PLAIN_TRAITS
+from node.broker.queues.state.unused import EMPTY_DICT, EMPTY_LIST, FIFO_LIST_LENGTH_MAX
 from node.control.memory_survey import Survey
 from tests.broker.queues.driver import Driver, config, enqueue
 from tests.counting import counted
@@ -74,7 +74,7 @@ def test_the_first_entry_after_a_load_and_the_end_of_a_vhost_can_pause() -> None
     driver.checkpoint()
     machine = driver.restored()
     for index, command in enumerate([commands.tick(), mqtt.drop_vhost(1)], driver.index + 1):
-        assert len(list(machine.apply_in_steps(Meta(index, driver.ts, 1), b"".join(command), 0))) > 3
+        assert len(list(machine.apply_in_steps(ApplyContext(index, driver.ts, 1), b"".join(command), 0))) > 3
     assert not machine.state_of(MqttState).vhosts()
 
 
@@ -90,12 +90,12 @@ def test_shared_tables_stay_empty() -> None:
     assert (table, items, EMPTY_DICT, EMPTY_LIST) == ({1: 2}, [1], {}, [])
 
 
-@pytest.mark.parametrize("take", [Lane.take, Lane.take_new])
+@pytest.mark.parametrize("take", [Lane.take, Lane.take_undelivered])
 def test_a_long_lane_does_not_stay_a_list(take: Callable[..., tuple[int, ...]]) -> None:
     """Each take would move all other runs."""
-    lane, count = Lane(0), 2 * LISTED_MAX
-    lane.tail.extend([(index, 0, 0, 1, 0, 0, PLAIN) for index in range(count)])
+    lane, count = Lane(0), 2 * FIFO_LIST_LENGTH_MAX
+    lane.tail.extend([(index, 0, 0, 1, 0, 0, PLAIN_TRAITS) for index in range(count)])
     for index in range(2 * count):
         assert take(lane, 1)[LOG_INDEX] == index
-        lane.tail.append((count + index, 0, 0, 1, 0, 0, PLAIN))
+        lane.tail.append((count + index, 0, 0, 1, 0, 0, PLAIN_TRAITS))
     assert not isinstance(lane.ready, list)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, Overflowed
 from node.broker.queues import commands, engine
@@ -28,7 +28,7 @@ class Shard:
         restored = QueueMachine(1)
         restored.restore([(key, value) for key, value in self.rows.items() if value is not None])
         self.index, self.now = self.index + 1, self.now + 1
-        entry = (Meta(index=self.index, ts=self.now, origin=1), b"".join(parts), 0)
+        entry = (ApplyContext(index=self.index, ts=self.now, origin=1), b"".join(parts), 0)
         effects = self.machine.apply(*entry)
         assert restored.apply(*entry) == effects
         self.rows |= dict(self.machine.checkpoint(full=False))
@@ -61,7 +61,7 @@ class Shard:
             source_uid=links.sequence_of(sequence), source_low=low, source_seq=first
         )
         (reply,) = self.apply(
-            commands.enqueue_with(1, commands.targets([UID]), count, [RECORD * count], options)
+            commands.enqueue_with(1, commands.pack_targets([UID]), count, [RECORD * count], options)
         )
         return not isinstance(reply.value, Overflowed)
 
@@ -69,10 +69,12 @@ class Shard:
 @pytest.mark.parametrize("has_ended", [False, True])
 def test_successor_inherits_the_names_and_cannot_give_them_up(has_ended):
     shard = Shard()
-    shard.apply(commands.enqueue(0, commands.targets([UID]), 9, [RECORD * 9]))
+    shard.apply(commands.enqueue(0, commands.pack_targets([UID]), 9, [RECORD * 9]))
     assert shard.attach(10) == [(1, 10, 0), (2, 10, 1), (3, 10, 2)]
     shard.apply(
-        commands.resize(10, 0) + commands.settle(10, [(2, 2)]) + commands.close_session(0, 10 * has_ended)
+        commands.resize_window(10, 0)
+        + commands.settle(10, [(2, 2)])
+        + commands.close_session(0, 10 * has_ended)
     )
     assert shard.attach(11) == [(1, 10, 0), (3, 10, 2), (4, 11, 3)]
     shard.apply(commands.settle(10, [(1, 9)]) + commands.detach(0, 11) + commands.rewind(11, 1))
@@ -86,12 +88,12 @@ def test_successor_inherits_the_names_and_cannot_give_them_up(has_ended):
 @pytest.mark.parametrize("has_cancelled", [False, True])
 def test_an_auto_delete_queue_waits_for_its_link_until_that_is_deleted(has_cancelled, settled):
     shard = Shard(auto_delete=True)
-    shard.apply(commands.enqueue(0, commands.targets([UID]), 9, [RECORD * 9]))
+    shard.apply(commands.enqueue(0, commands.pack_targets([UID]), 9, [RECORD * 9]))
     shard.apply(links.release_link(UID, LINK))  # it has never consumed
     shard.attach(10)
-    shard.apply(commands.resize(10, 0) + commands.detach(0, 10 * has_cancelled))
+    shard.apply(commands.resize_window(10, 0) + commands.detach(0, 10 * has_cancelled))
     shard.apply(commands.settle(10, [(0, settled)]) + commands.close_session(0, 10))
-    shard.now += link_consumers.RESERVED_MS
+    shard.now += link_consumers.RESERVATION_TIMEOUT_MS
     shard.apply(commands.sync_point(0))
     assert shard.machine.counts(UID) == (9 - settled, 0, 0)
     assert shard.attach(11)[0] == (4, 11, settled)
@@ -100,7 +102,7 @@ def test_an_auto_delete_queue_waits_for_its_link_until_that_is_deleted(has_cance
 
 
 def test_an_auto_delete_queue_waits_for_a_bounded_number_of_links(monkeypatch):
-    monkeypatch.setattr(engine, "ABSENT_CONSUMERS_MAX", 3)
+    monkeypatch.setattr(engine, "DETACHED_CONSUMERS_MAX", 3)
     shard = Shard(auto_delete=True)
     for number in range(1, 9):
         shard.apply(
@@ -133,6 +135,6 @@ def test_sequences_are_forgotten_by_number_and_by_age(monkeypatch):
     for sequence in (1, 2, 3, 1, 4):
         shard.offer(1, sequence=sequence)
     assert sorted(shard.machine.source_uids()) == list(map(links.sequence_of, (1, 3, 4)))
-    shard.now += numbered.SEQUENCE_MS
+    shard.now += numbered.SEQUENCE_RETENTION_MS
     shard.offer(1, sequence=5)
     assert shard.machine.source_uids() == [links.sequence_of(5)]

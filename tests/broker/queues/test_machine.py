@@ -216,7 +216,7 @@ def test_commands_with_damaged_messages_are_not_understood() -> None:
     machine = QueueMachine(1)
     record = pack_record("", "q", BasicProperties(), b"body")
     for make in (commands.enqueue, partial(commands.enqueue_with, options=commands.MessageOptions())):
-        data = b"".join(make(1, commands.targets([7]), 2, [record, record]))
+        data = b"".join(make(1, commands.pack_targets([7]), 2, [record, record]))
         assert machine.understands(b"head" + data, 4)
         name = data.rindex(record) + 8
         assert not machine.understands(data[:name] + b"\xff" + data[name + 1 :], 0)

@@ -12,7 +12,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, ru
 from node.broker.argument_tables import encode_table
 from node.broker.effects import Cancelled, Deliver, GetResult, Rejection, Reply
 from node.broker.queues import commands, engine
-from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import Parts, QueueConfig, pause_queue
 from node.broker.queues.state import consumer, lane
@@ -237,7 +237,7 @@ class QueueRules(RuleBasedStateMachine):
             "discard": lambda: commands.discard(consumer, pairs),
             "give_back": lambda: commands.requeue(consumer, pairs, failed=False),
             "failed": lambda: commands.requeue(consumer, pairs, failed=True),
-            "unsent": lambda: commands.unsent(consumer, pairs),
+            "unsent": lambda: commands.requeue_unsent(consumer, pairs),
         }[kind]()
         ids = [number for first, last in pairs for number in range(first, last + 1)]
         back = {"give_back": SENT, "failed": SENT, "unsent": UNSENT}.get(kind, 0)
@@ -459,7 +459,7 @@ class QueueRules(RuleBasedStateMachine):
             )
             ahead = self.ahead(uid)
             assert machine.counts(uid) == (len(ready) + ahead, held - ahead, len(model.attached(uid)))
-            seen = [each for step in machine.browse(uid, MessageState.READY, START) for each in step]
+            seen = [each for step in machine.browse(uid, MessageState.READY, START_POSITION) for each in step]
             found = [cursor_after(each, at)[3:] for each in seen for at in range(each.messages)]
             assert found == model.in_turn(uid)
         assert state_bytes(machine) == state_bytes(self.driver.machines[2])

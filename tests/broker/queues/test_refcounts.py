@@ -10,7 +10,7 @@ from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state import packed, refcounts
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, PLAIN, Run
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, PLAIN_TRAITS, Run
 from tests.broker.queues.test_blocks import use_tiny_blocks
 from tests.counting import counted
 
@@ -27,10 +27,12 @@ def test_live_entry_never_counts_as_dead_and_each_dead_one_is_reported(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     use_tiny_blocks(monkeypatch)
-    monkeypatch.setattr(refcounts, "DEAD_MAX", 3)
+    monkeypatch.setattr(refcounts, "DEAD_PER_TAKE_MAX", 3)
     rng = random.Random(seed)
     indexes = rng.sample(range(1, 30_000), 25)
-    runs = [(rng.choice(indexes), 0, 0, rng.choice((1, 1, 2, 1 << 19)), 0, 0, PLAIN) for _ in range(50)]
+    runs = [
+        (rng.choice(indexes), 0, 0, rng.choice((1, 1, 2, 1 << 19)), 0, 0, PLAIN_TRAITS) for _ in range(50)
+    ]
     queue, dead, ever = queue_of(runs), set(), {run[LOG_INDEX] for run in runs}
     counts = EntryRefCounts([queue])
     while runs:
@@ -53,18 +55,19 @@ def test_live_entry_never_counts_as_dead_and_each_dead_one_is_reported(
         exact = counts.copy()
         exact.count_all()
         assert (
-            dict(item for each in exact.sections(8, 0) for item in exact.of_section(8, each).items()) == model
+            dict(item for each in exact.sections(8, 0) for item in exact.counts_in_section(8, each).items())
+            == model
         )
         snapshot = LiveSnapshot(counts)
         assert (list(snapshot.indexes()), sum(snapshot.uses())) == (sorted(model), model.total())
     counts.count_all()
-    while counts.is_take_due:
+    while counts.has_dead_to_take:
         dead.update(counts.take_dead())
     assert (dead, len(counts)) == (ever, 0)
 
 
 def test_restore_and_release_cost_a_few_lines_a_block() -> None:
-    queue = queue_of([(index, 0, 0, 1, 0, 0, PLAIN) for index in range(1, 20_000)])
+    queue = queue_of([(index, 0, 0, 1, 0, 0, PLAIN_TRAITS) for index in range(1, 20_000)])
     with counted() as work:
         counts = EntryRefCounts([queue])
         for block in queue.blocks():
@@ -85,7 +88,7 @@ def test_entries_far_apart_take_a_few_bytes_each() -> None:
 def test_equal_blocks_are_counted_together() -> None:
     counts, indexes = EntryRefCounts(), list(range(1, 101))
     counts.recent.update(dict.fromkeys(indexes, 100))
-    for block in [packed.pack([(index, 0, 0, 1, 0, 0, PLAIN) for index in indexes])] * 100:
+    for block in [packed.pack([(index, 0, 0, 1, 0, 0, PLAIN_TRAITS) for index in indexes])] * 100:
         counts.release_block(block)
     counts.count_more()
     assert not counts.is_counting

@@ -6,7 +6,7 @@ import pytest
 
 from node.broker.effects import Deliver, GetResult, Rejection, Reply
 from node.broker.queues import commands, engine
-from node.broker.queues.browse import START, MessageState
+from node.broker.queues.browse import START_POSITION, MessageState
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.replay import feeding
 from node.broker.queues.replay.commands import Period, cancel_replay, drop_history, start_replay
@@ -335,7 +335,9 @@ def test_replayed_message_keeps_its_rank_through_a_new_time_to_live():
     scene.do(commands.close_session(9, 8))
     scene.held.clear()
     scene.change(x_retain_acked="1h", x_message_ttl=1)
-    assert [run.expires_ms for run in next(scene.machine.browse(UID, MessageState.READY, START))] == [0]
+    assert [
+        run.expires_ms for run in next(scene.machine.browse(UID, MessageState.READY, START_POSITION))
+    ] == [0]
     scene.attach()
     assert (scene.drain(), scene.replay(), scene.drain()) == ([1], 3, [0, 1, 2])
 

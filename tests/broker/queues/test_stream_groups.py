@@ -7,7 +7,7 @@ from node.broker.queues import commands
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging
 from node.broker.queues.streams.commands import Seek, Whence
-from node.broker.queues.streams.groups import ANSWER_MS
+from node.broker.queues.streams.groups import ANSWER_TIMEOUT_MS
 from tests.broker.queues.replicas import START_MS
 from tests.broker.queues.test_streams import FIRST, UID, Scene
 
@@ -124,12 +124,12 @@ def test_a_silent_member_is_cancelled(is_active):
     if not is_active:
         group.settle()
     group.join(2)
-    group.note(group.wait(ANSWER_MS - 1))
+    group.note(group.wait(ANSWER_TIMEOUT_MS - 1))
     assert group.take() == [(1, is_active)]
     group.note(group.wait(1))
     assert group.told == [(1, None), (2, True)]
     assert group.settle() == [2]
-    assert (group.wait(9 * ANSWER_MS), group.machine._queues[UID].next_due()) == ([], 0)
+    assert (group.wait(9 * ANSWER_TIMEOUT_MS), group.machine._queues[UID].next_due()) == ([], 0)
 
 
 @pytest.mark.parametrize(("first", "second"), [(-1, 0), (0, -1), (0, 1), (None, -1), (-1, None)])

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.replication import incarnations
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Cancelled, Reply
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, QueueConfig
@@ -13,7 +13,7 @@ from node.message.field_types import encode_table
 
 UID = 1 << 16
 RECORDS = [(1).to_bytes(8) + b"x"]
-PUBLISH = commands.enqueue(0, commands.targets([UID]), 1, RECORDS)
+PUBLISH = commands.enqueue(0, commands.pack_targets([UID]), 1, RECORDS)
 
 
 class Shard:
@@ -28,7 +28,9 @@ class Shard:
     def apply(self, command: commands.Parts, incarnation: int) -> list:
         rows, self.index = self.machine.checkpoint(full=True), self.index + 1
         self.machine.restore(sorted(rows))
-        return self.machine.apply(Meta(self.index, self.index * 1000, 1, incarnation), b"".join(command), 0)
+        return self.machine.apply(
+            ApplyContext(self.index, self.index * 1000, 1, incarnation), b"".join(command), 0
+        )
 
     def attach(self, reader: int, incarnation: int, *, is_pinned: bool = True) -> object:
         fields = {"prefetch": 9, "no_ack": False, "exclusive": False, "priority": 0, "is_pinned": is_pinned}
@@ -55,7 +57,9 @@ def test_pinned_reader_is_cancelled_instead_of_getting_a_message_of_a_new_incarn
     command = PUBLISH
     if is_delayed:
         options, command = MessageOptions(delay_ms=500), commands.sync_point(0)
-        assert shard.apply(commands.enqueue_with(0, commands.targets([UID]), 1, RECORDS, options), 7) == []
+        assert (
+            shard.apply(commands.enqueue_with(0, commands.pack_targets([UID]), 1, RECORDS, options), 7) == []
+        )
     assert shard.apply(command, 8) == [Cancelled(1)]
     assert incarnations.unpack(shard.attach(2, 8)) == ((0, 7 ^ UID), (1, 8 ^ UID))
 

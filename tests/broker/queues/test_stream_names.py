@@ -36,7 +36,7 @@ def test_a_reader_uses_its_name_although_it_finds_nothing_to_read():
 
 def test_names_are_forgotten_in_steps_that_a_restart_does_not_change(monkeypatch):
     monkeypatch.setattr(names, "PAGE_NAMES_MAX", 4)
-    monkeypatch.setattr(forgetting, "SCAN_NAMES", 8)
+    monkeypatch.setattr(forgetting, "NAMES_PER_SCAN", 8)
     scene, reply, left = Scene(), b"", []
     for number in random.Random(1).sample(range(20), 20):
         scene.do(streams.store_last_offset(9, UID, b"%d" % number, 0))
@@ -48,7 +48,7 @@ def test_names_are_forgotten_in_steps_that_a_restart_does_not_change(monkeypatch
 
 
 def test_many_unsaved_names_make_a_checkpoint_due_and_a_restart_finds_their_stream(monkeypatch):
-    monkeypatch.setattr(names, "FEW_NAMES", 5)
+    monkeypatch.setattr(names, "SMALL_TABLE_NAMES_MAX", 5)
     monkeypatch.setattr(forgetting, "UNSAVED_NAMES_MAX", 2)
     driver = with_saved_names(6)
     assert list(driver.restored().with_many_names) == [UID]
@@ -78,7 +78,7 @@ def test_the_table_agrees_with_a_plain_dict(seed, monkeypatch):
 
 @pytest.mark.parametrize("then", ["nothing", "restart", "declare"])
 def test_the_names_of_a_deleted_stream_leave_the_store_in_steps(then, monkeypatch):
-    monkeypatch.setattr(machine_rows, "GONE_ROWS_MAX", 4)
+    monkeypatch.setattr(machine_rows, "DELETED_ROWS_BATCH_MAX", 4)
     driver = with_saved_names(20)
     driver.run(commands.delete_queue(9, UID, if_unused=False, if_empty=False))
     driver.checkpoint()

@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.machine_rows import GONE_ROWS_MAX
+from node.broker.queues.checkpoint.machine_rows import DELETED_ROWS_BATCH_MAX
 from node.broker.queues.commands import TimeColumns, hollow
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.forgetting import RememberedState, forget
@@ -183,7 +183,7 @@ def test_forgotten_names_free_their_memory_with_a_checkpoint_that_comes_at_once(
 
 
 def test_a_deleted_stream_with_many_names_makes_a_checkpoint_due():
-    driver = with_saved_names(GONE_ROWS_MAX)
+    driver = with_saved_names(DELETED_ROWS_BATCH_MAX)
     driver.run(commands.delete_queue(9, UID, if_unused=False, if_empty=False))
     assert driver.machine.is_save_due
 

@@ -56,7 +56,7 @@ def draw(rng, scene, revision):
             commands.discard(number, ids),
             commands.requeue(number, ids, failed=True),
             commands.rewind(number, first),
-            commands.resize(number, rng.randrange(9)),
+            commands.resize_window(number, rng.randrange(9)),
             commands.set_read_ahead(number, rng.randint(1, 4)),
             commands.detach(1, number),
             commands.close_session(1, number),
@@ -78,7 +78,7 @@ def test_a_restart_changes_nothing(seed, monkeypatch):
     monkeypatch.setattr(readers, "WINDOW_MAX", 8)
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 5 * merging.EXTENT_WEIGHT)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
-    monkeypatch.setattr(groups, "ANSWER_MS", 2000)
+    monkeypatch.setattr(groups, "ANSWER_TIMEOUT_MS", 2000)
     rng, scene = random.Random(seed), Scene()
     for revision in range(1, 150):
         scene.submit([part for _ in range(rng.randint(1, 4)) for part in draw(rng, scene, revision)])

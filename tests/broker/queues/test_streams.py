@@ -126,7 +126,7 @@ def test_messages_age_in_an_idle_stream_but_not_under_a_reader():
 
 @pytest.mark.parametrize("limit", [{"x_max_length_bytes": 8}, {"x_max_age": "1s"}, {}])
 def test_readers_that_hang_keep_nothing_that_was_dropped(limit, monkeypatch):
-    monkeypatch.setattr(overtaking, "RELEASED_RUNS_MAX", 3)
+    monkeypatch.setattr(overtaking, "DUE_RUNS_PER_APPLY_MAX", 3)
     scene = Scene(**limit)
     for number in (1, 2, 3):
         scene.attach(number, prefetch=5)
@@ -181,7 +181,7 @@ def publish_heads(scene, count, body_bytes=0, **options):
 @pytest.mark.parametrize(("bytes_max", "kept"), [(1000, 10), (10, 5)])
 @pytest.mark.parametrize("delay_ms", [0, 100])
 def test_the_size_limit_bounds_the_headers_too(bytes_max, kept, delay_ms, monkeypatch):
-    monkeypatch.setattr(retention, "HEAD_BYTES_MIN", 500)
+    monkeypatch.setattr(retention, "HEADER_BUDGET_BYTES_MIN", 500)
     scene = Scene(x_max_length_bytes=bytes_max)
     for count in (1, 1, 1, 1, 1, 1, 1, 30, 1, 2):
         publish_heads(scene, count, delay_ms=delay_ms)
@@ -193,7 +193,7 @@ def test_the_size_limit_bounds_the_headers_too(bytes_max, kept, delay_ms, monkey
 
 
 def test_an_upgrade_drops_nothing_for_the_headers_of_older_messages(monkeypatch):
-    monkeypatch.setattr(retention, "HEAD_BYTES_MIN", 500)
+    monkeypatch.setattr(retention, "HEADER_BUDGET_BYTES_MIN", 500)
     monkeypatch.setattr(QueueMachine, "version", Behaviour.RELEASE_0_5)
     scene = Scene(x_max_length_bytes=1000)
     for _ in range(5):

@@ -5,7 +5,7 @@ import tracemalloc
 import pytest
 
 from cluster.cluster_time import Clock, LogTime
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TransientGroup
 from node.broker.effects import QueueEffect, QueueProbed, QueueState, Rejection, Reply
@@ -16,7 +16,7 @@ from tests.broker.queues.driver import CONFIG, HEADER_BYTES, REQUEST_ID, enqueue
 
 def _apply(machine: TransientQueueMachine, origin: int, *batch: commands.Parts) -> list[QueueEffect]:
     data = bytes(HEADER_BYTES) + b"".join(b"".join(parts) for parts in batch)
-    return machine.apply(Meta(1, 1000, origin), data, HEADER_BYTES)
+    return machine.apply(ApplyContext(1, 1000, origin), data, HEADER_BYTES)
 
 
 def test_probe_of_another_node_is_an_effect_here_and_a_reply_there() -> None:
@@ -27,7 +27,7 @@ def test_probe_of_another_node_is_an_effect_here_and_a_reply_there() -> None:
         QueueProbed(2, REQUEST_ID, is_here=True),
         QueueProbed(2, REQUEST_ID + 1, is_here=False),
     ]
-    answers = [commands.answer(REQUEST_ID, 1), commands.answer(REQUEST_ID + 1, 0)]
+    answers = [commands.answer_probe(REQUEST_ID, 1), commands.answer_probe(REQUEST_ID + 1, 0)]
     replies = [Reply(REQUEST_ID, QueueState(0, consumers=1)), Reply(REQUEST_ID + 1, Rejection.NO_QUEUE)]
     assert _apply(asker, 1, *answers) == replies
 
@@ -47,7 +47,7 @@ def test_request_ids_of_joined_commands_are_found() -> None:
     parts = (
         *enqueue([7], 2, request_id=5),
         *commands.settle(6, [(1, 2)]),
-        *commands.enqueue(0, commands.targets([7, 8]), 1, [bytes(8), bytes(30)]),
+        *commands.enqueue(0, commands.pack_targets([7, 8]), 1, [bytes(8), bytes(30)]),
         *commands.probe(8, 7),
         *commands.sync_point(9),
     )
@@ -70,7 +70,7 @@ def test_queues_that_come_and_go_leave_nothing_behind() -> None:
             group.submit(enqueue([uid], 1, request_id=0))
             group.submit(commands.delete_queue(0, uid, if_unused=False, if_empty=False))
             group.collect(1000)
-            group.evict_dead()
+            group.evict_dead_entries()
 
     come_and_go(1, 4_200)
     tracemalloc.start()

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Overflowed
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
@@ -14,10 +14,10 @@ from node.broker.queues.commands.transactions import Delivery, prepare
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.replay.commands import Period, start_replay
 from node.broker.queues.state import packed, unique_ids
-from node.broker.queues.state.books import SENT, Exit
+from node.broker.queues.state.books import OUTBOX_ACCOUNT_OFFSET, Exit
 from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import EXPIRES_AT, RANKED, TRAITS, expiry_of
+from node.broker.queues.state.runs import EXPIRES_AT, REPLAY_RANK_RANGE, TRAITS, expiry_of
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.copying import copy_of
@@ -75,7 +75,7 @@ class Shard(Driver):
             for at, key in enumerate(
                 read_keys(f"header:{HEADER}", self.log[run[0] - 1][1], *run[1:4]), run[2]
             )
-            if key and run[TRAITS][EXPIRES_AT] not in RANKED
+            if key and run[TRAITS][EXPIRES_AT] not in REPLAY_RANK_RANGE
         )
 
     def ids(self) -> str:
@@ -117,7 +117,7 @@ def test_the_id_is_free_for_the_command_after_an_exit(reason, more):
     shard = Shard(**arguments, **more)
     assert replies(shard.run(jobs("aa"), jobs("a"))) == [0, 0]
     shard.run(leave(shard), jobs("a"))
-    assert {reason, reason + SENT} & shard.state.books.left.keys()
+    assert {reason, reason + OUTBOX_ACCOUNT_OFFSET} & shard.state.books.left.keys()
     assert (shard.ids(), shard.dropped, shard.state.unique_ids.count) == ("a", 2, 1)
     shard.run(commands.dead_letters_done(UID, 9), jobs("a"))
     assert shard.dropped == 3
@@ -213,7 +213,7 @@ def test_a_number_is_its_digits_and_an_empty_value_is_no_id():
 
 
 def test_ids_that_collide_in_the_index_are_told_apart(monkeypatch):
-    monkeypatch.setattr(unique_ids, "_TAG_BYTES", 2)
+    monkeypatch.setattr(unique_ids, "_DIGEST_PREFIX_BYTES", 2)
     shard = Shard()
     shard.run(jobs(range(1500)))
     shard.attach(1)
@@ -238,7 +238,9 @@ def test_many_ids_are_freed_in_short_steps():
     shard = Shard()
     shard.run(jobs(range(1000)), jobs(range(1000, 2000), delay_ms=50))
     ids, data = shard.state.unique_ids, bytes(HEADER_BYTES) + b"".join(commands.purge(1, UID))
-    counts = [ids.count for _ in shard.machine.apply_in_steps(Meta(3, shard.ts, 1), data, HEADER_BYTES)]
+    counts = [
+        ids.count for _ in shard.machine.apply_in_steps(ApplyContext(3, shard.ts, 1), data, HEADER_BYTES)
+    ]
     assert counts == [1744, 1488, 1232, 1000]
 
 
@@ -317,7 +319,7 @@ def act(shard: Shard, rng: random.Random) -> None:
     if consumer is None:
         shard.attach(1, prefetch=rng.choice((1, 6)))
         return
-    first = consumer.first_held(1) + rng.randrange(2)
+    first = consumer.first_unacked_id(1) + rng.randrange(2)
     some = [(first, first + rng.randrange(6))]
     choices = [
         *[commands.settle(1, some)] * 3,

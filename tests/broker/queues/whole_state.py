@@ -6,7 +6,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
 from node.broker.queues.mqtt import rows
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.queues.state.books import SENT, Exit
+from node.broker.queues.state.books import OUTBOX_ACCOUNT_OFFSET, Exit
 
 
 def state_bytes(machine: QueueMachine) -> bytes:
@@ -16,7 +16,7 @@ def state_bytes(machine: QueueMachine) -> bytes:
     if (clock := machine.state_of(ShardClock)).retirement_id:
         moves += repr(clock).encode()
     mqtt = b"".join([key + value for key, value in rows.all_rows(machine.state_of(MqttState))])
-    return machine_rows.state_bytes(machine._engine.stored, machine._engine.expired) + moves + mqtt
+    return machine_rows.serialize_state(machine._engine.stored, machine._engine.expired) + moves + mqtt
 
 
 def unbalanced(machine: QueueMachine) -> str:
@@ -29,11 +29,11 @@ def unbalanced(machine: QueueMachine) -> str:
         in_outbox -= next(iter(queue.outbox), (queue.outbox.next_number,))[0] - 1
         held, waiting = books.opening + books.received + books.replayed, books.opening_outbox
         for account, count in books.left.items():
-            if Exit.FORWARDED <= account < SENT:
+            if Exit.FORWARDED <= account < OUTBOX_ACCOUNT_OFFSET:
                 waiting -= count
             else:
                 held -= count
-                waiting += count if account > SENT else 0
+                waiting += count if account > OUTBOX_ACCOUNT_OFFSET else 0
         if (held, waiting) != (queue.held_count, in_outbox):
             return f"queue {uid} holds {queue.held_count}, and {in_outbox} in its outbox: {books}"
     return ""

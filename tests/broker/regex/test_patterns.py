@@ -13,7 +13,7 @@ from node.broker.metadata.accounts.permissions import allows, check_pattern
 from node.broker.regex.automaton import decode_automaton
 from node.broker.regex.compiler import PATTERN_SIZE_MAX, compile_pattern
 from node.broker.regex.parser import NESTING_MAX
-from node.broker.regex.syntax_tree import TOO_COMPLEX
+from node.broker.regex.syntax_tree import TOO_COMPLEX_MESSAGE
 from node.errors import PreconditionFailed
 from tests.broker.regex.random_patterns import random_name, random_pattern
 from tests.leftovers import no_cycles
@@ -115,7 +115,7 @@ def test_pattern_that_explodes_elsewhere_takes_one_step_for_each_character(patte
         (r"\p{Greek}", r"\p{Greek} is not supported: list the characters in a class"),
         (r"\y", r"\y is not supported"),
         ("a\\", "a character is missing at the end"),
-        ("a.{20}$", TOO_COMPLEX),
+        ("a.{20}$", TOO_COMPLEX_MESSAGE),
         ("a{255}" * 40, "its repetitions are too long"),
         ("(){99999999999}", "its repetitions are too long"),
         ("(" * 255, "more than 100 groups inside each other"),

@@ -7,7 +7,7 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import allows
 from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
-from node.broker.topics.filter_lists import LIST_SIZE_MAX, Entry, FilterListRule, format_list
+from node.broker.topics.filter_lists import LIST_SIZE_MAX, FilterEntry, FilterListRule, format_list
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
 
@@ -42,7 +42,7 @@ def test_the_first_match_decides(filters: str, client_id: str | None, allowed: s
 
 @pytest.mark.parametrize("topic", ["a b", "!a", "a%20b", "{username}", "a\u00a0b\u2003", "é/€"])
 def test_any_text_can_be_written(topic: str) -> None:
-    assert FilterListRule(format_list([Entry(True, (topic,))]), "ann", "/", "c").allows(topic)
+    assert FilterListRule(format_list([FilterEntry(True, (topic,))]), "ann", "/", "c").allows(topic)
 
 
 def test_a_head_is_refused_exactly_if_nothing_below_it_is_allowed() -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.membership.leader_balancer import REBALANCE_MS, SETTLED_MS
+from cluster.membership.leader_balancer import PEER_STABLE_MS, TRANSFER_BACKOFF_MS
 from cluster.multiraft.group_runner import RESEND_MS
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.envelope import Health
@@ -49,13 +49,13 @@ def test_a_failed_hand_back_is_not_tried_again_at_once() -> None:
     """Each attempt blocks the group for an election timeout."""
     cluster, leader = with_leader()
     host = cluster.hosts[leader]
-    group, now_ms = host.groups[GROUP], host.clock.now_ms + SETTLED_MS
+    group, now_ms = host.groups[GROUP], host.clock.now_ms + PEER_STABLE_MS
     placements = list(host.roster.placements)
     placements[GROUP] = placements[GROUP]._replace(leader=host.balancer.transfers.successors(group)[0])
     roster, lead = replace(host.roster, placements=tuple(placements)), group.raft.leadership
     assert lead is not None
     attempts = []
-    for later_ms in (0, REBALANCE_MS - 1, REBALANCE_MS):
+    for later_ms in (0, TRANSFER_BACKOFF_MS - 1, TRANSFER_BACKOFF_MS):
         host.balancer.rebalance(roster, now_ms + later_ms)
         attempts.append(bool(lead.transferee))
         lead.transferee = 0  # as after an election timeout

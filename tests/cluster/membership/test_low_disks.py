@@ -19,9 +19,9 @@ def test_backoff_doubles_with_each_relapse() -> None:
         disks.update([1], now_ms)
         now_ms += backoff_ms
         disks.update([], now_ms - 1)
-        assert usage.backing_off == {1}
+        assert usage.recently_low_members == {1}
         disks.update([], now_ms)
-        assert not usage.backing_off
+        assert not usage.recently_low_members
 
 
 def test_member_just_above_its_alarm_gets_nothing_back() -> None:
@@ -29,4 +29,4 @@ def test_member_just_above_its_alarm_gets_nothing_back() -> None:
     disks = LowDisks(usage)
     disks.update([1], 0)
     disks.update([], 10 * BACKOFF_MS_MIN)
-    assert usage.backing_off == {1}
+    assert usage.recently_low_members == {1}

@@ -4,8 +4,8 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
-from cluster.roster import Departure, Roster, State
-from node.control.processes import with_processes
+from cluster.roster import LeaveReason, Roster, State
+from node.control.processes import with_process_count
 from tests.rosters import roster_of, with_active
 
 THREE = with_active(roster_of(3, shards=1), "n1+2", "n1+3", "n3+2")
@@ -16,7 +16,7 @@ def leaving(roster: Roster) -> list[str]:
     return [roster.members[member].name for member in roster.ids(State.LEAVING)]
 
 
-def without(roster: Roster, name: str, departure: Departure = Departure.DRAINED) -> Roster:
+def without(roster: Roster, name: str, departure: LeaveReason = LeaveReason.DRAINED) -> Roster:
     member = roster.named(name)
     assert member is not None
     return roster_changes.remove(roster, member.id, departure)
@@ -47,16 +47,16 @@ def test_a_single_process_cannot_be_drained() -> None:
 
 
 def test_the_members_of_a_node_follow_its_setting() -> None:
-    assert with_processes(THREE, 1, 3) == with_processes(THREE, 1, 4) == THREE
-    lowered = with_processes(THREE, 1, 1)
+    assert with_process_count(THREE, 1, 3) == with_process_count(THREE, 1, 4) == THREE
+    lowered = with_process_count(THREE, 1, 1)
     assert leaving(lowered) == ["n1+2", "n1+3"]
-    assert with_processes(lowered, 1, 1) == lowered
-    raised = with_processes(without(lowered, "n1+3"), 1, 3)
+    assert with_process_count(lowered, 1, 1) == lowered
+    raised = with_process_count(without(lowered, "n1+3"), 1, 3)
     assert (leaving(raised), raised.tombstones[0].may_rejoin) == ([], True)
 
 
 def test_the_setting_cancels_no_drain_of_the_node_and_lifts_no_fence() -> None:
     drained = roster_changes.drain(FOUR, ["n1"], {})
-    assert with_processes(drained, 1, 3) == drained
-    fenced = without(THREE, "n1+3", Departure.LOST)
-    assert with_processes(fenced, 1, 3) == fenced
+    assert with_process_count(drained, 1, 3) == drained
+    fenced = without(THREE, "n1+3", LeaveReason.LOST)
+    assert with_process_count(fenced, 1, 3) == fenced

@@ -26,10 +26,10 @@ from cluster.replication.envelope import (
     SnapshotPart,
     SnapshotPartReply,
 )
-from cluster.replication.origin import BOOT_MAX, EPOCH_SHIFT, HEADER, ORIGIN_GONE_LAYOUT
+from cluster.replication.origin import BATCH_HEADER, BOOT_MAX, EPOCH_SHIFT, ORIGIN_GONE_LAYOUT
 from cluster.replication.version import FIRST, encode
 from cluster.roster import NODE_ID_MAX
-from cluster.types import TRANSIENT_GROUP, Configuration, Entry, EntryKind, SnapshotMeta
+from cluster.types import TRANSIENT_GROUP_BASE, Configuration, Entry, EntryKind, SnapshotMeta
 from tests.cluster.multiraft.test_host import Cluster
 
 FAR = 1 << 50
@@ -71,7 +71,7 @@ class Peers:
 
     def batch(self, node: int, boot: int, data: bytes = b"") -> bytes:
         """The first batch of a process."""
-        return HEADER.pack(node, boot << EPOCH_SHIFT, 1) + data
+        return BATCH_HEADER.pack(node, boot << EPOCH_SHIFT, 1) + data
 
 
 @pytest.fixture
@@ -151,14 +151,14 @@ def test_batch_is_taken_from_its_own_process_only(peers: Peers) -> None:
     for group, data, text in (
         (1, b"", "without a head"),
         (2000, peers.batch(peers.member, boot), "there is no shard 2000"),
-        (TRANSIENT_GROUP + peers.member, peers.batch(peers.member, boot), "for its own transient group"),
-        (TRANSIENT_GROUP + NO_NODE, peers.batch(peers.member, boot), "there is no (group|shard)"),
-        (TRANSIENT_GROUP + peers.other, peers.batch(peers.other, boot), "from another process"),
-        (TRANSIENT_GROUP + peers.leader, peers.batch(peers.leader, boot), "from another process"),
+        (TRANSIENT_GROUP_BASE + peers.member, peers.batch(peers.member, boot), "for its own transient group"),
+        (TRANSIENT_GROUP_BASE + NO_NODE, peers.batch(peers.member, boot), "there is no (group|shard)"),
+        (TRANSIENT_GROUP_BASE + peers.other, peers.batch(peers.other, boot), "from another process"),
+        (TRANSIENT_GROUP_BASE + peers.leader, peers.batch(peers.leader, boot), "from another process"),
         (1, peers.batch(peers.other, boot), "from another process"),
         (1, peers.batch(peers.member, boot + 1), "from another process"),
         (1, peers.batch(peers.member, boot, b"odd"), "does not know"),
-        (TRANSIENT_GROUP + peers.leader, peers.batch(peers.member, boot, b"odd"), "does not know"),
+        (TRANSIENT_GROUP_BASE + peers.leader, peers.batch(peers.member, boot, b"odd"), "does not know"),
     ):
         envelope = peers.message(peers.member, peers.leader)
         envelope.batches = [Batch(group, data)]
@@ -170,10 +170,10 @@ def test_what_concerns_a_node_of_a_newer_roster_is_dropped(peers: Peers) -> None
     """The sender may know a new member before this node does. That must neither end the link nor raise an alarm."""
     host, boot = peers.host(peers.member), peers.cluster.world.nodes[peers.leader].boot
     envelope = peers.message(peers.leader, peers.member)
-    envelope.batches = [Batch(TRANSIENT_GROUP + 9, peers.batch(peers.leader, boot))]
+    envelope.batches = [Batch(TRANSIENT_GROUP_BASE + 9, peers.batch(peers.leader, boot))]
     envelope.expects = [
-        Expect(TRANSIENT_GROUP + peers.leader, 0, 1, 1, (), 9),
-        Expect(TRANSIENT_GROUP + 9, 0, 1, 1, (), peers.member),
+        Expect(TRANSIENT_GROUP_BASE + peers.leader, 0, 1, 1, (), 9),
+        Expect(TRANSIENT_GROUP_BASE + 9, 0, 1, 1, (), peers.member),
     ]
     envelope.peer_messages = [
         HealthReport(host.clock.now_ms, (peers.member, peers.other, 9), Health(0), ((9, Health.LOW_ON_DISK),))
@@ -203,14 +203,14 @@ def test_proposal_that_is_no_roster_is_invalid(peers: Peers) -> None:
 def test_expect_of_what_was_never_sent_is_invalid(peers: Peers) -> None:
     """A transient group is spoken for by its owner alone."""
     host = peers.host(peers.member)
-    epoch = host.transients.proxies[TRANSIENT_GROUP + peers.leader].pipeline.epoch
+    epoch = host.transients.proxies[TRANSIENT_GROUP_BASE + peers.leader].pipeline.epoch
     for expect, text in (
         (Expect(2000, 1, 1, 1), "there is no shard 2000"),
-        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1), "is not the transient group of node"),
-        (Expect(TRANSIENT_GROUP + 9, 0, epoch, 1), "is not the transient group of node"),
-        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1 << 20), "had no batch"),
-        (Expect(TRANSIENT_GROUP + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
-        (Expect(TRANSIENT_GROUP + peers.leader, 0, epoch, 1, (), NO_NODE), "passed on to node"),
+        (Expect(TRANSIENT_GROUP_BASE + peers.other, 0, epoch, 1), "is not the transient group of node"),
+        (Expect(TRANSIENT_GROUP_BASE + 9, 0, epoch, 1), "is not the transient group of node"),
+        (Expect(TRANSIENT_GROUP_BASE + peers.leader, 0, epoch, 1 << 20), "had no batch"),
+        (Expect(TRANSIENT_GROUP_BASE + peers.other, 0, epoch, 1 << 20, (), peers.member), "had no batch"),
+        (Expect(TRANSIENT_GROUP_BASE + peers.leader, 0, epoch, 1, (), NO_NODE), "passed on to node"),
     ):
         envelope = peers.message(peers.leader, peers.member)
         envelope.expects = [expect]

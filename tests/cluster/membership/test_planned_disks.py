@@ -24,7 +24,7 @@ def test_no_more_replicas_are_copied_than_bring_relief(planned):
         free=dict.fromkeys(OLD, 0) | dict.fromkeys(NEW, 9 * GB),
         disks=dict.fromkeys(OLD, Disk(9 * GB, 9 * GB, 0)) | dict.fromkeys(NEW, Disk(0, 9 * GB, 9 * GB)),
         evacuating=frozenset(OLD),
-        backing_off=frozenset(OLD),
+        recently_low_members=frozenset(OLD),
     )
     roster = replace(roster, placements=plan(roster, NEW, voting, usage))
     held = DiskShares(roster, usage).held

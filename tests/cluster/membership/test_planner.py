@@ -7,10 +7,10 @@ from itertools import combinations
 
 import pytest
 
-from cluster.membership.planner import crowding, plan, refine
+from cluster.membership.planner import add_and_regroup_shards, colocated_pairs, plan
 from cluster.membership.roster_changes import admit, set_profile, set_replicas, set_state
 from cluster.membership.usage import Usage
-from cluster.roster import Departure, Placement, Profile, Roster, State
+from cluster.roster import LeaveReason, Placement, Profile, Roster, State
 from tests.rosters import roster_of, with_active
 from tests.sweeps import sweep
 
@@ -25,7 +25,7 @@ def planned(roster: Roster, down: tuple[int, ...] = ()) -> Roster:
 
 def refined(roster: Roster, size_bytes: int = 0) -> Roster:
     voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
-    return refine(planned(roster), voting, Usage(stored=dict.fromkeys(voting, size_bytes)))
+    return add_and_regroup_shards(planned(roster), voting, Usage(stored=dict.fromkeys(voting, size_bytes)))
 
 
 def grown(roster: Roster, state: State = State.ACTIVE, zone: str = "", host: str = "") -> Roster:
@@ -87,7 +87,7 @@ def test_node_that_is_down_neither_loses_nor_gains_votes() -> None:
 
 def test_vote_that_was_not_taken_yet_goes_to_another_node() -> None:
     before = planned(roster_of(5, SHARDS))
-    wanted = planned(set_state(before, 1, State.LEAVING, Departure.DRAINED))
+    wanted = planned(set_state(before, 1, State.LEAVING, LeaveReason.DRAINED))
     voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
     for gid, placement in enumerate(plan(wanted, [1, 2, 3, 4], voting)):
         assert 5 not in placement.voters or 5 in voting[gid]
@@ -118,7 +118,7 @@ def test_move_is_given_up_if_it_would_end_worse_without_a_node_that_is_down(
     ids=["zone fails", "successor is down", "no live node of the zone", "bystander is down"],
 )
 def test_drain_keeps_a_vote_in_the_second_zone_while_it_can(leaving, before, down, wanted) -> None:
-    roster = set_state(in_zones("aababa"), leaving, State.LEAVING, Departure.DRAINED)
+    roster = set_state(in_zones("aababa"), leaving, State.LEAVING, LeaveReason.DRAINED)
     roster = replace(roster, placements=(roster.placements[0], Placement(before, 2)))
     voting = {0: roster.placements[0].voters, 1: (1, 2, 3)}
     assert plan(roster, roster.members.keys() - down, voting)[1].voters == wanted
@@ -135,20 +135,20 @@ def test_failures_during_a_drain_do_not_worsen_the_spread(seed: int) -> None:
     before = in_zones("".join(rng.choices("aaabbc", k=rng.randint(5, 8))))
     voting = {gid: placement.voters for gid, placement in enumerate(before.placements)}
     leaving, *down = rng.sample(sorted(before.members), rng.randint(2, 3))
-    undisturbed = planned(set_state(before, leaving, State.LEAVING, Departure.DRAINED))
+    undisturbed = planned(set_state(before, leaving, State.LEAVING, LeaveReason.DRAINED))
     available = before.members.keys() - down
     after = replace(undisturbed, placements=plan(undisturbed, available, voting))
     for gid in range(1, SHARDS + 1):
         if len(available & {*voting[gid]}) >= 2:
             was, meant, now = [
-                crowding(each, each.placements[gid].voters) for each in (before, undisturbed, after)
+                colocated_pairs(each, each.placements[gid].voters) for each in (before, undisturbed, after)
             ]
             assert now <= max(was, meant)
     assert plan(after, available, voting) == after.placements
 
 
 def test_leaving_node_keeps_its_votes_until_somebody_can_take_them() -> None:
-    roster = set_state(grown(roster_of(3, SHARDS)), 1, State.LEAVING, Departure.DRAINED)
+    roster = set_state(grown(roster_of(3, SHARDS)), 1, State.LEAVING, LeaveReason.DRAINED)
     waiting = planned(roster, down=(4,))
     assert {each.voters for each in waiting.placements} == {(1, 2, 3)}
     assert all(each.leader != 1 for each in waiting.placements)
@@ -181,16 +181,16 @@ def test_plan_is_as_well_spread_as_can_be_and_rests(seed: int) -> None:
         elif draw < 0.8:
             roster = set_replicas(roster, rng.randint(1, 5))
         elif len(active) > 1:
-            roster = set_state(roster, rng.choice(active), State.LEAVING, Departure.DRAINED)
+            roster = set_state(roster, rng.choice(active), State.LEAVING, LeaveReason.DRAINED)
         roster = planned(roster)
         assert planned(roster) == roster
         assert Roster.decode(roster.encode()) == roster
         active = roster.ids(State.ACTIVE)
         count = min(roster.replicas, len(active))
-        best = min(crowding(roster, voters) for voters in combinations(active, count))
+        best = min(colocated_pairs(roster, voters) for voters in combinations(active, count))
         for voters, _ in roster.placements[1:]:
             assert len(voters) == count and {*voters} <= {*active}
-            assert crowding(roster, voters) == best
+            assert colocated_pairs(roster, voters) == best
 
 
 NINE = with_active(roster_of(3, SHARDS), *[f"n{node}+{process}" for node in (1, 2, 3) for process in (2, 3)])
@@ -205,7 +205,7 @@ def test_processes_of_one_node_share_its_votes_and_add_none() -> None:
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_votes_of_a_drained_process_stay_on_its_node(nodes: int) -> None:
     before = planned(with_active(roster_of(nodes, SHARDS), "n1+2"))
-    leaving = set_state(before, nodes + 1, State.LEAVING, Departure.DRAINED)
+    leaving = set_state(before, nodes + 1, State.LEAVING, LeaveReason.DRAINED)
     assert {each.voters for each in planned(leaving).placements} == {tuple(range(1, nodes + 1))}
     assert moved_votes(before, planned(leaving, down=(1,))) == 0
 
@@ -242,10 +242,10 @@ def test_no_node_ever_has_two_votes_in_a_group(seed: int) -> None:
         elif draw < 0.9:
             roster = set_replicas(roster, rng.randint(1, 5))
         elif len(active) > 1:
-            roster = set_state(roster, rng.choice(active), State.LEAVING, Departure.DRAINED)
+            roster = set_state(roster, rng.choice(active), State.LEAVING, LeaveReason.DRAINED)
         hampered = planned(roster, down=tuple(node for node in roster.members if rng.random() < 0.3))
         roster = refined(refined(hampered))  # new copysets may allow more equal shares
         for voters, _ in hampered.placements + roster.placements:
-            assert len(roster.nodes_of(voters)) == len(voters)
+            assert len(roster.node_names_of(voters)) == len(voters)
         assert {len(voters) for voters, _ in roster.placements[1:]} == {roster.voter_count}
         assert refined(roster) == roster == Roster.decode(roster.encode())

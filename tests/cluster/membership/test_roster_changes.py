@@ -15,7 +15,7 @@ from cluster.membership.roster_changes import (
     set_replicas,
     undrain,
 )
-from cluster.roster import NODE_ID_MAX, Departure, Profile, State
+from cluster.roster import NODE_ID_MAX, LeaveReason, Profile, State
 from tests.rosters import roster_of
 
 N4 = Profile("n4", store="first")
@@ -95,7 +95,7 @@ def test_drain_can_be_repeated_and_cancelled() -> None:
 
 
 def test_drained_node_stays_out_until_it_is_undrained() -> None:
-    removed = remove(admit(roster_of(3, 1), N4, ()), 4, Departure.DRAINED)
+    removed = remove(admit(roster_of(3, 1), N4, ()), 4, LeaveReason.DRAINED)
     assert drain(removed, ["n4"], {}) == removed
     assert [each.tombstones[0].may_rejoin for each in (removed, undrain(removed, "n4"))] == [False, True]
     with pytest.raises(UnknownMember):

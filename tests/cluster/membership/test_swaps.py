@@ -6,11 +6,11 @@ from dataclasses import replace
 
 import pytest
 
-from cluster.membership.planner import plan, refine
+from cluster.membership.planner import add_and_regroup_shards, plan
 from cluster.membership.roster_changes import set_state
-from cluster.membership.swaps import DELAY_MS, Swapper, swap
+from cluster.membership.swaps import IMBALANCE_MS_MIN, Swapper, swap
 from cluster.membership.usage import Usage
-from cluster.roster import Departure, Roster, State
+from cluster.roster import LeaveReason, Roster, State
 from tests.cluster.membership.test_planner import NINE, grown, moved_votes, refined
 from tests.rosters import roster_of
 from tests.sweeps import sweep
@@ -96,10 +96,14 @@ def test_nothing_moves_while_a_figure_is_unknown() -> None:
 def test_imbalance_must_last_and_longer_for_large_shards() -> None:
     load = dict.fromkeys(shards_of(SIX, 1), BUSY)
     busy, swapper = usage_of(SIX, load), Swapper()
-    for now_ms, usage in ((0, busy), (DELAY_MS - 1, usage_of(SIX)), (DELAY_MS, busy)):
+    for now_ms, usage in ((0, busy), (IMBALANCE_MS_MIN - 1, usage_of(SIX)), (IMBALANCE_MS_MIN, busy)):
         assert swapper.check(SIX, usage, now_ms) == SIX
     large = usage_of(SIX, load, dict.fromkeys(range(1, 19), GIB))
-    assert swapper.check(SIX, large, 2 * DELAY_MS) == SIX != swapper.check(SIX, busy, 2 * DELAY_MS)
+    assert (
+        swapper.check(SIX, large, 2 * IMBALANCE_MS_MIN)
+        == SIX
+        != swapper.check(SIX, busy, 2 * IMBALANCE_MS_MIN)
+    )
 
 
 def test_new_node_takes_only_what_fits() -> None:
@@ -111,7 +115,7 @@ def test_new_node_takes_only_what_fits() -> None:
 
 
 def test_drain_fills_a_node_up_to_its_alarm_and_then_waits() -> None:
-    roster = set_state(grown(roster_of(3, 16)), 1, State.LEAVING, Departure.DRAINED)
+    roster = set_state(grown(roster_of(3, 16)), 1, State.LEAVING, LeaveReason.DRAINED)
     usage = usage_of(roster, stored=dict.fromkeys(range(1, 17), GIB), disks={4: 6 * GIB})
     planned = replace(roster, placements=plan(roster, roster.members, voting_of(roster), usage))
     assert (len(shards_of(planned, 4)), len(shards_of(planned, 1))) == (6, 10)
@@ -131,7 +135,9 @@ def test_steady_load_comes_to_rest_and_no_disk_overflows(seed: int) -> None:
         jittered = {gid: int(each * rng.uniform(0.98, 1.02)) for gid, each in load.items()}
         usage, voting = usage_of(roster, jittered, stored, disks), voting_of(roster)
         assert (
-            refine(replace(roster, placements=plan(roster, roster.members, voting, usage)), voting, usage)
+            add_and_regroup_shards(
+                replace(roster, placements=plan(roster, roster.members, voting, usage)), voting, usage
+            )
             == roster
         )
         swapped = swap(roster, usage)

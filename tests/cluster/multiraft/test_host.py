@@ -17,9 +17,9 @@ from cluster.raft.ready import Ready
 from cluster.raft.rpc import AppendEntries, HeartbeatReply
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
-from cluster.replication.state_machine import Meta, Row, StateMachine
+from cluster.replication.state_machine import ApplyContext, Row, StateMachine
 from cluster.replication.turn import GroupOutput
-from cluster.types import TRANSIENT_GROUP, Entry, EntryKind, GroupId
+from cluster.types import TRANSIENT_GROUP_BASE, Entry, EntryKind, GroupId
 from node.relay.frames import FrameCodec
 from tests.rosters import roster_of
 from tests.sim.world import LinkRules, SimNode, World
@@ -46,7 +46,7 @@ class ListMachine(StateMachine):
     def understands(self, data: bytes, offset: int) -> bool:
         return (len(data) - offset) % 8 == 0
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         effects = []
         for at in range(offset, len(data), 8):
             number = int.from_bytes(data[at : at + 8], "big")
@@ -56,7 +56,7 @@ class ListMachine(StateMachine):
         self._dirty = True
         return effects
 
-    def origin_gone(self, meta: Meta) -> list[Any]:
+    def origin_gone(self, meta: ApplyContext) -> list[Any]:
         self.gone.append((meta.index, meta.origin))
         self._dirty = True
         return []
@@ -104,7 +104,7 @@ class Cluster:
 
     def _start(self, world: World, sim: SimNode) -> Host:
         machines = {GroupId(group): self.make_machine(sim) for group in GROUPS}
-        machines[GroupId(TRANSIENT_GROUP + sim.id)] = self.make_machine(sim)
+        machines[GroupId(TRANSIENT_GROUP_BASE + sim.id)] = self.make_machine(sim)
         self.machines[sim.id] = dict(machines)  # type: ignore[arg-type]
         options = HostOptions(
             sim.id,
@@ -241,7 +241,7 @@ def test_idle_groups_have_no_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) ->
 def test_group_that_has_come_to_rest_is_saved_if_it_is_worth_it(
     monkeypatch: pytest.MonkeyPatch, bytes_min: int, *, is_saved: bool
 ) -> None:
-    monkeypatch.setattr("cluster.replication.compactor.IDLE_BYTES", bytes_min)
+    monkeypatch.setattr("cluster.replication.compactor.IDLE_CHECKPOINT_BYTES_MIN", bytes_min)
     hosts = Cluster(1)
     world = hosts.world
     world.run(until_ms=world.now_ms + 5000)
@@ -285,7 +285,7 @@ def test_log_of_a_group_that_rests_often_stays_for_members_that_were_away(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """What it was saved for a rest does not shorten it; what followed does, once it is enough."""
-    monkeypatch.setattr("cluster.replication.compactor.IDLE_BYTES", 1)
+    monkeypatch.setattr("cluster.replication.compactor.IDLE_CHECKPOINT_BYTES_MIN", 1)
     monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_ENTRIES", 40)
     monkeypatch.setattr(
         "cluster.repair.consistency_check.COMPARE_MS", 1 << 40

@@ -9,15 +9,15 @@ from cluster.cluster_time import Clock, LogTime
 from cluster.multiraft.group_runner import RESEND_MS
 from cluster.multiraft.host import Host, HostOptions
 from cluster.raft.rpc import RequestVote, VoteReply
-from cluster.repair.snapshot_senders import POSTPONE_MS_MAX
+from cluster.repair.snapshot_senders import NO_PROGRESS_GRACE_MS
 from cluster.replication.envelope import Envelope, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, CommandPipeline
 from cluster.replication.read_barriers import BARRIER_RETRY_MS
-from cluster.replication.state_machine import Meta, Row, StateMachine
+from cluster.replication.state_machine import ApplyContext, Row, StateMachine
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
-from cluster.types import TRANSIENT_GROUP, Configuration, GroupId
+from cluster.types import TRANSIENT_GROUP_BASE, Configuration, GroupId
 from node.relay.frames import FrameCodec
 from tests.cluster.multiraft.test_host import Cluster
 from tests.rosters import roster_of
@@ -42,11 +42,11 @@ class CountingMachine(StateMachine):
     def understands(self, data: bytes, offset: int) -> bool:
         return True
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         self.applied += len(data) - offset
         return [meta.index] if len(data) > offset else []
 
-    def origin_gone(self, meta: Meta) -> list[Any]:
+    def origin_gone(self, meta: ApplyContext) -> list[Any]:
         self.gone.append(meta.origin)
         return []
 
@@ -80,7 +80,7 @@ class OneHost:
         self.now_ms = START_MS
         self.machine = CountingMachine()
         self.memory = CountingMachine()
-        machines = {0: CountingMachine(), 1: self.machine, TRANSIENT_GROUP + 1: self.memory}
+        machines = {0: CountingMachine(), 1: self.machine, TRANSIENT_GROUP_BASE + 1: self.memory}
         options = HostOptions(1, roster_of(2, 1, replicas=1), boot=START_MS, election_ticks=4)
         self.host = Host(
             options, self.disk, machines, random.Random(1).randint, START_MS, frames=FrameCodec()
@@ -200,7 +200,7 @@ def test_a_stream_into_the_memory_of_a_dead_process_ends() -> None:
     """It may never come back; who waits for its answer must not wait with it."""
     one = OneHost()
     one.begin()
-    proxy = TRANSIENT_GROUP + 2
+    proxy = TRANSIENT_GROUP_BASE + 2
     one.host.submit(proxy, (b"message",))
     one.run(200)
     assert (
@@ -217,7 +217,7 @@ def test_a_stream_into_the_memory_of_a_silent_process_waits_for_the_grace() -> N
     """A short silence may be a pause; a long one counts as an end, as for its sessions."""
     one = OneHost()
     one.begin()
-    proxy = TRANSIENT_GROUP + 2
+    proxy = TRANSIENT_GROUP_BASE + 2
     one.host.submit(proxy, (b"message",))
     one.run(3000, peer_speaks=False)
     assert one.lost == []
@@ -231,7 +231,7 @@ def test_an_answer_to_the_stream_before_means_nothing() -> None:
     """A late Expect of the epoch that was given up does not settle what was submitted since."""
     one = OneHost()
     one.begin()
-    proxy = TRANSIENT_GROUP + 2
+    proxy = TRANSIENT_GROUP_BASE + 2
     one.host.submit(proxy, (b"message",))
     one.run(50)
     epoch = one.host.transients.proxies[proxy].pipeline.epoch
@@ -254,7 +254,7 @@ def test_a_slow_disk_does_not_begin_the_election_anew() -> None:
     machines = {
         GroupId(0): CountingMachine(),
         GroupId(1): CountingMachine(),
-        GroupId(TRANSIENT_GROUP + 2): CountingMachine(),
+        GroupId(TRANSIENT_GROUP_BASE + 2): CountingMachine(),
     }
     options = HostOptions(2, roster_of(3, 1), boot=START_MS, election_ticks=100)
     host = Host(options, disk, machines, random.Random(1).randint, START_MS, frames=FrameCodec())  # type: ignore[arg-type]
@@ -302,7 +302,7 @@ def test_a_member_that_does_not_ask_again_holds_up_no_checkpoint_for_long() -> N
     group.compactor.is_writing = True
     one.host.senders.offer(group, 2)
     group.compactor.on_persisted()
-    one.host.clock.now_ms += POSTPONE_MS_MAX
+    one.host.clock.now_ms += NO_PROGRESS_GRACE_MS
     one.host.senders.drop_stalled(is_low_on_disk=False)
     assert group.compactor.checkpoint_pins
     one.host.clock.now_ms += 1

@@ -12,15 +12,15 @@ from cluster.raft.rpc import AppendEntries
 from cluster.repair.snapshot import SnapshotSender
 from cluster.replication import compactor
 from cluster.replication.envelope import Envelope
-from cluster.replication.state_machine import Meta
-from cluster.types import OWN_BYTES, Configuration, Entry, SnapshotMeta
+from cluster.replication.state_machine import ApplyContext
+from cluster.types import GUARANTEED_INFLIGHT_BYTES, Configuration, Entry, SnapshotMeta
 from tests.cluster.multiraft import test_host
 from tests.sim.disk import Disk
 from tests.sim.world import SimNode
 from tests.sweeps import sweep
 
 GROUPS = tuple(range(9))
-LARGE_BYTES = 2 * OWN_BYTES
+LARGE_BYTES = 2 * GUARANTEED_INFLIGHT_BYTES
 PADDING = bytes(LARGE_BYTES)
 
 
@@ -28,7 +28,7 @@ class Machine(test_host.ListMachine):
     def understands(self, data: bytes, offset: int) -> bool:
         return True
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[int]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[int]:
         """A large command is alone in its batch."""
         return super().apply(meta, data[: offset + 8] if len(data) > LARGE_BYTES else data, offset)
 

@@ -3,7 +3,7 @@
 from collections import deque
 from dataclasses import dataclass, field
 
-from cluster.interfaces import Compacted, Unavailable
+from cluster.interfaces import BeyondLogEnd, Compacted
 from cluster.raft.ready import Ready
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
@@ -105,7 +105,7 @@ class Disk:
             raise Compacted(index)
         term = self.shown.term(index)
         if term < 0:
-            raise Unavailable(index)
+            raise BeyondLogEnd(index)
         return term
 
     def entries(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:

@@ -43,7 +43,7 @@ def vote_leaves_before_it_is_durable(patch: Patch) -> None:
         raft.messages.append(raft.messages_after_persist.pop())
 
     after(patch, candidate, "step_request_vote", hurry)
-    for steps in core.STEPS.values():
+    for steps in core.HANDLERS_BY_ROLE.values():
         patch.setitem(steps, RequestVote, candidate.step_request_vote)
 
 
@@ -116,13 +116,13 @@ def follower_commits_what_the_leader_did_not_send(patch: Patch) -> None:
         raft.log.commit_to(min(message.leader_commit, raft.log.last_index))
 
     after(patch, follower, "step_append", commit)
-    for role in core.STEPS.values():
+    for role in core.HANDLERS_BY_ROLE.values():
         if AppendEntries in role:
             patch.setitem(role, AppendEntries, _followed(follower.step_append, role))
 
 
 def _followed(step: Callable[..., None], role: Any) -> Callable[..., None]:
-    if role is core.STEPS[Role.FOLLOWER]:
+    if role is core.HANDLERS_BY_ROLE[Role.FOLLOWER]:
         return step
 
     def conceded(raft: Any, message: Any) -> None:
@@ -170,9 +170,9 @@ def confirmed_read_ignores_offers(patch: Patch) -> None:
     def read(raft: Any, node: int, token: int, *, is_confirmed: bool = False) -> bool:
         lead = raft.leadership
         before, lead.offered = lead.offered, 0
-        is_taken = original(raft, node, token, is_confirmed=is_confirmed)
+        has_pubrec = original(raft, node, token, is_confirmed=is_confirmed)
         lead.offered = before
-        return is_taken
+        return has_pubrec
 
     patch.setattr(leader, "read", read)
 
@@ -182,7 +182,7 @@ def several_changes_are_in_flight(patch: Patch) -> None:
 
     def propose(raft: Any, change: Any) -> Any:
         if raft.leadership is not None:
-            raft.leadership.pending_change = 0
+            raft.leadership.pending_change_index = 0
         return original(raft, change)
 
     patch.setattr(leader, "propose_membership", propose)
@@ -196,8 +196,8 @@ def snapshot_brings_no_configuration(patch: Patch) -> None:
         original(raft, message)
         raft.configuration = before
 
-    patch.setitem(follower.STEPS, InstallSnapshot, step)
-    patch.setitem(core.STEPS[Role.FOLLOWER], InstallSnapshot, step)
+    patch.setitem(follower.MESSAGE_HANDLERS, InstallSnapshot, step)
+    patch.setitem(core.HANDLERS_BY_ROLE[Role.FOLLOWER], InstallSnapshot, step)
 
 
 def own_vote_counts_before_it_is_durable(patch: Patch) -> None:
@@ -261,7 +261,7 @@ def _trusting(patch: Patch, module: Any, name: str) -> None:
             raft.recovering = before
 
     patch.setattr(module, name, trust)
-    for steps in core.STEPS.values():
+    for steps in core.HANDLERS_BY_ROLE.values():
         for kind, step in steps.items():
             if step is original:
                 patch.setitem(steps, kind, trust)

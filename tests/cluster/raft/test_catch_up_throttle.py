@@ -45,8 +45,8 @@ class Full(Cluster):
 @pytest.fixture
 def behind(monkeypatch: pytest.MonkeyPatch) -> Full:
     """The third node has been away, and comes back with a full disk."""
-    monkeypatch.setattr(catch_up_throttle, "CATCH_UP_BYTES_MAX", 200)
-    monkeypatch.setattr(catch_up_throttle, "SNAPSHOT_BYTES_MAX", 200)
+    monkeypatch.setattr(catch_up_throttle, "FULL_DISK_APPEND_BYTES_MAX", 200)
+    monkeypatch.setattr(catch_up_throttle, "FULL_DISK_SNAPSHOT_BYTES_MAX", 200)
     monkeypatch.setattr(catch_up_throttle, "BACKOFF_TICKS", 10)
     cluster = Full(1)
     cluster.wait(2_000)

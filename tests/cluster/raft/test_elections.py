@@ -5,7 +5,7 @@ Raft 5.1, 5.2 and 5.4.1; dissertation 4.2.3, 6.2 and 9.6.
 
 import pytest
 
-from cluster.raft.quorum import Election, joint_value, majority_value, vote_outcome
+from cluster.raft.quorum import VoteOutcome, joint_value, majority_value, vote_outcome
 from cluster.raft.ready import Role
 from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, RequestVote, VoteReply
 from cluster.types import Entry, EntryKind
@@ -120,24 +120,24 @@ def test_requests_and_own_vote_wait_for_the_disk() -> None:
 @pytest.mark.parametrize(
     ("votes", "outcome"),
     [
-        ({1: True}, Election.PENDING),
-        ({1: True, 2: True}, Election.PENDING),
-        ({1: True, 2: True, 3: True}, Election.WON),
-        ({1: True, 2: False, 3: False}, Election.PENDING),
-        ({1: True, 2: False, 3: False, 4: False}, Election.LOST),
-        ({1: True, 6: True, 7: True}, Election.PENDING),
+        ({1: True}, VoteOutcome.PENDING),
+        ({1: True, 2: True}, VoteOutcome.PENDING),
+        ({1: True, 2: True, 3: True}, VoteOutcome.WON),
+        ({1: True, 2: False, 3: False}, VoteOutcome.PENDING),
+        ({1: True, 2: False, 3: False, 4: False}, VoteOutcome.LOST),
+        ({1: True, 6: True, 7: True}, VoteOutcome.PENDING),
     ],
 )
-def test_majority_of_five_decides(votes: dict[int, bool], outcome: Election) -> None:
+def test_majority_of_five_decides(votes: dict[int, bool], outcome: VoteOutcome) -> None:
     """Raft 5.2: a candidate wins with votes from a majority; who is no voter does not count."""
     assert vote_outcome((1, 2, 3, 4, 5), (), votes) is outcome
 
 
 def test_joint_majorities_must_both_agree() -> None:
     """Raft 6: elections and commitment need separate majorities of the old and the new configuration."""
-    assert vote_outcome((1, 2, 3), (3, 4, 5), {1: True, 2: True, 3: True}) is Election.PENDING
-    assert vote_outcome((1, 2, 3), (3, 4, 5), {1: True, 2: True, 4: False, 5: False}) is Election.LOST
-    assert vote_outcome((1, 2, 3), (3, 4, 5), {1: True, 3: True, 4: True}) is Election.WON
+    assert vote_outcome((1, 2, 3), (3, 4, 5), {1: True, 2: True, 3: True}) is VoteOutcome.PENDING
+    assert vote_outcome((1, 2, 3), (3, 4, 5), {1: True, 2: True, 4: False, 5: False}) is VoteOutcome.LOST
+    assert vote_outcome((1, 2, 3), (3, 4, 5), {1: True, 3: True, 4: True}) is VoteOutcome.WON
     assert joint_value((1, 2, 3), (3, 4, 5), {1: 9, 2: 9, 3: 9, 4: 4}) == 4
     assert [majority_value(tuple(range(n)), dict(enumerate(range(n)))) for n in (1, 2, 3, 4, 5)] == [
         0,

@@ -25,7 +25,7 @@ def test_last_member_commits_its_whole_log_and_leads() -> None:
     group.isolate(1)
     group[1].propose(b"in doubt")
     force(group, 1)
-    group.tick(forced.CAMPAIGN_TICKS + 1)
+    group.tick(forced.CAMPAIGN_DELAY_TICKS + 1)
     group[1].propose(b"new")
     group.settle()
     assert group[1].data == [b"committed", b"in doubt", b"new"]
@@ -80,7 +80,7 @@ def test_a_pause_stops_a_group_and_ends_by_itself() -> None:
     group.elect(1)
     for member in group.members.values():
         forced.pause(member.raft)
-    group.tick((forced.PAUSE_ELECTIONS - 1) * ELECTION_TICKS)
+    group.tick((forced.PAUSE_ELECTION_TIMEOUTS - 1) * ELECTION_TICKS)
     assert group.leaders == []
     group[2].raft.reset_election_timer()
     group.tick(3 * ELECTION_TICKS, 2)

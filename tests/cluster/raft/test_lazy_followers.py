@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.raft.lazy_followers import BEHIND_BYTES_MAX, COMMIT_MS_MAX, LAZY_BYTES_MAX
+from cluster.raft.lazy_followers import CATCH_UP_WINDOW_BYTES, COMMIT_MS_MAX, LAZY_BYTES_MAX
 from cluster.raft.membership import Operation
 from cluster.raft.rpc import AppendEntries, RaftMessage
 from tests.cluster.raft.network import Network
@@ -261,7 +261,7 @@ def test_member_from_behind_gets_little_at_once_where_the_others_do_without_it(i
     if is_needed:
         assert most > 10 * len(piece)
     else:
-        assert 0 < most <= BEHIND_BYTES_MAX + len(piece)
+        assert 0 < most <= CATCH_UP_WINDOW_BYTES + len(piece)
 
 
 def test_lazy_follower_catches_up_at_one_heartbeat_when_it_lacks_several_windows() -> None:

@@ -9,7 +9,7 @@ from cluster.raft.membership import (
     MembershipChange,
     MembershipRefused,
     Operation,
-    changed,
+    apply_change,
     decode_change,
     encode_change,
 )
@@ -42,20 +42,20 @@ def test_change_takes_one_step_or_goes_through_a_joint_configuration(
 ) -> None:
     """Raft 6: more than one voter at once changes through joint consensus; a node never votes and learns at once."""
     change = MembershipChange(operations)
-    assert changed(Configuration((1, 2, 3)), decode_change(encode_change(change))) == after
+    assert apply_change(Configuration((1, 2, 3)), decode_change(encode_change(change))) == after
 
 
 def test_joint_configuration_is_left_by_its_own_entry() -> None:
     """Raft 6: the second entry drops the old voters; those to be demoted become learners only then."""
     joint = Configuration((2, 3, 4), (), (1, 2, 3), (1,), True)
-    assert changed(joint, LEAVE_JOINT) == Configuration((2, 3, 4), (1,))
+    assert apply_change(joint, LEAVE_JOINT) == Configuration((2, 3, 4), (1,))
     for configuration, change in (
         (joint, MembershipChange(((VOTER, 5),))),
         (Configuration((1, 2, 3)), LEAVE_JOINT),
         (Configuration((1,)), MembershipChange(((REMOVE, 1),))),
     ):
         with pytest.raises(MembershipRefused):
-            changed(configuration, change)
+            apply_change(configuration, change)
 
 
 def test_only_one_change_is_in_flight() -> None:

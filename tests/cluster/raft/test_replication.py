@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import pytest
 
-from cluster.interfaces import Compacted, Unavailable
-from cluster.raft.log import HANDED_ENTRIES_MAX, RaftLog
+from cluster.interfaces import BeyondLogEnd, Compacted
+from cluster.raft.log import APPLYING_ENTRIES_MAX, RaftLog
 from cluster.raft.progress import Progress, ProgressState
 from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, HeartbeatReply
 from cluster.types import Configuration, EntryKind, HardState
@@ -361,14 +361,14 @@ def test_small_entries_are_read_only_as_fast_as_they_are_applied() -> None:
     group = Network(1)
     leader = group.elect(1)
     leader.is_applying = False
-    leader.propose(*[b"x"] * 3 * HANDED_ENTRIES_MAX)
+    leader.propose(*[b"x"] * 3 * APPLYING_ENTRIES_MAX)
     group.settle()
-    assert len(leader.backlog) == HANDED_ENTRIES_MAX
+    assert len(leader.backlog) == APPLYING_ENTRIES_MAX
     assert not leader.raft.has_ready()
     leader.is_applying = True
     leader.apply()
     group.settle()
-    assert len(leader.data) == 3 * HANDED_ENTRIES_MAX
+    assert len(leader.data) == 3 * APPLYING_ENTRIES_MAX
 
 
 def test_stale_write_does_not_vouch_for_overwritten_entries() -> None:
@@ -459,7 +459,7 @@ def test_terms_of_missing_entries_match_nothing() -> None:
     log = leader.raft.log
     with pytest.raises(Compacted):
         log.term(1)
-    with pytest.raises(Unavailable):
+    with pytest.raises(BeyondLogEnd):
         log.term(9)
     assert not log.matches(1, 0) and not log.matches(9, 0) and log.matches(2, 1)
 

@@ -7,9 +7,9 @@ import pytest
 from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.recovery.plan import Plan, Report, make_plan
-from cluster.recovery.survey import Loss, Replica
+from cluster.recovery.survey import Loss, ReplicaReport
 from cluster.replication import version
-from cluster.roster import Departure, Profile, Roster, State
+from cluster.roster import LeaveReason, Profile, Roster, State
 from cluster.types import Configuration
 from tests.rosters import roster_of
 
@@ -17,16 +17,18 @@ THREE = Configuration((1, 2, 3))
 FIVE = Configuration((1, 2, 3, 4, 5))
 
 
-def replica(node: int, *configurations: Configuration, last: int = 10, **fields) -> Replica:
-    whole = Replica(node, 2, last, last, ((last, 2),), configurations or (THREE,), True, version.RELEASE_0_4)
+def replica(node: int, *configurations: Configuration, last: int = 10, **fields) -> ReplicaReport:
+    whole = ReplicaReport(
+        node, 2, last, last, ((last, 2),), configurations or (THREE,), True, version.RELEASE_0_4
+    )
     return replace(whole, **fields)
 
 
-def blank(node: int) -> Replica:
+def blank(node: int) -> ReplicaReport:
     return replica(node, last=0, terms=((0, 0),), is_whole=False, version=version.FIRST)
 
 
-def plan_of(nodes: int | Roster, lost: str, *replicas: Replica, contacts: tuple[int, ...] = ()) -> Plan:
+def plan_of(nodes: int | Roster, lost: str, *replicas: ReplicaReport, contacts: tuple[int, ...] = ()) -> Plan:
     """For a cluster without shards."""
     roster = roster_of(nodes, shards=0) if isinstance(nodes, int) else nodes
     return make_plan(roster, lost.split(), {each.node: Report(contacts, {0: each}) for each in replicas})
@@ -38,13 +40,13 @@ def outcome(plan: Plan) -> tuple[int, Loss]:
 
 
 def test_roster_fences_the_lost_and_keeps_the_replicas() -> None:
-    roster = roster_changes.set_state(roster_of(3, shards=0), 1, State.LEAVING, Departure.DRAINED)
+    roster = roster_changes.set_state(roster_of(3, shards=0), 1, State.LEAVING, LeaveReason.DRAINED)
     after = plan_of(roster, "n2 n3", replica(1)).roster
     assert Roster.decode(after.encode()) == after
     assert (after.generation, after.replicas, after.ids(State.ACTIVE)) == (1, 3, [1])
     assert [(each.name, each.departure, each.may_rejoin) for each in after.tombstones] == [
-        ("n2", Departure.LOST, False),
-        ("n3", Departure.LOST, False),
+        ("n2", LeaveReason.LOST, False),
+        ("n3", LeaveReason.LOST, False),
     ]
     assert after.has_removed(roster.next_id), "the lost nodes may have given it out"
 
@@ -78,7 +80,7 @@ def test_recovering_replica_is_the_source_only_if_it_is_ahead(last: int, source:
     ],
     ids=["two voters", "a pending third", "a learner", "joint", "about to lose its quorum", "incomplete"],
 )
-def test_loss_is_none_only_if_no_quorum_was_without_a_survivor(survivor: Replica, loss: Loss) -> None:
+def test_loss_is_none_only_if_no_quorum_was_without_a_survivor(survivor: ReplicaReport, loss: Loss) -> None:
     assert outcome(plan_of(3, "n2 n3", survivor)) == (1, loss)
 
 
@@ -114,12 +116,12 @@ def test_second_run_has_the_same_plan_and_spares_a_new_member_of_a_lost_name() -
         ),
     ],
 )
-def test_refusals(lost: str, replicas: list[Replica], contacts: tuple[int, ...], words: str) -> None:
+def test_refusals(lost: str, replicas: list[ReplicaReport], contacts: tuple[int, ...], words: str) -> None:
     with pytest.raises(ChangeRefused, match=words):
         plan_of(3, lost, *replicas, contacts=contacts)
 
 
-def plan_of_shard(lost: str, *replicas: Replica, answering: tuple[int, ...] = (1, 2, 3, 4)) -> Plan:
+def plan_of_shard(lost: str, *replicas: ReplicaReport, answering: tuple[int, ...] = (1, 2, 3, 4)) -> Plan:
     """Of seven nodes with one shard. The metadata has its majority."""
     shards = {each.node: {1: each} for each in replicas}
     reports = {node: Report((), {0: replica(node, FIVE)} | shards.get(node, {})) for node in answering}

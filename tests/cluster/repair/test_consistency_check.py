@@ -16,7 +16,7 @@ COMPARE_MS = 1_000
 def often(monkeypatch: pytest.MonkeyPatch) -> None:
     """A minute has 1,200 ticks."""
     monkeypatch.setattr("cluster.repair.consistency_check.COMPARE_MS", COMPARE_MS)
-    monkeypatch.setattr("cluster.repair.consistency_check.FIRST_MS", 100)
+    monkeypatch.setattr("cluster.repair.consistency_check.FIRST_CHECK_DELAY_MS", 100)
 
 
 class Compared(Cluster):

@@ -15,8 +15,8 @@ from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX, part_bytes
 from cluster.repair.snapshot_senders import SENDERS_MAX, STALLED_MS_MAX, SnapshotSenders
 from cluster.replication.envelope import Envelope, Health, SnapshotOffer, SnapshotPart
 from cluster.replication.messenger import Messenger
-from cluster.replication.state_machine import Meta, Row
-from cluster.types import TRANSIENT_GROUP
+from cluster.replication.state_machine import ApplyContext, Row
+from cluster.types import TRANSIENT_GROUP_BASE
 from node.relay.frames import FrameCodec
 from tests.cluster.multiraft.test_host_trouble import CountingMachine
 from tests.rosters import roster_of
@@ -39,7 +39,7 @@ class BacklogMachine(CountingMachine):
     def blank(self) -> "BacklogMachine":
         return BacklogMachine()
 
-    def apply(self, meta: Meta, data: bytes, offset: int) -> list[Any]:
+    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
         if data[offset:].startswith(b"k"):
             self.kept[meta.index] = 1
         return []
@@ -78,7 +78,7 @@ class Copy:
         self.run(1000)
 
     def _start(self, world: World, sim: SimNode) -> Host:
-        machines: Any = {group: BacklogMachine() for group in (0, *SHARDS, TRANSIENT_GROUP + sim.id)}
+        machines: Any = {group: BacklogMachine() for group in (0, *SHARDS, TRANSIENT_GROUP_BASE + sim.id)}
         rate = self._rates.get(sim.id, 0)
         options = HostOptions(sim.id, roster_of(3, len(SHARDS)), sim.boot, 10, copy_bytes_per_s_max=rate)
         self.hosts[sim.id] = Host(

@@ -62,7 +62,7 @@ def test_a_barrier_does_not_wait_for_the_tick() -> None:
 
 def test_it_goes_ahead_of_the_end_of_its_origin() -> None:
     scene = Scene()
-    scene.leader.groups[GROUP].propose_gone(
+    scene.leader.groups[GROUP].propose_origin_gone(
         scene.follower.node, scene.follower.directory[GROUP].pipeline.epoch
     )
     scene.cluster.settle(2)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, CommandPipeline
+from cluster.replication.origin import BATCH_HEADER, PIPELINED_BATCH_BYTES_MIN, CommandPipeline
 from tests.cluster.multiraft.test_host import Cluster
 
 GROUP = 1
@@ -20,7 +20,7 @@ def test_client_that_answers_at_once_joins_the_batch_of_those_who_waited(is_lead
 
     def flush_and_answer(now_ms):
         turn = flush(now_ms)
-        sizes.update({batch.seq: len(batch.data) - HEADER.size for batch in pipeline.pending})
+        sizes.update({batch.seq: len(batch.data) - BATCH_HEADER.size for batch in pipeline.pending})
         is_in_flight, is_answered = pipeline.submitted == first, pipeline.applied == first
         if is_in_flight or (is_answered and pipeline.submitted == first + 1):
             host.submit(GROUP, COMMAND)
@@ -35,6 +35,6 @@ def test_client_that_answers_at_once_joins_the_batch_of_those_who_waited(is_lead
 
 def test_large_batch_does_not_linger() -> None:
     pipeline = CommandPipeline(1, GROUP, 1)
-    pipeline.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
+    pipeline.submit((bytes(PIPELINED_BATCH_BYTES_MIN),))
     assert not pipeline.linger(7)
     assert len(pipeline.form(7)) == 1

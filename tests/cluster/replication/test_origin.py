@@ -1,6 +1,11 @@
 """The sending end of a pipeline: which commands make a batch, and which only ride along."""
 
-from cluster.replication.origin import BATCH_BESIDE_BYTES_MIN, HEADER, TURNS_IN_FLIGHT_MAX, CommandPipeline
+from cluster.replication.origin import (
+    BATCH_HEADER,
+    PIPELINED_BATCH_BYTES_MIN,
+    TURNS_IN_FLIGHT_MAX,
+    CommandPipeline,
+)
 
 
 def pipeline() -> CommandPipeline:
@@ -8,16 +13,16 @@ def pipeline() -> CommandPipeline:
 
 
 def commands_of(made: CommandPipeline, turn: int) -> list[bytes]:
-    return [batch.data[HEADER.size :] for batch in made.form(turn)]
+    return [batch.data[BATCH_HEADER.size :] for batch in made.form(turn)]
 
 
 def test_deferred_commands_make_no_batch_by_themselves() -> None:
     """An ack that nobody waits for costs no entry of its own."""
     made = pipeline()
     made.submit((b"a",), is_deferred=True)
-    assert not made.can_form
+    assert not made.can_form_batch
     assert commands_of(made, 1) == []
-    assert made.has_gathered
+    assert made.has_unbatched
 
 
 def test_deferred_commands_ride_with_the_next_urgent_one_in_order() -> None:
@@ -26,14 +31,14 @@ def test_deferred_commands_ride_with_the_next_urgent_one_in_order() -> None:
     made.submit((b"b",))
     made.submit((b"c",), is_deferred=True)
     assert commands_of(made, 1) == [b"abc"]
-    assert not made.has_gathered
+    assert not made.has_unbatched
 
 
 def test_deferred_commands_go_when_they_are_hurried() -> None:
     """So a tick bounds how long they wait."""
     made = pipeline()
     made.hurry()
-    assert not made.can_form
+    assert not made.can_form_batch
     made.submit((b"a",), is_deferred=True)
     made.hurry()
     assert commands_of(made, 1) == [b"a"]
@@ -59,24 +64,24 @@ def test_a_bounded_number_of_turns_is_in_flight() -> None:
         made.submit((bytes(200_000),))
         made.submit((bytes(200_000),))
         assert len(made.form(turn)) == 2
-    made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
-    assert not made.can_form
+    made.submit((bytes(PIPELINED_BATCH_BYTES_MIN),))
+    assert not made.can_form_batch
     made.accept_applied(1)
-    assert not made.can_form
+    assert not made.can_form_batch
     made.accept_applied(2)
-    assert made.can_form
+    assert made.can_form_batch
 
 
 def test_a_turn_that_forms_twice_counts_once() -> None:
     """A turn has two passes: what the first applied makes room for a batch in the second."""
     made = pipeline()
-    made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
+    made.submit((bytes(PIPELINED_BATCH_BYTES_MIN),))
     made.form(1)
-    made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
+    made.submit((bytes(PIPELINED_BATCH_BYTES_MIN),))
     assert len(made.form(1)) == 1
     made.accept_applied(2)
     made.submit((b"a",))
-    assert made.can_form
+    assert made.can_form_batch
 
 
 def test_few_commands_wait_for_the_turn_in_flight() -> None:
@@ -84,21 +89,21 @@ def test_few_commands_wait_for_the_turn_in_flight() -> None:
     made = pipeline()
     made.submit((b"a",))
     made.form(1)
-    made.submit((bytes(BATCH_BESIDE_BYTES_MIN - 1),))
-    assert not made.can_form
+    made.submit((bytes(PIPELINED_BATCH_BYTES_MIN - 1),))
+    assert not made.can_form_batch
     made.submit((b"z",))
-    assert made.can_form
+    assert made.can_form_batch
     made.accept_applied(1)
-    assert made.can_form
+    assert made.can_form_batch
 
 
 def test_a_new_epoch_forgets_what_was_in_flight() -> None:
     made = pipeline()
     for turn in range(1, TURNS_IN_FLIGHT_MAX + 1):
-        made.submit((bytes(BATCH_BESIDE_BYTES_MIN),))
+        made.submit((bytes(PIPELINED_BATCH_BYTES_MIN),))
         made.form(turn)
     made.restart()
-    assert not made.can_form
+    assert not made.can_form_batch
     made.submit((b"b",))
     assert commands_of(made, 9) == [b"b"]
 

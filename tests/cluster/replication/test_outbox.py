@@ -16,7 +16,7 @@ def test_full_outbox_raises_its_floor_to_what_it_drops(monkeypatch: pytest.Monke
 
 def test_item_outlives_just_the_ages_that_are_kept() -> None:
     boxes = RelayBuffers(ages_kept=2)
-    boxes.keep_for([4], applied=1)
+    boxes.set_origins([4], applied=1)
     boxes[4].add(3, ["effect"])
     floors = []
     for _ in range(3):
@@ -27,6 +27,6 @@ def test_item_outlives_just_the_ages_that_are_kept() -> None:
 
 def test_keep_for_begins_new_outboxes_at_the_present_index_and_keeps_the_others() -> None:
     boxes = RelayBuffers(ages_kept=2)
-    boxes.keep_for([4, 5], applied=1)
-    boxes.keep_for([5, 6], applied=9)
+    boxes.set_origins([4, 5], applied=1)
+    boxes.set_origins([5, 6], applied=9)
     assert {origin: box.floor for origin, box in boxes.items()} == {5: 1, 6: 9}

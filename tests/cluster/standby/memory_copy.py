@@ -6,7 +6,7 @@ from collections.abc import Callable, Collection, Sequence
 from cluster.backup.rounds import PartialCopy
 from cluster.backup.stream import Span
 from cluster.replication.state_machine import Row
-from cluster.standby.copy import Instant
+from cluster.standby.copy import RecoveryPoint
 from cluster.types import Entry
 
 
@@ -14,7 +14,7 @@ class MemoryCopy:
     """Implements `Copy`. `on_step` gets the name of each step before it is taken, and may raise."""
 
     def __init__(self) -> None:
-        self.instant: Instant | None = None
+        self.instant: RecoveryPoint | None = None
         self.rows: dict[int, dict[bytes, bytes]] = defaultdict(dict)
         self.entries: dict[int, dict[int, Entry]] = defaultdict(dict)
         self.on_step: Callable[[str], None] = lambda _: None
@@ -78,7 +78,7 @@ class MemoryCopy:
         self.on_step("stage_hollow")
         self._hollow += [(group, entry) for entry in entries]
 
-    def commit(self, instant: Instant, replaced: Collection[int]) -> None:
+    def commit(self, instant: RecoveryPoint, replaced: Collection[int]) -> None:
         self.on_step("commit")
         if self._target is not self.entries:
             self.entries, self.rows = self._target, defaultdict(dict)

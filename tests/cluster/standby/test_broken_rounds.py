@@ -18,7 +18,7 @@ from tests.sim.scenarios.test_rollback import restart_all
 
 @pytest.fixture(autouse=True)
 def _one_entry_a_record(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(export, "ENTRIES_MAX", 1)
+    monkeypatch.setattr(export, "RECORD_ENTRIES_MAX", 1)
 
 
 def add_entries(cluster: SimCluster, count: int) -> None:

@@ -4,7 +4,16 @@ import copy as copying
 
 import pytest
 
-from cluster.backup.stream import BackupFailed, Cost, Dead, End, Entries, GroupStart, encode, take_records
+from cluster.backup.stream import (
+    BackupFailed,
+    DeadSpans,
+    End,
+    Entries,
+    GroupStart,
+    RoundWorkTime,
+    encode,
+    take_records,
+)
 from cluster.standby import follower as module
 from cluster.standby.follower import Follower, Refused
 from node.broker.version import NEWEST
@@ -138,7 +147,7 @@ def test_answer_that_is_no_round_changes_nothing(fault: str) -> None:
         "no entries": [each for each in records if each is not entries],
         "no group": [each for each in records if not isinstance(each, GroupStart) or each.group],
         "entries twice": [*records, entries],
-        "live entry is dead": [*records, Dead(entries.group, [(index, index)])],
+        "live entry is dead": [*records, DeadSpans(entries.group, [(index, index)])],
     }.get(fault)
     with pytest.raises(BackupFailed, match=r"check (its|the) address"):
         follower.feed(b"".join(map(encode, [*records, End()])) if records else b"<!doctype html>")
@@ -154,5 +163,5 @@ def test_pause_grows_with_the_cost_of_a_round(freeze_ms: int, work_ms: int, paus
     follow(cluster, follower)
     replace_messages(cluster)
     data = answer(cluster, follower, pause_ms=freeze_ms).removesuffix(encode(End()))
-    follower.feed(data + encode(Cost(work_ms)) + encode(End()))
+    follower.feed(data + encode(RoundWorkTime(work_ms)) + encode(End()))
     assert follower.pause_ms == pause_ms

@@ -129,7 +129,7 @@ def test_two_standbys_and_a_backup_share_a_node() -> None:
 
 def test_stuck_standby_pins_no_checkpoint_and_is_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(manager, "ROUND_STALLED_MS_MAX", 1_000)
-    monkeypatch.setattr(cut_changes, "AGE_MAX", 10)
+    monkeypatch.setattr(cut_changes, "AGE_IDLE_CHECKS_MAX", 10)
     cluster, (follower, copy) = with_messages(1, nodes=1), standby()
     follow(cluster, follower)
     stuck = begin_round(cluster, follower.begin())
@@ -156,18 +156,18 @@ def test_cut_with_too_many_changes_is_forgotten(monkeypatch: pytest.MonkeyPatch)
 def test_primary_hollows_between_rounds_and_the_copy_does_after_its_commit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(hollower, "ROUND_MS", 100)
+    monkeypatch.setattr(hollower, "ROUND_INTERVAL_MS", 100)
     cluster, (early, copy), (late, other) = started(1, 1), standby(), standby()
     client = test_hollowing.fill(cluster)
     follow(cluster, early)
     test_hollowing.purge(cluster, client)
     seen = []
-    copy.on_step = lambda _: seen.extend(map(hollow.as_of, copy.entries[1].values()))
+    copy.on_step = lambda _: seen.extend(map(hollow.hollowed_at_index, copy.entries[1].values()))
     assert follow(cluster, early).size_bytes < test_hollowing.WHOLE_BYTES // 10
     follow(cluster, late)
     check_equal(cluster, copy)
     assert copy.entries[1] == other.entries[1]
-    assert (set(seen), all(map(hollow.as_of, copy.entries[1].values()))) == ({0}, True)
+    assert (set(seen), all(map(hollow.hollowed_at_index, copy.entries[1].values()))) == ({0}, True)
 
 
 def test_lost_entry_is_reported_once_and_holds_up_no_round() -> None:

@@ -5,10 +5,10 @@ import pytest
 from grpc.aio._call import StreamStreamCall
 
 from cluster.transport.authentication import CHALLENGE_KEY, CLAIM_KEY, PROOF_KEY, make_claim, prove_call
-from cluster.transport.hello import EXCHANGE, SERVICE
+from cluster.transport.hello import SERVICE, STREAM_METHOD
 
 SECRET = b"a secret of the tests"
-PATH = f"/{SERVICE}/{EXCHANGE}"
+PATH = f"/{SERVICE}/{STREAM_METHOD}"
 
 Call = grpc.aio.StreamStreamCall[bytes, bytes]
 

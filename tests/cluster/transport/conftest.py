@@ -20,9 +20,9 @@ def _mute_closed_loop_errors(caplog: pytest.LogCaptureFixture) -> Iterator[None]
     caplog.handler.removeFilter(_is_ours)
 
 
-@pytest.fixture(params=["public", "polled"] if polled.IS_USED else ["public"])
+@pytest.fixture(params=["public", "polled"] if polled.IS_GRPCIO_SUPPORTED else ["public"])
 def _each_api(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
     """Run a test with each way in which the bulk lane can write."""
     if request.param == "public":
-        monkeypatch.setattr(polled, "IS_USED", False)
+        monkeypatch.setattr(polled, "IS_GRPCIO_SUPPORTED", False)
         monkeypatch.setattr(polled, "_cygrpc", None)

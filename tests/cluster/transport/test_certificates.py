@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from cluster.transport.certificate import PeerCertificate
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from node.net.tls.ca import CertificateAuthority
@@ -25,7 +25,7 @@ class Pair:
         self._events = ConnectionEvents(
             lambda node, _boot, _version: self.up.append(node), lambda _node, _refused: None
         )
-        self._first = PeerIdentity("c", 1, 11, certificate=one, secret=SECRET)
+        self._first = LocalIdentity("c", 1, 11, certificate=one, secret=SECRET)
         self._second = replace(self._first, node=2, boot=22, certificate=two)
         self._here, self._there = [(HOST, port) for port in free_ports(2)]
         self.networks = [

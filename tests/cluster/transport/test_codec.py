@@ -46,7 +46,7 @@ from cluster.replication.envelope import (
 )
 from cluster.transport.codec import from_bytes, serialize, to_bytes
 from cluster.transport.legacy import notes
-from cluster.transport.send_queue import BULKY, merge, split_by_lane
+from cluster.transport.send_queue import BULK_MESSAGE_TYPES, merge, split_by_lane
 from cluster.types import Configuration, Entry, SnapshotMeta
 
 META = SnapshotMeta(10, 3, 1 << 41, Configuration((1, 2, 3), (4,), (2, 3), (3,), auto_leave=True), 2)
@@ -158,19 +158,22 @@ def test_splitting_and_merging_lose_nothing() -> None:
     assert split.bulk_bytes > sum(len(entry.data) for entry in ENTRIES)
     merge(split.bulk, split.control)
     whole = full_envelope()
-    large = [message for message in PEER_MESSAGES if type(message) in BULKY]
-    whole.peer_messages = [*large, *[message for message in PEER_MESSAGES if type(message) not in BULKY]]
+    large = [message for message in PEER_MESSAGES if type(message) in BULK_MESSAGE_TYPES]
+    whole.peer_messages = [
+        *large,
+        *[message for message in PEER_MESSAGES if type(message) not in BULK_MESSAGE_TYPES],
+    ]
     assert split.bulk == whole
     assert split_by_lane(Envelope(1, 77, 78)).bulk is None
 
 
 def test_replacements_of_the_notes_are_read(monkeypatch) -> None:
     """The next release may send them."""
-    sent = [each for each in PEER_MESSAGES if type(each) in notes.NUMBERS]
+    sent = [each for each in PEER_MESSAGES if type(each) in notes.ENCODERS]
     sent.append(StoredBytes(4, Counter({"/": 1 << 40, "\u00e4": 1})))
     envelope = Envelope(1, 77, 78, peer_messages=sent)
     as_notes = to_bytes(envelope)
-    monkeypatch.setattr(notes, "NUMBERS", {})
+    monkeypatch.setattr(notes, "ENCODERS", {})
     assert serialize(envelope) != as_notes
     assert from_bytes(serialize(envelope), sender=1, boot=77, receiver=2).peer_messages == sent
     with pytest.raises(ValueError, match="a malformed row of flows"):

@@ -10,8 +10,8 @@ from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
 from cluster.transport.discovery import Discovery
-from cluster.transport.handshake import OLDER_RELEASE
-from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
+from cluster.transport.handshake import OLDER_RELEASE_TEXT
+from cluster.transport.hello import SERVICE, STREAM_METHOD, LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from tests.cluster.transport.caller import SECRET
@@ -23,9 +23,9 @@ QUIET = ConnectionEvents(lambda _node, _boot, _version: None, lambda _node, _ref
 
 def identity(
     node: int, *, mark: int = 0, remembers: int = 0, record: BootstrapRecord | None = RECORD
-) -> PeerIdentity:
+) -> LocalIdentity:
     discovery_reply = DiscoveryReply(f"s{node}", record, remembers, 5)
-    return PeerIdentity("c", node, 10 + node, lambda: mark, lambda _: discovery_reply, secret=SECRET)
+    return LocalIdentity("c", node, 10 + node, lambda: mark, lambda _: discovery_reply, secret=SECRET)
 
 
 def test_discovery_returns_the_reply_of_each_peer() -> None:
@@ -163,17 +163,19 @@ def test_release_without_a_secret_is_named_with_what_to_do(caplog: pytest.LogCap
         here, there = [("127.0.0.1", port) for port in free_ports(2)]
         old = grpc.aio.server()
         method: grpc.RpcMethodHandler[bytes, bytes] = grpc.stream_stream_rpc_method_handler(exchange)
-        old.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: method}),))
+        old.add_generic_rpc_handlers(
+            (grpc.method_handlers_generic_handler(SERVICE, {STREAM_METHOD: method}),)
+        )
         old.add_insecure_port(f"127.0.0.1:{there[1]}")
         await old.start()
         member = Network(identity(1), here, {2: there}, lambda _: None, QUIET)
         await member.start()
         try:
-            assert await Discovery(identity(1, record=None), {2: there}).query() == {2: OLDER_RELEASE}
-            await until(lambda: member.refusals() == {2: OLDER_RELEASE})
+            assert await Discovery(identity(1, record=None), {2: there}).query() == {2: OLDER_RELEASE_TEXT}
+            await until(lambda: member.refusals() == {2: OLDER_RELEASE_TEXT})
         finally:
             await member.close()
             await old.stop(None)
 
     asyncio.run(run())
-    assert caplog.text.count(OLDER_RELEASE) == 1
+    assert caplog.text.count(OLDER_RELEASE_TEXT) == 1

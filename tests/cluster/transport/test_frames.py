@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from cluster.replication.envelope import Batch, Envelope
 from cluster.transport.codec import from_bytes, to_bytes
 from cluster.transport.frames import join, split
-from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
+from cluster.transport.hello import BULK, CONTROL, LocalIdentity, hello_frame
 from cluster.transport.legacy import notes
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET, proved_call
@@ -27,7 +27,7 @@ ENVELOPES = st.builds(
     messages=st.lists(st.builds(pb.Rpc, group=st.integers(0, 1 << 20), term=st.integers(0, 1 << 40))),
 )
 FRAMES = st.builds(pb.Frame, envelope=ENVELOPES, data=DATA).map(pb.Frame.SerializeToString)
-HELLOS = st.just(hello_frame(PeerIdentity("c", 1, 2, secret=SECRET), 3, CONTROL).SerializeToString())
+HELLOS = st.just(hello_frame(LocalIdentity("c", 1, 2, secret=SECRET), 3, CONTROL).SerializeToString())
 LENGTHS = st.sampled_from(
     [b"\x00", b"\x01a", b"\x81\x00a", b"\x81\x80\x80\x80\x00a", b"\x81\x80\x80\x80\x80\x00a"]
 )
@@ -65,7 +65,7 @@ def by_hand(raw: bytes) -> tuple[pb.Frame, list[bytes]] | None:
 @pytest.fixture(autouse=True, scope="module")
 def _cut_small_frames_too() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr("cluster.transport.frames.PARSED_BYTES_MAX", 0)
+        patch.setattr("cluster.transport.frames.PLAIN_PARSE_BYTES_MAX", 0)
         yield
 
 
@@ -102,7 +102,7 @@ def test_data_is_in_the_order_of_the_envelope() -> None:
         b"frame",
         b"",
         b"frame",
-        *[notes.encode(each)[1] for each in PEER_MESSAGES if type(each) in notes.NUMBERS],
+        *[notes.encode(each)[1] for each in PEER_MESSAGES if type(each) in notes.ENCODERS],
         b"\x00" * 1000,
         b"",
         b"\x00" * 1000,
@@ -115,7 +115,7 @@ def test_data_is_in_the_order_of_the_envelope() -> None:
         (b"\x12\x05", "bytes that are no frame"),
         (b"", "a frame without an envelope"),
         (
-            hello_frame(PeerIdentity("c", 1, 2, secret=SECRET), 3, BULK).SerializeToString(),
+            hello_frame(LocalIdentity("c", 1, 2, secret=SECRET), 3, BULK).SerializeToString(),
             "a frame without an envelope",
         ),
         (
@@ -137,7 +137,10 @@ def test_a_malformed_frame_ends_its_stream_with_one_line(caplog: pytest.LogCaptu
 
     async def stream(channel: grpc.aio.Channel, *rest: bytes) -> None:
         call = await proved_call(channel, node=2, target=1, lane=BULK)
-        for raw in (hello_frame(PeerIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString(), *rest):
+        for raw in (
+            hello_frame(LocalIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString(),
+            *rest,
+        ):
             await call.write(raw)
         while await call.read() is not grpc.aio.EOF:
             pass
@@ -152,7 +155,7 @@ def test_a_malformed_frame_ends_its_stream_with_one_line(caplog: pytest.LogCaptu
                 await stream(channel, good, bad)
             call = await proved_call(channel, node=2, target=1, lane=BULK)
             await call.write(
-                hello_frame(PeerIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString()
+                hello_frame(LocalIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString()
             )
             await call.write(good)
             await until(lambda: len(one.received) == 4)

@@ -16,13 +16,13 @@ from cluster.membership import roster_changes
 from cluster.membership.bootstrap import BootstrapRecord
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
-from cluster.roster import Departure, Profile, Roster
+from cluster.roster import LeaveReason, Profile, Roster
 from cluster.transport import resolver, servicer
 from cluster.transport.authentication import PROOF_KEY
-from cluster.transport.hello import ANYBODY, PeerIdentity
-from cluster.transport.join import NO_JOIN_CALL, JoinReply
+from cluster.transport.hello import ANY_NODE_ID, LocalIdentity
+from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
 from cluster.transport.network import Network
-from cluster.transport.seeds import NO_ANSWER, Seed, Seeds
+from cluster.transport.seeds import NO_ANSWER_TEXT, Seed, Seeds
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import lose_headers
 from tests.cluster.transport.test_certificates import HOST, make
@@ -33,7 +33,7 @@ from tests.rosters import roster_of
 FIRST_ROSTER = roster_of(1, 1)
 PROFILE = Profile("n2", "n2:7672", "machine", "zone", "s2")
 GROWN = replace(roster_changes.admit(FIRST_ROSTER, PROFILE, []), revision=1)
-SHRUNK = replace(roster_changes.remove(GROWN, 2, Departure.DRAINED), revision=2)
+SHRUNK = replace(roster_changes.remove(GROWN, 2, LeaveReason.DRAINED), revision=2)
 
 
 class Member:
@@ -75,8 +75,8 @@ async def running(*members: Member) -> AsyncIterator[None]:
             await member.network.close()
 
 
-def joiner(**fields: Any) -> PeerIdentity:
-    return replace(identity(ANYBODY, record=None), **{"cluster_name": "c", **fields})
+def joiner(**fields: Any) -> LocalIdentity:
+    return replace(identity(ANY_NODE_ID, record=None), **{"cluster_name": "c", **fields})
 
 
 @pytest.mark.parametrize("has_tls", [False, True])
@@ -140,7 +140,7 @@ def test_older_release_is_named_as_such(are_headers_lost: bool, monkeypatch: pyt
         async with running(Member(1, FIRST_ROSTER, ports)):
             seeds = Seeds(joiner())
             for _ in range(10):  # the end of the call races with the hello
-                assert list((await seeds.inquire([(HOST, ports[0])])).values()) == [NO_JOIN_CALL]
+                assert list((await seeds.inquire([(HOST, ports[0])])).values()) == [JOIN_UNSUPPORTED_TEXT]
 
     async def trailers_of_older_release(call: StreamStreamCall) -> grpc.aio.Metadata:
         trailers = await trailers_as_sent(call)
@@ -169,7 +169,7 @@ def test_name_stands_for_all_its_addresses(monkeypatch: pytest.MonkeyPatch) -> N
             answers = await Seeds(joiner()).inquire([("many", port), ("none", port)])
         assert isinstance(answers.pop(Seed("many", port, HOST)), JoinReply)
         assert answers.pop(Seed("none", port, "")) == "has no address in DNS"
-        assert answers == {Seed("many", port, ip): NO_ANSWER for ip in dead}
+        assert answers == {Seed("many", port, ip): NO_ANSWER_TEXT for ip in dead}
 
     monkeypatch.setattr(resolver, "resolve", resolve)
     asyncio.run(run())

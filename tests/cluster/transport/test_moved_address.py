@@ -7,7 +7,7 @@ import pytest
 
 from cluster.transport import peer_connection as connection
 from cluster.transport.certificate import PeerCertificate
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from node.net.tls.ca import CertificateAuthority
@@ -24,7 +24,7 @@ class Moved:
         self.downs: list[bool] = []
         self.ups: list[int] = []
         self.one = Network(
-            PeerIdentity("c", 1, 11, secret=SECRET),
+            LocalIdentity("c", 1, 11, secret=SECRET),
             ("127.0.0.1", one_port),
             {2: ("127.0.0.1", old_port)},
             lambda _envelope: None,
@@ -33,7 +33,7 @@ class Moved:
             ),
         )
         self.two = Network(
-            PeerIdentity("c", 2, 22, secret=SECRET),
+            LocalIdentity("c", 2, 22, secret=SECRET),
             ("127.0.0.1", two_port),
             {1: ("127.0.0.1", one_port)},
             lambda _envelope: None,
@@ -100,8 +100,8 @@ def test_peer_is_reached_where_it_calls_from(tmp_path: Path, encrypted: bool) ->
         events = ConnectionEvents(
             lambda node, _boot, _version: ups.append(node), lambda _node, _refused: None
         )
-        one = PeerIdentity("c", 1, 11, certificate=certificate("n1", here[0]), secret=SECRET)
-        two = PeerIdentity("c", 2, 22, certificate=certificate("n2", old_host), secret=SECRET)
+        one = LocalIdentity("c", 1, 11, certificate=certificate("n1", here[0]), secret=SECRET)
+        two = LocalIdentity("c", 2, 22, certificate=certificate("n2", old_host), secret=SECRET)
         networks = [
             Network(one, here, {2: (old_host, there[1])}, lambda _envelope: None, events),
             Network(two, there, {1: here}, lambda _envelope: None, events),
@@ -129,7 +129,7 @@ def test_node_is_dead_although_another_one_listens_where_it_called_from() -> Non
         )
         one, two = [
             Network(
-                PeerIdentity("c", node, node * 11, secret=SECRET),
+                LocalIdentity("c", node, node * 11, secret=SECRET),
                 addresses[node - 1],
                 {3 - node: addresses[2 - node]},
                 lambda _envelope: None,

@@ -16,7 +16,7 @@ import pytest
 
 from cluster.raft.rpc import Heartbeat
 from cluster.replication.envelope import Batch, Envelope, RecordsReply, RelayFrame
-from cluster.transport.hello import PeerIdentity, TransportError
+from cluster.transport.hello import LocalIdentity, TransportError
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from cluster.transport.query import QueryHandler, ignore_query
@@ -48,7 +48,7 @@ class End:
             lambda peer, peer_boot, _version: self.ups.append((peer, peer_boot)),
             lambda peer, refused: self.downs.append((peer, refused)),
         )
-        identity = PeerIdentity(cluster, node, boot, secret=secret, former_secret=former_secret)
+        identity = LocalIdentity(cluster, node, boot, secret=secret, former_secret=former_secret)
         self.network = Network(
             identity, ("127.0.0.1", port), peers, self.received.append, events, on_query=on_query
         )

@@ -15,7 +15,7 @@ from cluster.transport.authentication import (
     PROOF_KEY,
     PeerAuthenticator,
 )
-from cluster.transport.hello import EXCHANGE, SERVICE, PeerIdentity
+from cluster.transport.hello import SERVICE, STREAM_METHOD, LocalIdentity
 from cluster.transport.peer_connection import ConnectionEvents, PeerConnection
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
@@ -59,12 +59,14 @@ async def life_of_a_link(status: grpc.StatusCode | None, ups_wanted: int) -> Pee
     exchange: grpc.RpcMethodHandler[bytes, pb.HelloReply] = grpc.stream_stream_rpc_method_handler(
         Peer(status).exchange, response_serializer=pb.HelloReply.SerializeToString
     )
-    server.add_generic_rpc_handlers((grpc.method_handlers_generic_handler(SERVICE, {EXCHANGE: exchange}),))
+    server.add_generic_rpc_handlers(
+        (grpc.method_handlers_generic_handler(SERVICE, {STREAM_METHOD: exchange}),)
+    )
     port = server.add_insecure_port("127.0.0.1:0")
     await server.start()
     ups: list[int] = []
     events = ConnectionEvents(lambda _node, boot, _version: ups.append(boot), lambda _node, _refused: None)
-    connection = PeerConnection(PeerIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
+    connection = PeerConnection(LocalIdentity("c", 1, 1, secret=SECRET), 2, "127.0.0.1", port, events)
     connection.start()
     try:
         async with asyncio.timeout(30):

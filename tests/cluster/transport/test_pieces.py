@@ -12,7 +12,7 @@ from cluster.replication.envelope import Batch, Envelope
 from cluster.replication.version import RELEASE_0_5, RELEASE_1_0
 from cluster.transport import pieces
 from cluster.transport.frames import join
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from cluster.transport.pieces import PIECE_BYTES, Admission, Reassembly, to_frames
@@ -41,7 +41,7 @@ async def _carry(envelopes: list[Envelope], version: int, received: list[Envelop
     events = ConnectionEvents(lambda *_: None, lambda *_: None)
     one, two = [
         Network(
-            PeerIdentity("c", node, 11 * node, secret=SECRET, version=version),
+            LocalIdentity("c", node, 11 * node, secret=SECRET, version=version),
             ("127.0.0.1", ports[node - 1]),
             {3 - node: ("127.0.0.1", ports[2 - node])},
             received.append,
@@ -101,7 +101,7 @@ def test_pieces_that_do_not_add_up_are_refused(fault: str) -> None:
 def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(pieces, "WAIT_S_MAX", 600)
+    monkeypatch.setattr(pieces, "ADMISSION_WAIT_S_MAX", 600)
     monkeypatch.setattr(pieces, "SILENT_S_MAX", 600)
     room_bytes, held, watchers = [0], [], []
     admission = Admission(lambda: room_bytes[0], watchers.append)
@@ -128,7 +128,7 @@ def test_payloads_of_many_peers_begin_one_after_the_other_while_there_is_no_room
 
 
 def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pieces, "WAIT_S_MAX", 600)
+    monkeypatch.setattr(pieces, "ADMISSION_WAIT_S_MAX", 600)
     monkeypatch.setattr(pieces, "SILENT_S_MAX", 0.01)
     admission = Admission(lambda: 1)
 
@@ -141,7 +141,7 @@ def test_silent_peer_holds_up_no_other(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_stalled_disk_stops_no_stream(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(pieces, "WAIT_S_MAX", 0.01)
+    monkeypatch.setattr(pieces, "ADMISSION_WAIT_S_MAX", 0.01)
     assembly = Reassembly(Admission(lambda: 0))
     asyncio.run(assembly.add(next(to_frames(_envelope(LARGE)))))
     assert assembly.size_bytes == len(LARGE)

@@ -7,10 +7,12 @@ from contextlib import asynccontextmanager
 import grpc
 import pytest
 
-from cluster.transport.polled import IS_USED, PolledCall, PolledChannel
+from cluster.transport.polled import IS_GRPCIO_SUPPORTED, PolledCall, PolledChannel
 from tests.cluster.transport.test_network import until
 
-if_used = pytest.mark.skipif(not IS_USED, reason="this grpcio is used through its public API alone")
+if_used = pytest.mark.skipif(
+    not IS_GRPCIO_SUPPORTED, reason="this grpcio is used through its public API alone"
+)
 
 WINDOW_BYTES = 64 << 10
 OPTIONS = [("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", WINDOW_BYTES)]

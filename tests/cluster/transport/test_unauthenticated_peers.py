@@ -16,13 +16,13 @@ from cluster.transport import peer_connection as connection
 from cluster.transport import server, servicer
 from cluster.transport.authentication import make_claim, prove_call
 from cluster.transport.codec import to_bytes
-from cluster.transport.hello import BULK, CONTROL, PeerIdentity, hello_frame
+from cluster.transport.hello import BULK, CONTROL, LocalIdentity, hello_frame
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from tests.cluster.transport.caller import PATH, SECRET, call_with, challenge, lose_headers, proved_call
 from tests.cluster.transport.test_network import End, free_ports, until
 
-HELLO = hello_frame(PeerIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString()
+HELLO = hello_frame(LocalIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString()
 ENVELOPE = to_bytes(Envelope(2, 22, 11))
 
 
@@ -230,7 +230,7 @@ def test_a_peer_that_breaks_the_protocol_is_disconnected_and_backs_off(
         ports = free_ports(2)
         one = End(1, {2: ("127.0.0.1", ports[1])}, ports[0], 11, "c")
         two = Network(
-            PeerIdentity("c", 2, 22, secret=SECRET),
+            LocalIdentity("c", 2, 22, secret=SECRET),
             ("127.0.0.1", ports[1]),
             {1: ("127.0.0.1", ports[0])},
             receive,

@@ -6,7 +6,7 @@ from random import Random
 from typing import Any, ClassVar, TypeVar
 
 from node.core import NodeCore
-from node.runtime.protocols import PROTOCOLS, sessions_of
+from node.runtime.protocols import PROTOCOLS, session_factory_of
 from node.session.clients.client import ClientSession
 from tests.contract.random_requests import cluster as c
 from tests.sim.checks.history import Violation
@@ -164,7 +164,7 @@ class RandomClient(SimSocket):
 
     def session_type(self, core: NodeCore) -> Callable[..., ClientSession]:
         protocol = PROTOCOLS[self.protocol]
-        return sessions_of(self.cluster.config, core, (protocol.ports or protocol.shares.ports)[0])
+        return session_factory_of(self.cluster.config, core, (protocol.ports or protocol.shares.ports)[0])
 
     def received(self, data: bytes) -> None:
         self.read(data)

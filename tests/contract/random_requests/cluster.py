@@ -53,7 +53,7 @@ LONG_TIMEOUT_MS = 60_000
 def draw_limits(rng: Random) -> Limits:
     """Small bounds make the few requests of a seed wait where otherwise only a flood would."""
     bounds = (
-        (service, "READS_MAX", 1),
+        (service, "RETAINED_READS_MAX", 1),
         (batch, "BATCH_RUNS_MAX", 2),
         (unpacking, "STEP_BYTES", 1_000),
         (request_batcher, "BATCHING_REQUESTS_MIN", 1),

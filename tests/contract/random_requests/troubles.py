@@ -7,7 +7,7 @@ from cluster.replication.envelope import Health
 from node.broker.metadata import changes
 from node.broker.metadata.records import QueueRecord, Scope
 from node.broker.queues import commands
-from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.contract.random_requests.cluster import (
     ALLOWED,
     LASTING_STREAM,
@@ -120,7 +120,7 @@ class Operator:
         cluster, node = self._cluster, self._node()
         cluster.has_refused_all = True
         cluster.wake(node).frontend.set_headroom(Room(self._rng.choice((20_000, 200_000)), 1 << 20), [])
-        self._repairs.append(lambda: cluster.wake(node).frontend.set_headroom(UNMEASURED, []))
+        self._repairs.append(lambda: cluster.wake(node).frontend.set_headroom(UNMEASURED_ROOM, []))
 
     def cut_off(self) -> None:
         """Its leases lapse, and after a longer time it loses its place in the groups."""

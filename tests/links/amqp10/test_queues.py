@@ -9,10 +9,10 @@ from node.broker.metadata.records import LinkAction
 from node.config.settings import Config
 from node.links.amqp.client import AmqpClient
 from node.links.amqp10.client import Amqp10Client
-from node.links.amqp10.management import CAPABILITY, QueueLookup
+from node.links.amqp10.management import LINK_PAIR_CAPABILITY, QueueLookup
 from node.links.shovel.settings import parse_shovel
 from node.protocols.amqp10.wire.sections import Message, Properties, data_body, encode_message
-from node.runtime.protocols.amqp091 import amqp_sessions
+from node.runtime.protocols.amqp091 import amqp_session_factory
 from tests.links.managed import Site, numbered, value_of
 from tests.links.test_amqp10_messages import BARE, THERE, Peer, is_whole
 
@@ -125,7 +125,9 @@ def test_topic_is_refused_at_a_rabbitmq_without_subscriptions(monkeypatch):
     monkeypatch.setattr(
         Amqp10Client,
         "_on_open",
-        lambda end, body: on_open(end, replace(body, offered_capabilities=(CAPABILITY, "SHARED-SUBS"))),
+        lambda end, body: on_open(
+            end, replace(body, offered_capabilities=(LINK_PAIR_CAPABILITY, "SHARED-SUBS"))
+        ),
     )
     site = Site()
     site.shovel(**PULL | {"src_address": "/topic/a"})
@@ -177,7 +179,7 @@ def test_other_properties_must_still_fit_the_frames_of_clients(uri):
         "in", encode_message(Message(application_properties={"a": "a" * 9_000}, body=data_body(b"")))
     )
     site.there.queue("in", b"behind")
-    destination.sessions["amqp"] = amqp_sessions(Config(frame_size_bytes_max=8_192))
+    destination.sessions["amqp"] = amqp_session_factory(Config(frame_size_bytes_max=8_192))
     site.shovel(**PULL, dest_uri=uri, seconds=5)
     assert destination.counts("out")[0] == 2
     assert "raise frame_size_bytes_max" in site.row["last_error"]

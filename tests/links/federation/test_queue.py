@@ -4,7 +4,7 @@ from itertools import permutations
 
 import pytest
 
-from node.links.federation.queue import RELEASE_MS
+from node.links.federation.queue import IDLE_RELEASE_MS
 from node.protocols.amqp091.wire import methods
 
 
@@ -183,7 +183,7 @@ def test_messages_under_way_are_not_kept_for_a_queue_without_consumers(net, pair
     worker.leave()
     net.wait(5)
     assert a.counts() == (0, 5, 0)
-    net.wait(RELEASE_MS / 1000)
+    net.wait(IDLE_RELEASE_MS / 1000)
     assert a.counts() == (5, 0, 0)
 
 

@@ -4,13 +4,13 @@ import itertools
 from functools import partial
 
 from cluster.types import METADATA_GROUP
-from node.links.interfaces import State, Stop
+from node.links.interfaces import State, StopReason
 from node.links.mqtt.bridge import Bridge
 from node.links.mqtt.settings import parse_bridge
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from node.protocols.mqtt.wire.fields import Reader
-from node.protocols.mqtt.wire.properties import OF_SUBSCRIBE, SUBSCRIPTION_ID, read_properties
+from node.protocols.mqtt.wire.properties import ALLOWED_IN_SUBSCRIBE, SUBSCRIPTION_ID, read_properties
 from tests.links.pair import Network
 from tests.protocols.mqtt import client as wire
 
@@ -91,7 +91,7 @@ class Puppet:
 
     def _change_filter(self, reader):
         packet_id = reader.take(2, "")
-        identifier = read_properties(reader, OF_SUBSCRIBE, "").values.get(SUBSCRIPTION_ID)
+        identifier = read_properties(reader, ALLOWED_IN_SUBSCRIBE, "").values.get(SUBSCRIPTION_ID)
         name = reader.string("")
         if not reader.has_more:
             self.filters.pop(name, None)
@@ -152,7 +152,7 @@ class Sites(Network):
         self.build(*topics, **keys)
         self.wait(2)
 
-    def stop(self, reason=Stop.PAUSED, seconds=2):
+    def stop(self, reason=StopReason.PAUSED, seconds=2):
         self.tickers[0].stop(reason)
         self.wait(seconds)
         assert self.status.state is State.STOPPED

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from node.broker.metadata import changes
-from node.links.interfaces import State, Stop
+from node.links.interfaces import State, StopReason
 from node.links.manager import LinkManager, ManagerOptions
 from node.links.mqtt import source
 from node.management.links import LinkChanges
@@ -148,14 +148,14 @@ def test_deleting_ends_both_sessions(sites, version, is_running):
     sites.start(protocol_version=version)
     if not is_running:
         sites.build(protocol_version=version)
-    sites.stop(Stop.DELETED, 5)
+    sites.stop(StopReason.DELETED, 5)
     assert (kept_filters(sites.a), kept_filters(sites.b), sites.status.reason) == ([], [], "")
 
 
 def test_deleting_says_that_the_remote_session_is_left(sites):
     sites.start()
     sites.b.is_down = True
-    sites.stop(Stop.DELETED, 11)
+    sites.stop(StopReason.DELETED, 11)
     assert (kept_filters(sites.a), sites.status.reason) == ([], "mqtt://b: the connection was refused")
 
 

@@ -9,7 +9,7 @@ import pytest
 from node.broker.version import NEWEST
 from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.links.budget import Budget
-from node.links.interfaces import State, Stop
+from node.links.interfaces import State, StopReason
 from node.links.mqtt import settings
 from node.protocols.mqtt.session.delivery.stale_ids import ATTEMPTS_MAX
 from node.protocols.mqtt.session.service import MqttService
@@ -69,7 +69,7 @@ def test_a_restart_while_the_remote_broker_does_not_answer():
     remote.is_deaf = True
     sites.near.publish("t", b"out", qos=2)
     sites.wait(1)
-    sites.stop(Stop.HANDED_OVER, 11)
+    sites.stop(StopReason.HANDED_OVER, 11)
     sites.start()
     assert (sites.near.payloads, sites.far.payloads) == ([b"in"], [b"out"])
 
@@ -77,7 +77,7 @@ def test_a_restart_while_the_remote_broker_does_not_answer():
 def test_a_bridge_that_stops_reads_the_releases_behind_new_messages():
     sites, puppet, _ = with_puppet("in")
     said(sites, puppet, wire.publish("t", qos=2))
-    sites.tickers[0].stop(Stop.HANDED_OVER)
+    sites.tickers[0].stop(StopReason.HANDED_OVER)
     said(sites, puppet, wire.publish("t", qos=2, packet_id=2))
     assert said(sites, puppet, wire.ack("PUBREL", 1)) == [("PUBCOMP", 1)]
 
@@ -86,7 +86,7 @@ def test_a_bridge_that_stops_with_a_backlog_leaves_nothing_in_flight():
     sites, puppet, _ = with_puppet("out")
     sites.near.publish("t", *numbers(400))
     sent = said(sites, puppet)
-    sites.tickers[0].stop(Stop.HANDED_OVER)
+    sites.tickers[0].stop(StopReason.HANDED_OVER)
     for _ in range(4):
         sites.wait(0.75)
         sent = said(sites, puppet, *[wire.ack("PUBACK", packet_id) for _, packet_id in sent])
@@ -167,7 +167,7 @@ def test_without_a_kept_remote_session_a_message_stays_here_until_it_is_complete
 
 def test_open_ids_leave_room_for_a_repeat_at_qos_1_that_holds_up_their_release(monkeypatch):
     """Mosquitto sends more than its limit, but after its restart it repeats only the first few."""
-    monkeypatch.setitem(settings.IN_FLIGHT, settings.V5, 3)
+    monkeypatch.setitem(settings.DEFAULT_IN_FLIGHT, settings.V5, 3)
     sites, puppet, _ = with_puppet("in")
     said(
         sites,

@@ -7,7 +7,7 @@ import pytest
 
 from node.broker.topics.filter_trie import FilterTrie
 from node.links.interfaces import State
-from node.links.mqtt.overlaps import covers_of
+from node.links.mqtt.overlaps import covering_filters
 from tests.links.mqtt.sites import Device, Puppet, Sites, topic
 from tests.protocols.mqtt import client as wire
 
@@ -111,6 +111,6 @@ def test_each_wanted_topic_matches_exactly_one_cover():
             [*rng.choices(("a", "b", "$c", "+"), k=rng.randrange(3)), rng.choice("ab+#")] for _ in range(4)
         ]
         filters = list(dict.fromkeys(map("/".join, levels)))
-        covers = covers_of(filters)
+        covers = covering_filters(filters)
         for name in names:
             assert bool(matching(filters, name)) <= len(matching(covers, name)) <= 1, (filters, name)

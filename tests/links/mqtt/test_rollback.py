@@ -4,7 +4,7 @@ from functools import partial
 
 import pytest
 
-from cluster.backup.restore import first_rows
+from cluster.backup.restore import restored_rows
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from tests.links.mqtt.sites import Device, Sites, numbers
@@ -31,7 +31,7 @@ def test_new_messages_cross_whichever_packet_ids_were_open(side, packets):
     sites.wait(1)
     publish(b"lost", b"lost")
     carry(sites, packets)
-    earlier[SHARD].rows.update(first_rows(()))
+    earlier[SHARD].rows.update(restored_rows(()))
     bridges, sites.tickers = sites.tickers, []
     for wire in sites.wires:
         wire.cut()

@@ -13,7 +13,7 @@ from aiohttp import web
 from aiohttp.test_utils import TestClient, TestServer
 from yarl import URL
 
-from cluster.replication.histogram import LATENCIES_MS, Histogram
+from cluster.replication.histogram import LATENCY_BUCKETS_MS, Histogram
 from node.broker.metadata import changes
 from node.broker.version import NEWEST
 from node.config.settings import load
@@ -117,7 +117,7 @@ class ApiDriver:
         self.here = LocalStats(
             "n1",
             self.core,
-            socket_of=self._socket_of,
+            socket_stats_of=self._socket_of,
             name_of=self._name_of,
             wake=self.alone.turn,
             describe_process=process.row,
@@ -210,6 +210,6 @@ class ApiDriver:
             local_alarms=[],
             log_bytes=lambda _group: 0,
             refusals=dict,
-            flushes_ms=Histogram(LATENCIES_MS),
+            flushes_ms=Histogram(LATENCY_BUCKETS_MS),
         )
         self.node = replace(self.node, status=status)

@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from node.broker.events import NO_DESTINATION
+from node.broker.events import NOT_A_DESTINATION_TEXT
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import verify_password
 from node.broker.metadata.records import Scope
-from node.management.definitions.definitions import FOR_RABBITMQ
+from node.management.definitions.definitions import FOREIGN_HASHES_TEXT
 from node.management.definitions.export_notes import REFUSED_TEXT
 from node.management.definitions.topology import BindingSection
 from tests.broker.metadata.driver import MetadataDriver
@@ -198,7 +198,7 @@ def test_export_says_whose_password_rabbitmq_cannot_check(api: ApiDriver) -> Non
         == sha256(b64decode(guest["password_hash"])[:4] + b"guest").digest()
     )
     assert (bo["password_hash"], cy["password_hash"]) == ("", "")
-    assert exported["notes"] == [f"{FOR_RABBITMQ} bo"]
+    assert exported["notes"] == [f"{FOREIGN_HASHES_TEXT} bo"]
     api("DELETE", "users/bo")
     assert api("POST", "definitions", exported).status == 204
     assert verify_password(api.core.metadata.accounts.user("bo"), "b")
@@ -274,7 +274,7 @@ def test_dry_run_shows_the_difference_and_changes_nothing(api: ApiDriver) -> Non
         ({"vhosts": ["v"]}, "it is not an object"),
         (
             {"bindings": [BINDING | {"destination": "amq.rabbitmq.event", "destination_type": "exchange"}]},
-            NO_DESTINATION.format("amq.rabbitmq.event"),
+            NOT_A_DESTINATION_TEXT.format("amq.rabbitmq.event"),
         ),
         ({"queue": [QUEUE]}, "definitions have no such section"),
         (

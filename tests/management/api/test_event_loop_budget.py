@@ -130,7 +130,7 @@ def test_no_request_blocks_the_event_loop(
     for name, value in {"SURVEY_PAUSE_S_MIN": 0, "SURVEY_PAUSE_FACTOR": 0, "WAIT_S_MAX": None}.items():
         monkeypatch.setattr(memory_holders, name, value)
     monkeypatch.setattr(
-        cluster, "TRAFFIC_S", 0
+        cluster, "TRAFFIC_CACHE_S", 0
     )  # the second answer is not made of the counters of the first one
     headers = {"Authorization": f"Basic {b64encode(b'guest:right').decode()}"}
 

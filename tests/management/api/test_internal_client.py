@@ -9,7 +9,7 @@ import pytest
 
 from node.connection.lifecycle import Login
 from node.errors import ConnectionForced
-from node.management.api.internal_client import Wireless
+from node.management.api.internal_client import InProcessConnection
 from node.management.api.queue_client import QueueClient
 from node.message.properties import BasicProperties
 from node.session.flow_control import backpressure
@@ -22,7 +22,7 @@ PATH = "exchanges/%2F/amq.default/publish"
 
 @pytest.fixture
 def api(monkeypatch: pytest.MonkeyPatch) -> ApiDriver:
-    monkeypatch.setattr("node.management.api.request.CLIENT_S_MAX", 3.0)
+    monkeypatch.setattr("node.management.api.request.CLIENT_TIMEOUT_S", 3.0)
     driver = ApiDriver()
     driver.alone.declare("jobs")
     return driver
@@ -59,7 +59,7 @@ def test_pause_for_a_large_message_does_not_last_as_long_as_the_alarm(api: ApiDr
 
 
 def test_publishes_during_an_alarm_are_bounded(api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(backpressure, "LATE_BYTES_MAX", 1)
+    monkeypatch.setattr(backpressure, "NEWCOMER_BYTES_MAX", 1)
     api.core.frontend.set_shortage("low on disk")
     first, second = api("POST", PATH, PUBLISH), api("POST", PATH, PUBLISH)
     assert (first.status, second.status, stored(api)) == (200, 503, 1)
@@ -112,7 +112,7 @@ def test_requests_leave_nothing_to_the_collector(api: ApiDriver) -> None:
         assert api("POST", "exchanges/%2F/none/publish", PUBLISH).status == 400
         assert api("POST", "mqtt/publish/%2F", {"topic": "a", "payload": "on"}).status == 200
         with_client(api, publish_too_late)
-        assert [each for each in gc.get_objects() if isinstance(each, Wireless)] == []
+        assert [each for each in gc.get_objects() if isinstance(each, InProcessConnection)] == []
     finally:
         gc.unfreeze()
         gc.enable()

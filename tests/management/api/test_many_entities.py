@@ -73,9 +73,9 @@ def test_shared_parts_batches_and_chunks_change_no_byte(
     varied: ApiDriver, path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     whole = varied("GET", path)
-    monkeypatch.setattr(queue_rows, "PARTS_MAX", 0)
+    monkeypatch.setattr(queue_rows, "CACHED_PARTS_MAX", 0)
     monkeypatch.setattr(pagination, "LOADED_ROWS_MAX", 4)
-    monkeypatch.setattr(json_writer, "LONG_BYTES", 100)
+    monkeypatch.setattr(json_writer, "LARGE_BODY_BYTES", 100)
     monkeypatch.setattr(json_writer, "CHUNK_BYTES", 100)
     assert varied("GET", path).body == whole.body
     plain = varied("GET", path, **{"Accept-Encoding": "identity"})
@@ -89,7 +89,7 @@ def test_each_column_is_that_of_the_whole_row(varied: ApiDriver, path: str) -> N
     rows = varied("GET", path).json
     for name in {name for row in rows for name in row}:
         assert varied("GET", f"{path}?columns={name}").json == [
-            pagination.columns_of(row, name) for row in rows
+            pagination.select_columns(row, name) for row in rows
         ]
 
 
@@ -98,7 +98,7 @@ def test_each_column_is_that_of_the_whole_row(varied: ApiDriver, path: str) -> N
 )
 def test_pages_add_up_to_the_list(varied: ApiDriver, path: str, monkeypatch: pytest.MonkeyPatch) -> None:
     rows = varied("GET", path).json
-    monkeypatch.setattr(sorting, "RUN", 12)
+    monkeypatch.setattr(sorting, "ROWS_PER_RUN", 12)
     for number, start in enumerate(range(0, len(rows), 5), 1):
         page = varied("GET", f"{path}&page={number}&page_size=5").json
         assert (page["items"], page["total_count"]) == (rows[start : start + 5], len(rows))
@@ -154,7 +154,7 @@ def test_import_submits_each_batch_in_one_turn(monkeypatch: pytest.MonkeyPatch) 
 
 def test_list_that_fails_halfway_gets_its_status(varied: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(pagination, "LOADED_ROWS_MAX", 4)
-    monkeypatch.setattr(json_writer, "LONG_BYTES", 100)
+    monkeypatch.setattr(json_writer, "LARGE_BODY_BYTES", 100)
     monkeypatch.setattr(queues, "check_shards_reachable", Mock(side_effect=[None, UnansweredError("lost")]))
     assert varied("GET", "queues").status == 503
 

@@ -30,9 +30,9 @@ KINDS = {
 @pytest.fixture(autouse=True)
 def small_parts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 3_000)
-    monkeypatch.setattr(moved_ids, "LISTED_MIN", 2)
+    monkeypatch.setattr(moved_ids, "EARLY_STOP_ENTRIES_MIN", 2)
     monkeypatch.setattr("node.broker.queues.moves.entry_runs.BLOCK_RUNS", 4)
-    monkeypatch.setattr(moved_ids, "PART_IDS_MAX", 30)
+    monkeypatch.setattr(moved_ids, "IDS_PER_QUERY_MAX", 30)
     monkeypatch.setattr("node.broker.queues.state.lane.BLOCK_RUNS", 8)
 
 
@@ -191,7 +191,7 @@ def test_loss_after_a_move_is_told_once() -> None:
 def test_timelines_that_stay_behind_are_a_gap(
     arguments: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(observer, "HANDED_OVER_MAX", 10)
+    monkeypatch.setattr(observer, "TRACES_PER_MOVE_MAX", 10)
     site = Site(arguments)
     before = site.api("GET", "trace?id=m7").json["waiting"]
     move(site)

@@ -164,7 +164,7 @@ def test_export_above_the_limits_of_a_body_imports(
 
 def test_parts_follow_the_order_of_an_import() -> None:
     assert (
-        list(split_definitions.ORDER)
+        list(split_definitions.SECTION_ORDER)
         == list(DefinitionsBody.model_fields)
         == [name for name in ApiDriver()("GET", "definitions").json if name in DefinitionsBody.model_fields]
     )

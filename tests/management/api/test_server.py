@@ -55,7 +55,7 @@ def test_unauthorized_user_gets_401(api: ApiDriver, user: str, method: str, path
 
 def test_login_without_quorum_gets_a_reason(monkeypatch: pytest.MonkeyPatch) -> None:
     """The node would let the login wait for minutes."""
-    monkeypatch.setattr(request, "OPEN_S_MAX", 0.01)
+    monkeypatch.setattr(request, "LOGIN_TIMEOUT_S", 0.01)
     api_client = ApiDriver()
     alone = api_client.alone
     alone.listener = Listener(api_client.core.frontend, alone.turn, lambda _: None, 10)

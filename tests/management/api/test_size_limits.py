@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from node import limits
-from node.cli.arguments import pair
+from node.cli.arguments import parse_name_value
 from node.message.field_types import TABLE_DEPTH_MAX
 from tests.management.api.client import ApiDriver
 from tests.management.api.stored_state import nested
@@ -87,4 +87,4 @@ def test_reason_does_not_repeat_a_long_value() -> None:
 @pytest.mark.parametrize("depth", [limits.JSON_DEPTH_MAX + 1, 50_000])
 def test_deep_option_of_a_command_is_refused_in_one_line(depth: int) -> None:
     with pytest.raises(argparse.ArgumentTypeError, match="nested deeper"):
-        pair("k=" + "[" * depth + "]" * depth)
+        parse_name_value("k=" + "[" * depth + "]" * depth)

@@ -99,8 +99,8 @@ PATHS = (
 
 
 def test_all_nodes_answer_alike(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queue_reader, "QUEUES_MAX", 2)
-    monkeypatch.setattr(queue_reader, "COUNTED_MAX", 1)
+    monkeypatch.setattr(queue_reader, "QUEUES_PER_QUERY_MAX", 2)
+    monkeypatch.setattr(queue_reader, "SUMMED_PER_QUERY_MAX", 1)
     for path in PATHS:
         responses = [api("GET", path) for api in cluster.apis.values()]
         assert {each.status for each in responses} == {200}, path
@@ -142,11 +142,11 @@ def test_sums_of_metrics_over_all_nodes_count_each_message_once(cluster: Cluster
     assert sum(float(line.split()[1]) for line in lines if line.startswith("rabbitmq_queue_messages ")) == 13
 
 
-@pytest.mark.parametrize("part_bytes_max", [300, remote_search.PART_BYTES_MAX])
+@pytest.mark.parametrize("part_bytes_max", [300, remote_search.RESPONSE_BYTES_MAX])
 def test_browsing_gives_the_same_pages(
     cluster: Cluster, part_bytes_max: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(remote_search, "PART_BYTES_MAX", part_bytes_max)
+    monkeypatch.setattr(remote_search, "RESPONSE_BYTES_MAX", part_bytes_max)
     for query in ("", "count=5", "text=message%201", "position=9&truncate=3", "state=unacked"):
         near, far = [api("GET", f"{QUEUE}/messages?{query}").json for api in (cluster.near, cluster.far)]
         assert near["messages"], query
@@ -157,14 +157,14 @@ def test_a_search_in_parts_reads_no_more_than_one_in_place(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(search, "SEARCHED_MAX", 6)
-    monkeypatch.setattr(remote_search, "PART_S", 0)
+    monkeypatch.setattr(remote_search, "QUERY_TIME_BUDGET_S", 0)
     near, far = [api("GET", f"{QUEUE}/messages?text=never").json for api in (cluster.near, cluster.far)]
     assert near["next"] is not None
     assert far == near
 
 
 def test_a_payload_is_downloaded_in_parts(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(remote_search, "PART_BYTES_MAX", 1)
+    monkeypatch.setattr(remote_search, "RESPONSE_BYTES_MAX", 1)
     monkeypatch.setattr(remote_search, "BODY_PART_BYTES_MAX", 200_000)
     (last,) = cluster.far("GET", f"{QUEUE}/messages?state=ready&position=10&truncate=0").json["messages"]
     assert last["payload_bytes"] == len(LARGE)
@@ -181,7 +181,7 @@ def test_operations_on_messages_and_pause(cluster: Cluster) -> None:
 
 
 def test_rates_and_samples_come_from_the_replicas(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(queue_reader, "COUNTED_MAX", 1)
+    monkeypatch.setattr(queue_reader, "SUMMED_PER_QUERY_MAX", 1)
     cluster, now_s = Cluster(), int(time.time()) // 5 * 5
     cluster.sample(now_s - 15)
     cluster.publish("q", *[b"more"] * 10)
@@ -280,7 +280,7 @@ def test_every_node_sees_what_has_been_copied_for_a_move(cluster: Cluster) -> No
     cluster.sim.world.crash(stopped)  # so that the move stays in flight
     cluster.sim.request(1, partial(roster_changes.set_replicas, replicas=5))
     cluster.run(2_000)
-    cluster.far.node.status._members._copied_in_moves = lambda: 1 << 30
+    cluster.far.node.status._members._own_copied_bytes = lambda: 1 << 30
     (move,) = cluster.near("GET", "cluster").json["moves"]
     assert move["kind"] == "rebalance"
     assert move["copied_bytes"] >= 1 << 30
@@ -289,7 +289,7 @@ def test_every_node_sees_what_has_been_copied_for_a_move(cluster: Cluster) -> No
 def test_three_nodes_ask_nobody_for_their_queues() -> None:
     api = Cluster(3).near
     assert [each["ready"] for each in json.loads(asyncio.run(api.read("/status")))["queues"]] == [0, 1, 10]
-    assert asyncio.run(queue_reader.count_shards(api.node.stats)).by_vhost["/"][:3] == (11, 2, 1)
+    assert asyncio.run(queue_reader.read_shard_totals(api.node.stats)).by_vhost["/"][:3] == (11, 2, 1)
     assert api.queries == []
 
 
@@ -327,7 +327,7 @@ def test_busy_keys_are_read_from_afar(cluster: Cluster) -> None:
 
 
 def test_stream_is_managed_from_afar(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(remote_search, "PART_BYTES_MAX", 100_000)
+    monkeypatch.setattr(remote_search, "RESPONSE_BYTES_MAX", 100_000)
     flags = {"durable": True, "exclusive": False, "auto_delete": False}
     declare = changes.declare_queue(
         0, "/", "log", **flags, arguments={"x-queue-type": "stream"}, group=cluster.shard, session=1

@@ -20,7 +20,7 @@ from node.cli.status import fetch, render
 from node.config.addresses import Address
 from node.management.http import access
 from node.management.http import server as http
-from node.management.http.server import AdminServer, build, build_metrics
+from node.management.http.server import AdminServer, build, build_metrics_app
 from node.net.sockets import listen
 from node.system import file_descriptors
 from tests.leftovers import nothing_left_of
@@ -133,8 +133,8 @@ def test_dns_rebinding_reads_nothing(path: str) -> None:
 
 
 def test_metrics_port_rejects_dns_rebinding() -> None:
-    assert get(FakeStatusSource(), "/metrics", host="evil.example", make=build_metrics)[0] == 403
-    assert get(FakeStatusSource(), "/metrics", make=build_metrics)[0] == 200
+    assert get(FakeStatusSource(), "/metrics", host="evil.example", make=build_metrics_app)[0] == 403
+    assert get(FakeStatusSource(), "/metrics", make=build_metrics_app)[0] == 200
 
 
 @pytest.mark.parametrize(
@@ -149,8 +149,8 @@ def test_prometheus_may_scrape_by_hostname(
     hosts.write_text(
         f"127.0.0.1 seen.example\n127.0.1.1\tbox.example.org {socket.gethostname()} # old.example.org\n"
     )
-    monkeypatch.setattr(login, "HOSTS", hosts)
-    assert get(FakeStatusSource(), "/metrics", host=f"{name}:15692", make=build_metrics)[0] == status
+    monkeypatch.setattr(login, "HOSTS_FILE", hosts)
+    assert get(FakeStatusSource(), "/metrics", host=f"{name}:15692", make=build_metrics_app)[0] == status
     assert get(FakeStatusSource(), "/metrics", host=f"{name}:15672")[0] == (200 if status == 200 else 401)
     # A proxy on the machine of the node may have passed it on.
     assert get(FakeStatusSource(), "/status", host=f"{name}:15672")[0] == 401
@@ -293,7 +293,7 @@ def test_handshake_that_outlasts_the_server_ends_its_connection() -> None:
 
     async def run() -> None:
         server, listening = (
-            AdminServer(build_metrics(FakeStatusSource())),
+            AdminServer(build_metrics_app(FakeStatusSource())),
             socket.create_server(("127.0.0.1", 0)),
         )
         await server.start([], [listening], protect)

@@ -23,8 +23,8 @@ class Scene:
 
     def __init__(self, stack: ExitStack) -> None:
         self.begun, self.may_end, self.size_bytes, self.probes = asyncio.Event(), asyncio.Event(), 1, 0
-        app = http.build_metrics(FakeStatusSource())
-        app[http.SHARE] = lambda shares: shares.http
+        app = http.build_metrics_app(FakeStatusSource())
+        app[http.CONNECTION_LIMIT_KEY] = lambda shares: shares.http
         app.router.add_route("*", "/api/work", self._work)
         app.router.add_get("/health/live", self._live)
         self.server, self.listening = http.AdminServer(app), socket.create_server(("127.0.0.1", 0))

@@ -7,7 +7,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.management.http.server import build_metrics
+from node.management.http.server import build_metrics_app
 from node.management.interfaces import AlarmStatus
 from node.management.metrics.exposition import BATCH_LINES
 from node.management.metrics.processes import merge
@@ -78,7 +78,7 @@ def api() -> ApiDriver:
 @pytest.mark.parametrize("is_per_object", [False, True])
 def test_metrics_port_names_queues_only_if_it_is_set_to(api: ApiDriver, is_per_object: bool) -> None:
     async def read() -> str:
-        app = build_metrics(api.node.status, api.node, is_per_object=is_per_object)
+        app = build_metrics_app(api.node.status, api.node, is_per_object=is_per_object)
         async with TestClient(TestServer(app)) as client, client.get("/metrics") as answer:
             return await answer.text()
 
@@ -189,7 +189,7 @@ def test_per_queue_metrics_yield_to_the_event_loop() -> None:
 
 def test_consumer_whose_client_is_gone_counts_for_no_protocol(api: ApiDriver) -> None:
     frontend = api.core.frontend
-    frontend.counters.of_clients("amqp10", "/")
+    frontend.counters.protocol_traffic("amqp10", "/")
     assert _value(_scrape(api), "rabbitmq_global_consumers") == 1
     (consumer,) = frontend.context.consumers.by_id.values()
     consumer.suspend()

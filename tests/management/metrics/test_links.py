@@ -16,7 +16,9 @@ def test_link_of_a_visible_vhost_has_a_series_for_each_known_number() -> None:
     manager = cast("Any", SimpleNamespace(rows=lambda: [ROW, ROW | {"vhost": "hidden"}]))
 
     async def scrape() -> str:
-        return b"".join([part for each in links.sections(manager, {"/"}) async for part in each]).decode()
+        return b"".join(
+            [part for each in links.per_link_series(manager, {"/"}) async for part in each]
+        ).decode()
 
     labels = r'vhost="/",type="shovel",parameter="p",link="a \"b\""'
     assert [line for line in asyncio.run(scrape()).splitlines() if not line.startswith("#")] == [

@@ -35,7 +35,7 @@ def _with_peer(use: Callable[[ClusterStats, Peer], object]) -> None:
 def test_frozen_node_is_waited_for_once(monkeypatch: pytest.MonkeyPatch) -> None:
     """The first query waits for it, later ones hardly do, until it responds again."""
     monkeypatch.setattr(queries, "TIMEOUT_S", 0.05)
-    monkeypatch.setattr(queries, "RETRY_TIMEOUT_S", 0)
+    monkeypatch.setattr(queries, "LATE_PEER_TIMEOUT_S", 0)
 
     async def use(cluster: ClusterStats, peer: Peer) -> None:
         assert (await cluster.queries.ask_all(NodeInfo())).unreachable == ["n2"]

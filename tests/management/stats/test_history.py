@@ -84,7 +84,7 @@ def test_shards_are_counted_again_in_deep_rest_only_after_a_change(monkeypatch: 
         task.cancel()
         return counts
 
-    count = AsyncMock(wraps=recorder.count_shards)
-    monkeypatch.setattr(recorder, "count_shards", count)
+    count = AsyncMock(wraps=recorder.read_shard_totals)
+    monkeypatch.setattr(recorder, "read_shard_totals", count)
     monkeypatch.setattr(recorder, "STEP_S", 0)
     assert asyncio.run(run()) == [1, 2]

@@ -41,7 +41,7 @@ def lookups(monkeypatch: pytest.MonkeyPatch) -> list[str]:
         return ["127.0.0.1"]
 
     monkeypatch.setattr(resolver, "resolve", resolve)
-    monkeypatch.setattr(remote_socket, "GRACE_S", 0.0)
+    monkeypatch.setattr(remote_socket, "CLOSE_GRACE_S", 0.0)
     return asked
 
 
@@ -129,7 +129,7 @@ def test_name_is_resolved_once_and_checked(
 def test_silent_dns_does_not_hold_the_loop(monkeypatch: pytest.MonkeyPatch) -> None:
     ended = threading.Event()
     monkeypatch.setattr(resolver, "resolve", lambda _: ended.wait() and [])
-    monkeypatch.setattr(dialer, "STEP_S", 0.01)
+    monkeypatch.setattr(dialer, "STEP_TIMEOUT_S", 0.01)
     expect("DNS has not answered", "amqp://mq.test:{}")
     ended.set()
 
@@ -215,7 +215,7 @@ def test_close_with_unread_bytes_keeps_what_was_written(scheme: str, monkeypatch
             assert arrived == [acks]
             assert events.data == b"hello" and not events.reasons
 
-    monkeypatch.setattr(remote_socket, "GRACE_S", 60.0)
+    monkeypatch.setattr(remote_socket, "CLOSE_GRACE_S", 60.0)
     run(scenario())
 
 

@@ -5,7 +5,7 @@ from collections.abc import Awaitable, Callable
 
 import pytest
 
-from node.net.client_socket import BEHIND_BYTES, READ_BYTES_MAX
+from node.net.client_socket import READ_BYTES_MAX, WRITE_HIGH_WATER_BYTES
 from node.net.outbound import local_socket
 from node.net.outbound.local_socket import LocalSocket
 from node.protocols.amqp091.session.session import AmqpSession
@@ -83,21 +83,21 @@ def test_closed_link_does_not_wait_for_ever(monkeypatch: pytest.MonkeyPatch) -> 
 def test_link_that_does_not_read_is_a_slow_client() -> None:
     async def scenario(node: Server, socket: LocalSocket, events: Events) -> None:
         socket.set_reading(is_reading=False)
-        node.listener.execute([Write(1, [bytes(BEHIND_BYTES + 1)])])
+        node.listener.execute([Write(1, [bytes(WRITE_HIGH_WATER_BYTES + 1)])])
         await passes()
-        assert node.frontend.unread_bytes[-1] == BEHIND_BYTES + 1
+        assert node.frontend.unread_bytes[-1] == WRITE_HIGH_WATER_BYTES + 1
         socket.set_reading(is_reading=True)
         assert not events.data
         await passes()
-        assert (len(events.data), node.frontend.unread_bytes[-1]) == (BEHIND_BYTES + 1, 0)
+        assert (len(events.data), node.frontend.unread_bytes[-1]) == (WRITE_HIGH_WATER_BYTES + 1, 0)
 
     play(scenario)
 
 
 def test_node_learns_of_unread_output_before_it_writes_more() -> None:
     async def scenario(node: Server, _socket: LocalSocket, _events: Events) -> None:
-        node.listener.execute([Write(1, [bytes(BEHIND_BYTES + 1)])])
-        assert node.frontend.unread_bytes[-1:] == [BEHIND_BYTES + 1]
+        node.listener.execute([Write(1, [bytes(WRITE_HIGH_WATER_BYTES + 1)])])
+        assert node.frontend.unread_bytes[-1:] == [WRITE_HIGH_WATER_BYTES + 1]
 
     play(scenario)
 

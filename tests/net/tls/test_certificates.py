@@ -14,7 +14,13 @@ from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from node.cli.main import main
 from node.net.tls.ca import CertificateAuthority
-from node.net.tls.certificates import CertificateError, CertificateFiles, Suites, expiry, make_context
+from node.net.tls.certificates import (
+    CertificateError,
+    CertificateFiles,
+    TlsPolicy,
+    expiry_warning,
+    make_context,
+)
 from node.net.tls.user_names import NameRule, certified_user
 
 DAY = dt.timedelta(days=1)
@@ -48,7 +54,7 @@ def certificate(begin: dt.datetime, end: dt.datetime) -> x509.Certificate:
 )
 def test_alarm_comes_in_time(begin: dt.datetime, end: dt.datetime, words: str | None) -> None:
     """Two weeks before the end, but in the last third for a certificate of a few days."""
-    alarm = expiry(certificate(begin, end), NOW)
+    alarm = expiry_warning(certificate(begin, end), NOW)
     assert alarm == words or (words is not None and alarm is not None and alarm.startswith(words))
 
 
@@ -122,9 +128,9 @@ def test_commands_of_the_page_make_certificates(tmp_path: Path, monkeypatch: pyt
 
 def test_versions_and_ciphers_can_be_narrowed(tmp_path: Path) -> None:
     files = CertificateFiles(*CertificateAuthority(tmp_path).make("node", ["localhost"]))
-    assert make_context(files, Suites("1.3")).minimum_version is ssl.TLSVersion.TLSv1_3
+    assert make_context(files, TlsPolicy("1.3")).minimum_version is ssl.TLSVersion.TLSv1_3
     wanted = "ECDHE-ECDSA-AES256-GCM-SHA384"
-    suites = make_context(files, Suites(ciphers=wanted)).get_ciphers()
+    suites = make_context(files, TlsPolicy(ciphers=wanted)).get_ciphers()
     assert [each["name"] for each in suites if each["protocol"] != "TLSv1.3"] == [wanted]
     with pytest.raises(CertificateError, match="tls_ciphers"):
-        make_context(files, Suites(ciphers="nonsense"))
+        make_context(files, TlsPolicy(ciphers="nonsense"))

@@ -126,7 +126,7 @@ def test_old_certificate_stays_if_grpc_cannot_use_the_new_one(tmp_path: Path) ->
     contexts = TlsContexts(load(None, write(tmp_path, good)))
     write(tmp_path, files(SERVER_ONLY))
     contexts.reload()
-    assert contexts.for_peers is not None and contexts.for_peers.content == good
+    assert contexts.peer_certificate is not None and contexts.peer_certificate.content == good
     assert "clientAuth" in (contexts.alarm() or "")
     contexts.close()
 
@@ -137,5 +137,5 @@ def test_files_are_read_as_people_save_them(tmp_path: Path, encoding: str) -> No
         f"friendlyName: Zürich\n{each.decode()}\n".replace("\n", "\r\n").encode(encoding) for each in files()
     )
     contexts = TlsContexts(load(None, write(tmp_path, (certificate, key, ca))))
-    assert contexts.for_peers is not None and grpc_connects(*contexts.for_peers.content)
+    assert contexts.peer_certificate is not None and grpc_connects(*contexts.peer_certificate.content)
     contexts.close()

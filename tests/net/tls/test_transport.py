@@ -61,7 +61,7 @@ class Server:
 
     async def start(self) -> None:
         loop = asyncio.get_running_loop()
-        self.server = await loop.create_server(self.contexts.for_clients(Echo), HOST, 0)
+        self.server = await loop.create_server(self.contexts.wrap_for_clients(Echo), HOST, 0)
         self.port = self.server.sockets[0].getsockname()[1]
 
     def context(self, user: str = "") -> ssl.SSLContext:
@@ -104,13 +104,13 @@ async def _bytes_go_both_ways(directory: Path) -> None:
 async def _old_versions_are_refused(directory: Path) -> None:
     server = Server(directory)
     await server.start()
-    for version, is_taken in ((ssl.TLSVersion.TLSv1_1, False), (ssl.TLSVersion.TLSv1_2, True)):
+    for version, has_pubrec in ((ssl.TLSVersion.TLSv1_1, False), (ssl.TLSVersion.TLSv1_2, True)):
         context = server.context()
         context.set_ciphers("DEFAULT:@SECLEVEL=0")
         with warnings.catch_warnings(action="ignore"):  # old versions are what this is about
             context.minimum_version = ssl.TLSVersion.TLSv1_1
             context.maximum_version = version
-        with contextlib.nullcontext() if is_taken else pytest.raises(ssl.SSLError, match=r"(?i)version"):
+        with contextlib.nullcontext() if has_pubrec else pytest.raises(ssl.SSLError, match=r"(?i)version"):
             assert await server.echo(context) == b"hello"
     server.close()
 

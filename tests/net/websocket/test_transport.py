@@ -12,7 +12,7 @@ from websockets.frames import Frame, Opcode
 from websockets.protocol import Protocol, Side
 
 from node.net import unfinished_handshakes
-from node.net.client_socket import BEHIND_BYTES
+from node.net.client_socket import WRITE_HIGH_WATER_BYTES
 from node.net.websocket import transport
 from node.net.websocket.transport import WebSockets, WebSocketTransport
 from node.session.interfaces import Abort, Close, PauseReading, ResumeReading, Write
@@ -35,10 +35,11 @@ async def frames_until_end(reader: asyncio.StreamReader) -> list[tuple[Opcode, b
 
 
 @contextlib.asynccontextmanager
-async def serving(proxies: str = "", *, has_text: bool = False) -> AsyncIterator[Server]:
+async def serving(proxies: str = "", *, allows_text_frames: bool = False) -> AsyncIterator[Server]:
     server, websockets = Server(proxies=proxies), WebSockets()
     await server.start(
-        [server.socket], partial(websockets.wrap, endpoint=endpoint()._replace(has_text=has_text))
+        [server.socket],
+        partial(websockets.wrap, endpoint=endpoint()._replace(allows_text_frames=allows_text_frames)),
     )
     try:
         yield server
@@ -72,7 +73,7 @@ def test_bytes_go_both_ways_and_the_node_closes_with_a_frame() -> None:
 
 def test_protocol_with_text_reads_both_kinds_and_sends_each_chunk_as_one_message() -> None:
     async def scenario() -> None:
-        async with serving(has_text=True) as server, opened(server) as (reader, writer):
+        async with serving(allows_text_frames=True) as server, opened(server) as (reader, writer):
             writer.write(frame(b"a", Opcode.TEXT) + frame(b"\xff") + frame(b"c", Opcode.TEXT))
             await server.until(lambda: server.frontend.received == b"a\xffc")
             full = bytes(transport.FRAME_BYTES_MAX)
@@ -149,7 +150,7 @@ def test_client_that_does_not_read_is_reported_and_gets_only_its_latest_pong() -
     async def scenario() -> None:
         async with serving() as server, opened(server) as (reader, writer):
             server.listener.execute([Write(1, [bytes(16 << 20)])])
-            await server.until(lambda: max(server.frontend.unread_bytes, default=0) > BEHIND_BYTES)
+            await server.until(lambda: max(server.frontend.unread_bytes, default=0) > WRITE_HIGH_WATER_BYTES)
             for number in range(1, 4):
                 writer.write(frame(bytes([number]), Opcode.PING) + frame(b"."))
                 await server.until(lambda number=number: len(server.frontend.received) == number)  # type: ignore[misc]  # binds the number

@@ -205,15 +205,15 @@ class Decoder:
         packets = []
         while ends := [at for at, byte in enumerate(self.pending[1:5], 2) if byte < 128]:
             start = ends[0]
-            end = start + _Fields(self.pending[1:start]).varint()
+            end = start + _FieldReader(self.pending[1:start]).varint()
             if end > len(self.pending):
                 break
-            packets.append(self._decode(self.pending[0], _Fields(self.pending[start:end])))
+            packets.append(self._decode(self.pending[0], _FieldReader(self.pending[start:end])))
             del self.pending[:end]
         assert ends or len(self.pending) < 5, "the remaining length has more than four bytes"
         return packets
 
-    def _decode(self, first: int, fields: "_Fields") -> Packet:
+    def _decode(self, first: int, fields: "_FieldReader") -> Packet:
         found = Packet(KINDS[first // 16])
         is_5 = self.version == 5
         assert found.kind == "PUBLISH" or first % 16 == 2 * (found.kind == "PUBREL"), "wrong flags"
@@ -238,7 +238,7 @@ class Decoder:
         assert not fields.has_more(), f"{found.kind} is too long"
         return found
 
-    def _decode_publish(self, found: Packet, first: int, fields: "_Fields") -> None:
+    def _decode_publish(self, found: Packet, first: int, fields: "_FieldReader") -> None:
         found.dup, found.qos, found.retain = bool(first & 8), first % 8 // 2, bool(first & 1)
         assert found.qos in ((1, 2) if found.dup else (0, 1, 2)), "wrong flags"
         found.topic = fields.string()
@@ -258,7 +258,7 @@ class Decoder:
             assert not {"+", "#"} & set(topic), "a topic has a wildcard"
 
 
-class _Fields(io.BytesIO):
+class _FieldReader(io.BytesIO):
     def has_more(self) -> bool:
         return self.tell() < len(self.getvalue())
 
@@ -298,7 +298,7 @@ class _Fields(io.BytesIO):
         return self.string(), self.string()
 
     def properties(self) -> list[tuple[str, Any]]:
-        section = _Fields(self.exactly(self.varint()))
+        section = _FieldReader(self.exactly(self.varint()))
         found = []
         while section.has_more():
             name, form = _BY_IDENTIFIER[section.varint()]

@@ -3,7 +3,15 @@
 import pytest
 
 from node.limits import LOGIN_TIMEOUT_MS, MQTT_CONNECT_BYTES_MAX, MQTT_EARLY_BYTES_MAX, NEVER_MS
-from node.protocols.mqtt.connection.events import Closed, Connect, Event, Publish, Request, Subscribe, Will
+from node.protocols.mqtt.connection.events import (
+    Closed,
+    Connect,
+    Event,
+    FilterRequest,
+    Publish,
+    Subscribe,
+    Will,
+)
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.reasons import Reason
 from tests.protocols.mqtt import client
@@ -166,7 +174,7 @@ def test_connack_may_deny_subscription_identifiers(is_offered: bool, announced: 
     peer.core.accept(is_present=False)
     assert peer.packets()[0].get("subscription_id_available") == announced
     (event,) = peer.send(client.subscribe(1, ("t", 0), properties={"subscription_id": 3}))
-    assert event == Subscribe(1, [Request("t", 0)], 3)
+    assert event == Subscribe(1, [FilterRequest("t", 0)], 3)
 
 
 def test_packets_wait_for_connack() -> None:

@@ -11,8 +11,8 @@ from node.protocols.mqtt.connection.events import (
     Acks,
     Closed,
     Disconnect,
+    FilterRequest,
     Publish,
-    Request,
     Subscribe,
     Unsubscribe,
 )
@@ -80,14 +80,14 @@ def test_subscribe_and_unsubscribe() -> None:
     options = 2 + client.NO_LOCAL + client.RETAIN_AS_PUBLISHED + client.NO_RETAINED
     data = subscribe(7, ("a/#", options), ("/" * 200, 0), properties={"subscription_id": 268_435_455})
     assert opened().send(data + unsubscribe(8, "a", "b")) == [
-        Subscribe(7, [Request("a/#", 2, True, True, 2), Request("/" * 200, 0)], 268_435_455),
+        Subscribe(7, [FilterRequest("a/#", 2, True, True, 2), FilterRequest("/" * 200, 0)], 268_435_455),
         Unsubscribe(8, ["a", "b"]),
     ]
 
 
 def test_3_1_may_repeat_with_dup() -> None:
     data = b"\x8a" + subscribe(1, ("a", 1), version=3)[1:] + b"\x6a\2\0\2"
-    assert opened(3).send(data) == [Subscribe(1, [Request("a", 1)], 0), Acks(PacketType.PUBREL, [2], 0)]
+    assert opened(3).send(data) == [Subscribe(1, [FilterRequest("a", 1)], 0), Acks(PacketType.PUBREL, [2], 0)]
 
 
 @pytest.mark.parametrize(

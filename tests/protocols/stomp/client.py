@@ -2,7 +2,7 @@
 
 from functools import partial
 
-from node.runtime.protocols import sessions_of
+from node.runtime.protocols import session_factory_of
 from node.runtime.protocols.stomp import STOMP
 from tests.contract.broker import LOCAL, PASSWORD, USER, VHOST, Broker
 from tests.contract.link import Link
@@ -22,7 +22,7 @@ def parse(line: str) -> Frame:
 
 class Client:
     def __init__(self, broker: Broker, node: int = 1) -> None:
-        sessions = sessions_of(broker.config, broker.cores[node], STOMP.ports[0])
+        sessions = session_factory_of(broker.config, broker.cores[node], STOMP.ports[0])
         accept = partial(broker.shells[node].listener.accept, sessions)
         self.link = Link(broker.world, accept, (LOCAL, 1), self._receive)
         self.frames: list[Frame] = []

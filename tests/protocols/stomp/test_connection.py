@@ -2,19 +2,19 @@
 
 import pytest
 
-from node.connection.receive_buffer import GROWING_BYTES_MAX
+from node.connection.receive_buffer import GRADUAL_RESERVE_BYTES_MAX
 from node.errors import AmqpError
 from node.limits import (
-    LEAVING_TIMEOUT_MS,
+    CLOSE_DRAIN_TIMEOUT_MS,
+    HANDSHAKE_BUFFER_BYTES_MAX,
     STOMP_HEAD_BYTES_MAX,
     STOMP_HEADERS_MAX,
     STOMP_TRANSACTIONS_MAX,
-    UNREAD_BYTES_MAX,
 )
 from node.message.properties import BasicProperties
 from node.message.records import pack_record, read_record
 from node.protocols.stomp.connection.connection import Connection
-from node.protocols.stomp.connection.requests import Names
+from node.protocols.stomp.connection.requests import SessionNaming
 from node.protocols.stomp.options import StompOptions
 from node.protocols.stomp.session.destinations import resolve
 from node.protocols.stomp.wire.messages import message_frames, template_of
@@ -27,7 +27,7 @@ SEND = b"SEND\ndestination:q\n"
 def connected(headers: str = "accept-version:1.2", **options: int) -> Connection:
     connection = Connection(StompOptions(**options), 0)
     connection.receive_data(frame(f"CONNECT {headers}"), 0)
-    connection.accept(Names("session", resolve, lambda: "temporary"))
+    connection.accept(SessionNaming("session", resolve, lambda: "temporary"))
     return connection
 
 
@@ -67,7 +67,7 @@ def test_wrong_first_frame_ends_the_connection(line: str, title: str) -> None:
 def test_input_during_the_login_is_bounded() -> None:
     connection = Connection(StompOptions(), 0)
     connection.receive_data(frame("CONNECT"), 0)
-    connection.receive_data(bytes(UNREAD_BYTES_MAX + 1), 0)
+    connection.receive_data(bytes(HANDSHAKE_BUFFER_BYTES_MAX + 1), 0)
     assert (connection.closing, connection.partial_bytes) == (True, 0)
 
 
@@ -114,7 +114,7 @@ def test_long_body_of_unknown_length_reserves_the_largest_size() -> None:
     connection = connected()
     connection.receive_data(SEND + b"\nx", 0)
     assert connection.partial_bytes == len(SEND) + 2
-    connection.receive_data(b"x" * GROWING_BYTES_MAX, 0)
+    connection.receive_data(b"x" * GRADUAL_RESERVE_BYTES_MAX, 0)
     assert connection.partial_bytes > StompOptions().body_bytes_max
     assert (len(connection.receive_data(b"\0", 0)), connection.partial_bytes) == (1, 0)
 
@@ -164,5 +164,5 @@ def test_client_stays_while_it_beats_or_is_not_read(is_paused: bool) -> None:
 def test_disconnect_that_times_out_gets_no_receipt() -> None:
     connection = connected()
     connection.receive_data(frame("DISCONNECT receipt:r"), 0)
-    connection.tick(LEAVING_TIMEOUT_MS)
+    connection.tick(CLOSE_DRAIN_TIMEOUT_MS)
     assert [each.command for each in sent(connection)] == ["CONNECTED", "ERROR"]

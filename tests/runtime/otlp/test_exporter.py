@@ -37,7 +37,7 @@ SECRET = "hush"
 
 @pytest.fixture(autouse=True)
 def _short_delays(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
-    monkeypatch.setattr(exporter, "DELAY_S", 0)
+    monkeypatch.setattr(exporter, "BATCH_DELAY_S", 0)
     monkeypatch.setattr(exporter, "BACKOFF_MS_MIN", 1)
     monkeypatch.setattr(exporter, "RETRY_MS_MAX", 1 + 2 + 4 + 8 + 16)
     caplog.set_level(logging.DEBUG, "node")
@@ -209,7 +209,7 @@ def test_spans_for_a_silent_port_are_dropped_after_some_attempts(protocol: str, 
 def test_collector_that_hangs_for_ever_holds_neither_memory_nor_the_shutdown(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(exporter, "WAITING_MAX", 10)
+    monkeypatch.setattr(exporter, "WAITING_SPANS_MAX", 10)
     receiver = Receiver(hang)
 
     async def scenario() -> None:
@@ -225,8 +225,8 @@ def test_collector_that_hangs_for_ever_holds_neither_memory_nor_the_shutdown(
 
 
 def test_last_spans_are_sent_at_shutdown(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(exporter, "DELAY_S", 3600)
-    monkeypatch.setattr(exporter, "CLOSE_S", 30)
+    monkeypatch.setattr(exporter, "BATCH_DELAY_S", 3600)
+    monkeypatch.setattr(exporter, "CLOSE_TIMEOUT_S", 30)
 
     async def scenario() -> None:
         async with Receiver().http() as port:

@@ -24,7 +24,7 @@ def delays(monkeypatch: pytest.MonkeyPatch) -> list[float]:
             asked.append(seconds)
         await sleep(0)
 
-    monkeypatch.setattr(exporter, "DELAY_S", 0)
+    monkeypatch.setattr(exporter, "BATCH_DELAY_S", 0)
     monkeypatch.setattr(asyncio, "sleep", skip)
     return asked
 

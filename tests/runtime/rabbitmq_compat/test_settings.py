@@ -3,7 +3,7 @@
 import pytest
 
 from node.config.settings import ConfigError
-from node.storage.data_directory import IDENTITY, OPEN_TO_GUEST
+from node.storage.data_directory import IDENTITY_FILE, REMOTE_GUEST_MARKER
 from tests.runtime.rabbitmq_compat.conftest import Container
 
 TLS = "listeners.ssl.default = 5671\nssl_options.certfile = /c.pem\nssl_options.keyfile = /k.pem\n"
@@ -238,14 +238,14 @@ def test_toml_file_moves_no_data_in_the_image(container: Container) -> None:
     ("files", "variables", "is_open"),
     [
         ([], {}, True),
-        ([IDENTITY, OPEN_TO_GUEST], {}, True),
-        ([IDENTITY], {}, False),
+        ([IDENTITY_FILE, REMOTE_GUEST_MARKER], {}, True),
+        ([IDENTITY_FILE], {}, False),
         (["store/data.mdb"], {}, False),
         ([], CLUSTER, False),
         ([], {"WARREN_SEEDS": "n2:7672", "WARREN_CLUSTER_SECRET": "s" * 16}, False),
         ([], {"WARREN_PEERS": "n1=n1:7672"}, False),
         ([], {"WARREN_LOOPBACK_USERS": "guest"}, False),
-        ([IDENTITY], CLUSTER | {"WARREN_LOOPBACK_USERS": ""}, True),
+        ([IDENTITY_FILE], CLUSTER | {"WARREN_LOOPBACK_USERS": ""}, True),
     ],
 )
 def test_guest_gets_in_remotely_only_at_a_single_node_that_began_so(

@@ -4,7 +4,7 @@ import pytest
 
 from node.cli.api_client import ApiClient
 from node.config.settings import ConfigError
-from node.storage.data_directory import IDENTITY
+from node.storage.data_directory import IDENTITY_FILE
 from tests.runtime.rabbitmq_compat.conftest import Container
 
 MISSING = {"RABBITMQ_DEFAULT_USER": "shop", "RABBITMQ_DEFAULT_PASS_FILE": "/absent/password"}
@@ -49,7 +49,7 @@ def test_node_starts_with_a_password_of_its_own(container: Container) -> None:
 
 
 def test_node_starts_if_its_users_are_stored(container: Container) -> None:
-    container.write(f"data/{IDENTITY}", "{}")
+    container.write(f"data/{IDENTITY_FILE}", "{}")
     assert container.load(**outside(container), **MISSING, WARREN_DEFAULT_USER="anna").default_user == "anna"
 
 

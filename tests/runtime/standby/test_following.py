@@ -130,7 +130,7 @@ async def test_rounds_pass_over_a_closed_port_and_a_frozen_node(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(primary_client, "PROBE_S", 0.1)
-    monkeypatch.setattr(primary_client, "QUESTION_S_MAX", 1.0)
+    monkeypatch.setattr(primary_client, "QUERY_TIMEOUT_S", 1.0)
     async with Primary().serving() as frozen, Primary().serving() as primary:
         frozen.faults["*"] = asyncio.Future
         urls = f"http://127.0.0.1:{free_ports(1)[0]},{frozen.url},{primary.url}"

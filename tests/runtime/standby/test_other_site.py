@@ -9,7 +9,7 @@ from typing import Any, cast
 import pytest
 
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
-from cluster.transport.hello import PeerIdentity
+from cluster.transport.hello import LocalIdentity
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seed, Seeds
 from node.broker.metadata.sites import Predecessor
@@ -17,7 +17,7 @@ from node.config.settings import load
 from node.runtime.discovery import Discoverer
 from node.runtime.local_roster import LocalRoster
 from node.runtime.processes.directories import directory_of, stored_processes
-from node.runtime.resync import history_of
+from node.runtime.resync import directory_history_of
 from node.runtime.standby import other_site
 from node.runtime.standby.other_site import OtherSite
 from node.runtime.standby.primary_client import PrimaryClient, PrimaryError
@@ -114,7 +114,7 @@ async def test_member_that_has_served_again_since_keeps_its_data(tmp_path: Path)
 async def test_forced_successor_retires_its_predecessor_and_no_other_cluster(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, cluster_id: str, *, is_retired: bool
 ) -> None:
-    monkeypatch.setattr(other_site, "ABSENT_POLLS", 2)
+    monkeypatch.setattr(other_site, "ABSENT_POLLS_MAX", 2)
     api = ApiDriver()
     standbys = api.core.metadata.standbys
     standbys.predecessor = Predecessor(cluster_id, 1, 2, 0)
@@ -180,10 +180,10 @@ def test_node_never_joins_a_cluster_that_it_has_left(
     config = load(None, {"data": str(tmp_path), "peers": peers, "cluster_secret": "s" * 32, **SETTINGS})
 
     async def find() -> object:
-        identity, local = PeerIdentity("c", 1, 1, secret=b"s"), LocalRoster(config, directory)
-        history = history_of(directory)
+        identity, local = LocalIdentity("c", 1, 1, secret=b"s"), LocalRoster(config, directory)
+        history = directory_history_of(directory)
         discoverer = Discoverer(config, identity, local, store="s1", set_reason=print, history=history)
-        return await discoverer.find_living(["retired"])
+        return await discoverer.find_running_cluster(["retired"])
 
     with closing(claim(config)) as directory:
         assert (asyncio.run(find()) is None, admissions) == (not asked, asked)

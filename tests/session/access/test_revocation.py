@@ -9,7 +9,7 @@ from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import CHANGES_KEPT
 from node.protocols.amqp091.wire import methods as m
 from node.session.access import revocation
-from node.session.access.readers import RENEWAL_GRACE_MS
+from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
 from tests.session.access.test_tokens import NEXT, TOKEN, broker_for, identity, refusal
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -151,7 +151,7 @@ def test_withdrawal_is_found_without_a_record_of_its_change(how: str) -> None:
 
 
 def test_many_consumers_stop_at_once_and_are_told_in_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(revocation, "ENDS_AT_ONCE_MAX", 2)
+    monkeypatch.setattr(revocation, "CANCELS_PER_TURN_MAX", 2)
     broker = with_user()
     sender, clients = publisher(broker), [consumer(broker, "q") for _ in range(4)]
     permit(broker, "")
@@ -178,10 +178,10 @@ def test_consumer_ends_with_the_last_token_after_a_grace() -> None:
     broker = broker_for("read:*/*")
     broker.tokens[TOKEN] = identity("read:*/*", ends_s=broker.now_ms() // 1000 + 2)
     client = consumer(broker, "q", user=TOKEN)
-    broker.tick(2_000 + RENEWAL_GRACE_MS // 2)
+    broker.tick(2_000 + TOKEN_RENEWAL_GRACE_MS // 2)
     broker.tokens[NEXT] = identity("read:*/*", ends_s=broker.now_ms() // 1000 + 10)
     client.call(m.ConnectionUpdateSecret(NEXT.encode(), ""), m.ConnectionUpdateSecretOk, channel=0)
     broker.tick(10_000)
     assert kinds(client) == []
-    broker.tick(RENEWAL_GRACE_MS + 100)
+    broker.tick(TOKEN_RENEWAL_GRACE_MS + 100)
     assert refusal(client) == "320 CONNECTION_FORCED - the token has expired"

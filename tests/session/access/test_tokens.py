@@ -112,15 +112,15 @@ def test_wrong_secret_ends_the_connection(secret: str, answer: Identity | str) -
     assert refusal(client) == "530 NOT_ALLOWED - New secret was refused by one of the backends"
 
 
-@pytest.mark.parametrize(("claims", "is_taken"), [({"sub": "1"}, True), ({"sub": "2"}, False), ({}, False)])
-def test_next_token_must_have_the_same_subject(claims: dict[str, str], is_taken: bool) -> None:
+@pytest.mark.parametrize(("claims", "has_pubrec"), [({"sub": "1"}, True), ({"sub": "2"}, False), ({}, False)])
+def test_next_token_must_have_the_same_subject(claims: dict[str, str], has_pubrec: bool) -> None:
     """Two people can have one name, for example that of their application."""
     broker = Loopback(takes_tokens=True)
     broker.tokens[TOKEN] = Identity("shop", read_scopes(["read:*/*"], "", ENDS_S, {"sub": "1"}))
     broker.tokens[NEXT] = Identity("shop", read_scopes(["read:*/*"], "", ENDS_S, claims))
     client = broker.connect().login(user=TOKEN).open()
     client.send(0, m.ConnectionUpdateSecret(NEXT.encode(), "expiry"))
-    assert (refusal(client) == "") == is_taken
+    assert (refusal(client) == "") == has_pubrec
 
 
 def test_secrets_are_checked_one_after_the_other() -> None:

@@ -8,7 +8,7 @@ from node.broker.metadata import changes
 from node.broker.queues import commands
 from node.broker.queues.legacy import name_limits
 from node.broker.queues.streams.commands import Seek, Whence
-from node.broker.queues.streams.groups import ANSWER_MS
+from node.broker.queues.streams.groups import ANSWER_TIMEOUT_MS
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotFound, PreconditionFailed
 from node.message.channel_events import Publish
@@ -209,7 +209,7 @@ def test_a_member_forgets_what_it_had_not_sent_when_its_turn_ends(broker):
     reader.answer_activation()
     broker.run()
     assert new.turns == [True]
-    broker.tick(ANSWER_MS)
+    broker.tick(ANSWER_TIMEOUT_MS)
     assert (new.consumers, old.turns) == ({}, [True, False, True])
     reader.answer_activation(Seek(Whence.OFFSET, 1))
     broker.run()

@@ -13,7 +13,7 @@ from tests.session.ready import publisher, ready_count
 
 @pytest.fixture(autouse=True)
 def _small(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(closes, "WORK_MAX", 4)
+    monkeypatch.setattr(closes, "TURN_WORK_MAX", 4)
 
 
 def _consumers(broker: Loopback, count: int) -> list[Client]:
@@ -55,9 +55,9 @@ def test_reset_lets_no_request_that_waits_for_a_signal_go_on_in_the_next_epoch()
     client.publish("q", b"x")
     group = damaged(broker, client)
     client.send(1, m.BasicGet(queue="q", no_ack=True))
-    broker.frontend.context.closes.work = closes.WORK_MAX
+    broker.frontend.context.closes.work = closes.TURN_WORK_MAX
     broker.frontend.on_group_reset(group)
     del broker.damaged[group]
-    broker.frontend.on_records()
+    broker.frontend.on_records_fetched()
     broker.run()
     assert [type(method) for method in client.take_methods()] == [m.ConnectionClose]

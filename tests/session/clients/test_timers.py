@@ -4,8 +4,8 @@ import sys
 from types import FrameType
 
 from node.limits import HANDSHAKE_TIMEOUT_MS, NEVER_MS
-from node.session.clients.closes import WORK_MAX, Closes
-from node.session.clients.timers import BUCKET_MS, EMPTY_BUCKETS_MAX, FIRED_MAX, Timers
+from node.session.clients.closes import TURN_WORK_MAX, ClosePacer
+from node.session.clients.timers import BUCKET_MS, EMPTY_BUCKETS_MAX, FIRED_PER_TICK_MAX, Timers
 from node.session.faults import Faults
 from tests.leftovers import held_by
 from tests.session.loopback import Loopback
@@ -31,7 +31,7 @@ def _pass(broker: Loopback, timers: Timers, until_ms: int) -> None:
 
 def test_timer_rings_once_and_never_early() -> None:
     broker, bell = Loopback(), Bell()
-    timers = Timers(broker, Closes(Faults(int, [])))
+    timers = Timers(broker, ClosePacer(Faults(int, [])))
     timers.at(1501, bell)
     _pass(broker, timers, 3000)
     assert bell.fired_ms == [1550]
@@ -39,7 +39,7 @@ def test_timer_rings_once_and_never_early() -> None:
 
 def test_timer_keeps_the_earliest_of_its_times() -> None:
     broker, bell = Loopback(), Bell()
-    timers = Timers(broker, Closes(Faults(int, [])))
+    timers = Timers(broker, ClosePacer(Faults(int, [])))
     for due_ms in (1800, 1300, 2500):
         timers.at(due_ms, bell)
     _pass(broker, timers, 3000)
@@ -48,7 +48,7 @@ def test_timer_keeps_the_earliest_of_its_times() -> None:
 
 def test_dropped_timers_of_a_far_future_take_no_memory() -> None:
     broker, bell, passing = Loopback(), Bell(), Bell()
-    timers = Timers(broker, Closes(Faults(int, [])))
+    timers = Timers(broker, ClosePacer(Faults(int, [])))
     timers.at(1500, bell)
     for number in range(10 * EMPTY_BUCKETS_MAX):
         timers.at(60_000_000 + number * BUCKET_MS, passing)
@@ -60,7 +60,7 @@ def test_dropped_timers_of_a_far_future_take_no_memory() -> None:
 
 def test_dropped_timer_does_not_ring() -> None:
     broker, bell = Loopback(), Bell()
-    timers = Timers(broker, Closes(Faults(int, [])))
+    timers = Timers(broker, ClosePacer(Faults(int, [])))
     timers.after(500, bell)
     timers.drop(bell)
     _pass(broker, timers, 3000)
@@ -96,14 +96,14 @@ def test_idle_connections_cost_nothing_until_a_heartbeat_is_due() -> None:
 
 
 def test_timers_that_end_connections_are_spread_over_ticks() -> None:
-    broker, paced = Loopback(), Closes(Faults(int, []))
+    broker, paced = Loopback(), ClosePacer(Faults(int, []))
     timers, ended = Timers(broker, paced), []
 
     class Timeout:
         timer_due_ms = NEVER_MS
 
         def on_timer(self, now_ms: int) -> None:
-            paced.work += WORK_MAX // 2
+            paced.work += TURN_WORK_MAX // 2
             ended.append(now_ms)
 
     for _ in range(5):
@@ -118,11 +118,11 @@ def test_timers_that_end_connections_are_spread_over_ticks() -> None:
 
 
 def test_crowd_of_timers_fires_over_several_ticks() -> None:
-    broker, bells = Loopback(), [Bell() for _ in range(FIRED_MAX + 2)]
-    timers = Timers(broker, Closes(Faults(int, [])))
+    broker, bells = Loopback(), [Bell() for _ in range(FIRED_PER_TICK_MAX + 2)]
+    timers = Timers(broker, ClosePacer(Faults(int, [])))
     for bell in bells:
         timers.at(1500, bell)
     _pass(broker, timers, 1500)
     timers.drop(bells[-1])
     _pass(broker, timers, 2000)
-    assert [bell.fired_ms for bell in bells] == [[1500]] * FIRED_MAX + [[1550], []]
+    assert [bell.fired_ms for bell in bells] == [[1500]] * FIRED_PER_TICK_MAX + [[1550], []]

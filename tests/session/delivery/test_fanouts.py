@@ -9,9 +9,9 @@ from node.broker.effects import QueueFlow
 from node.message import codec
 from node.protocols.amqp091.wire import methods as m
 from node.session.delivery import fanouts, shared_slices
-from node.session.flow_control.consumer_lag import WATCHED_MAX
+from node.session.flow_control.consumer_lag import WATCHED_QUEUES_MAX
 from node.session.interfaces import Write
-from node.session.monitoring.latencies import AT_CONSUMER, SUM
+from node.session.monitoring.latencies import AT_CONSUMER, SUM_INDEX
 from tests.counting import counted
 from tests.session.client import content
 from tests.session.loopback import Loopback
@@ -63,7 +63,11 @@ def test_joined_messages_come_in_order_and_are_counted_and_settled(no_ack: bool)
     counters = scene.broker.frontend.counters
     for uid, latencies in counters.queue_latencies.items():
         numbers, traffic = latencies.numbers, counters.queues[uid]
-        assert (sum(numbers[:SUM]), numbers[SUM], sum(numbers[AT_CONSUMER:])) == (5, 35, 0 if no_ack else 5)
+        assert (sum(numbers[:SUM_INDEX]), numbers[SUM_INDEX], sum(numbers[AT_CONSUMER:])) == (
+            5,
+            35,
+            0 if no_ack else 5,
+        )
         assert (traffic.deliver_no_ack if no_ack else traffic.deliver) == 5
 
 
@@ -122,7 +126,9 @@ def test_further_messages_cost_a_waiting_consumer_nothing() -> None:
     assert lines[1] < (1.1 if codec.COMPILED else 2) * lines[0]
 
 
-@pytest.mark.parametrize(("module", "bound"), [(fanouts, "SLICES_MAX"), (shared_slices, "JOINED_BYTES_MAX")])
+@pytest.mark.parametrize(
+    ("module", "bound"), [(fanouts, "WAITING_SLICES_MAX"), (shared_slices, "JOINED_BYTES_MAX")]
+)
 def test_nothing_is_lost_at_a_bound(monkeypatch: pytest.MonkeyPatch, module: Any, bound: str) -> None:
     monkeypatch.setattr(module, bound, 2)
     scene = Scene()
@@ -174,7 +180,7 @@ def test_what_a_lost_client_was_not_sent_is_new_for_the_next() -> None:
 
 
 def test_backlogs_in_all_queues_are_not_all_watched() -> None:
-    control, fast = Loopback().frontend.lag_control, 2 * WATCHED_MAX
+    control, fast = Loopback().frontend.lag_control, 2 * WATCHED_QUEUES_MAX
     control.observe(dict.fromkeys(range(fast), QueueFlow(1, 5, False)) | {fast: QueueFlow(100, 500, False)})
     control.tick(1_050)
-    assert list(control._by_uid) == [*range(WATCHED_MAX), fast]
+    assert list(control._by_uid) == [*range(WATCHED_QUEUES_MAX), fast]

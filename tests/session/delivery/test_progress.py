@@ -11,7 +11,14 @@ from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.publishing import MessageOptions, TimeColumns
 from node.protocols.amqp091.wire import methods as m
 from node.session.delivery.progress import BATCHES_MAX, IDLE_MS, AckProgress
-from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, PERIOD_MS, SUM, Latencies, pack_times
+from node.session.monitoring.latencies import (
+    AT_CONSUMER,
+    IN_QUEUE,
+    PERIOD_MS,
+    SUM_INDEX,
+    Latencies,
+    pack_times,
+)
 from node.session.monitoring.stats import STUCK_FACTOR, STUCK_MS
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -53,7 +60,7 @@ class Scene:
     def counted(self, half: int) -> tuple[int, int]:
         """How many times, and their sum."""
         (latencies,) = self.broker.frontend.counters.queue_latencies.values()
-        return sum(latencies.numbers[half : half + SUM]), latencies.numbers[half + SUM]
+        return sum(latencies.numbers[half : half + SUM_INDEX]), latencies.numbers[half + SUM_INDEX]
 
 
 @pytest.mark.parametrize("declared", [{}, {"exclusive": True}, {"arguments": {"x-max-priority": 3}}])

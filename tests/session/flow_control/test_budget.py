@@ -49,8 +49,8 @@ def test_vhosts_and_their_users_take_turns() -> None:
     queue, order = FairQueue(), []
     for vhost, user in ["ax", "ax", "ax", "ay", "bx"]:
         queue.add(client(vhost, user))
-    assert queue.last_of_longer(client("a", "x")) is None
-    assert queue.last_of_longer(client("b", "x")) is list(queue)[2]
+    assert queue.eviction_candidate(client("a", "x")) is None
+    assert queue.eviction_candidate(client("b", "x")) is list(queue)[2]
     while queue.owners:
         queue.remove(first := next(iter(queue)))
         order.append(first.vhost + first.user)

@@ -8,7 +8,7 @@ from node.broker.effects import QueueFlow
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import consumer_lag
-from node.session.flow_control.unread_deliveries import REPORT_MS, SocketBacklog
+from node.session.flow_control.unread_deliveries import REPORT_TTL_MS, SocketBacklog
 from tests.session.client import content
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -23,7 +23,7 @@ SCALE = 10
 
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in ("FAST_PER_S", "FREE_PER_S", "FLOOD_PER_S"):
+    for name in ("FAST_ACKS_PER_S", "FREE_CONFIRMS_PER_S", "FREE_UNCONFIRMED_PER_S"):
         monkeypatch.setattr(consumer_lag, name, getattr(consumer_lag, name) // SCALE)
 
 
@@ -141,9 +141,9 @@ def test_thread_that_publishes_in_place_of_consuming_is_not_held_up(confirms: bo
     scene = SceneWithoutPrefetch(1200, 50, confirms=confirms)
     scene.second()
     scene.second()
-    assert scene.broker.frontend.lag_control.controlled_uids
+    assert scene.broker.frontend.lag_control.throttled_uids
     scene.consumed_per_s = 0
-    assert scene.second() >= consumer_lag.FREE_PER_S
+    assert scene.second() >= consumer_lag.FREE_CONFIRMS_PER_S
     assert scene.second() == 5000
 
 
@@ -156,7 +156,7 @@ def test_connection_that_publishes_to_its_own_consumer_is_always_read() -> None:
         scene.consumer.send(1, m.BasicAck(scene.consumed, multiple=True))
         assert not scene.consumer.paused
         scene.broker.tick(STEP_MS)
-    assert scene.broker.frontend.lag_control.controlled_uids
+    assert scene.broker.frontend.lag_control.throttled_uids
 
 
 @pytest.mark.parametrize("consumed_per_s", [0, 1200], ids=["stalled", "behind"])
@@ -174,7 +174,7 @@ def test_other_queues_of_a_publisher_are_not_starved(consumed_per_s: int) -> Non
         scene.step()
     assert max(pauses) <= 200
     asked = ready(scene.broker).call(m.QueueDeclare(queue="r", passive=True), m.QueueDeclareOk)
-    assert asked.message_count >= 10 * 2 * consumer_lag.FREE_PER_S // SOCKET_COUNT
+    assert asked.message_count >= 10 * 2 * consumer_lag.FREE_CONFIRMS_PER_S // SOCKET_COUNT
 
 
 def test_report_of_a_node_that_has_gone_ends() -> None:
@@ -182,9 +182,9 @@ def test_report_of_a_node_that_has_gone_ends() -> None:
     control.note_unread(2, {7: 500}, 0)
     control.note_unread(3, {7: 100}, 100)
     assert control.unread.elsewhere == {7: 600}
-    control.unread.expire_reports(REPORT_MS)
+    control.unread.expire_reports(REPORT_TTL_MS)
     assert control.unread.elsewhere == {7: 100}
-    control.note_unread(3, {}, REPORT_MS)
+    control.note_unread(3, {}, REPORT_TTL_MS)
     assert not control.has_unread(7)
 
 
@@ -224,7 +224,7 @@ def test_window_of_a_publisher_that_waits_does_not_stay_in_small_pieces() -> Non
         scene.step()
         pieces.append(scene.published - before)
     last_second = [count for count in pieces[-STEPS_PER_S:] if count]
-    assert sum(last_second) == pytest.approx(consumer_lag.FREE_PER_S, rel=0.1)
+    assert sum(last_second) == pytest.approx(consumer_lag.FREE_CONFIRMS_PER_S, rel=0.1)
     assert len(last_second) <= 20  # one for each tick
 
 
@@ -249,7 +249,7 @@ def test_publisher_saves_up_no_credit_for_a_burst() -> None:
 
 def _lag_with_target_depth() -> consumer_lag.Lag:
     lag = consumer_lag.Lag(1000, 0)
-    lag.due_ms(cast("consumer_lag.PacedPublisher", None), 1, consumer_lag.FREE_PER_S)
+    lag.due_ms(cast("consumer_lag.PacedPublisher", None), 1, consumer_lag.FREE_CONFIRMS_PER_S)
     lag.tick(QueueFlow(100, 1000, is_drained=False), 50, 50)
     return lag
 
@@ -259,7 +259,7 @@ def test_target_depth_falls_with_acks_that_come_one_by_one() -> None:
     before = lag.target_depth
     for waiting in range(999, 959, -1):
         lag.observe(QueueFlow(1, waiting, is_drained=False))
-    assert before - lag.target_depth == 40 // consumer_lag.FALL_RATIO
+    assert before - lag.target_depth == 40 // consumer_lag.ACKS_PER_DEPTH_DECREMENT
 
 
 def test_queue_lags_on_while_it_is_short_only_because_publishers_wait() -> None:
@@ -277,11 +277,11 @@ def test_queue_has_no_target_depth_any_more_when_its_consumer_keeps_up() -> None
     scene = Scene(100_000)  # with a prefetch of 1,001
     scene.consumed_per_s = 1500
     scene.second()
-    assert scene.broker.frontend.lag_control.controlled_uids
+    assert scene.broker.frontend.lag_control.throttled_uids
     scene.consumed_per_s = 100_000
     scene.second()
     scene.second()
-    assert not scene.broker.frontend.lag_control.controlled_uids
+    assert not scene.broker.frontend.lag_control.throttled_uids
 
 
 def test_consumer_that_is_slow_only_beside_the_publisher_is_probed() -> None:

@@ -7,7 +7,7 @@ from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
-from node.session.flow_control.memory_guard import UNMEASURED, Room
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.session.access.test_connection_limits import limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -185,7 +185,7 @@ def test_beginnings_of_messages_that_wait_are_charged() -> None:
     for client in clients:
         _begin(client)
     assert [[close.reply_code for close in _closes(client)] for client in clients] == [[], [], [], [506]]
-    broker.frontend.context.memory.set_headroom(UNMEASURED, [])
+    broker.frontend.context.memory.set_headroom(UNMEASURED_ROOM, [])
     for client in clients[:3]:
         _finish(client)
     assert ready_count(watched(broker)) == 3
@@ -200,7 +200,7 @@ def test_publishers_wait_as_long_as_their_beginnings_fit() -> None:
         broker.frontend.context.memory.set_headroom(Room(free_bytes, 0), [])
         _begin(client)
     assert broker.frontend.waiting_count == len(clients) - 1
-    broker.frontend.context.memory.set_headroom(UNMEASURED, [])
+    broker.frontend.context.memory.set_headroom(UNMEASURED_ROOM, [])
     for client in clients:
         _finish(client)
     assert ready_count(watched(broker)) == len(clients)

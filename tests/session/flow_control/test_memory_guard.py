@@ -11,7 +11,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.subscribing import interest
 from node.session.flow_control import charges, memory_guard
-from node.session.flow_control.memory_guard import IDLE_MS, RESERVE_PARTS, UNMEASURED, Room
+from node.session.flow_control.memory_guard import CONNECTION_SHARE_DIVISOR, IDLE_MS, UNMEASURED_ROOM, Room
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.session.access.test_connection_limits import limited
@@ -28,7 +28,7 @@ def measure(fleet: Fleet, node: int, room: Room) -> None:
     """One node has this room, and the others plenty."""
     for _ in range(2):
         for each, core in fleet.cores.items():
-            core.memory_reports.report(*(room if each == node else UNMEASURED))
+            core.memory_reports.report(*(room if each == node else UNMEASURED_ROOM))
         fleet.wait(600)
 
 
@@ -61,7 +61,7 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert subscribe(fleet.connect(), 1_000) == [("DISCONNECT", SERVER_BUSY)]
     assert with_will(fleet, b"offline").subscribe(("one", 0)) == [0]
     fleet.cores[node].host.health.set_shortage(Health(0))
-    measure(fleet, node, UNMEASURED)
+    measure(fleet, node, UNMEASURED_ROOM)
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 
 
@@ -165,7 +165,9 @@ def test_reserve_for_connections_is_bounded_and_goes_to_consumers() -> None:
 def test_one_connection_cannot_take_the_reserve_by_its_channels() -> None:
     broker = under_alarm(Loopback())
     client = broker.connect().login()
-    fitting = (RESERVE_BYTES // RESERVE_PARTS - charges.CONNECTION.size_bytes) // charges.CHANNEL.size_bytes
+    fitting = (
+        RESERVE_BYTES // CONNECTION_SHARE_DIVISOR - charges.CONNECTION.size_bytes
+    ) // charges.CHANNEL.size_bytes
     client.open()
     for _ in range(2 * fitting):
         client.send(2, m.ChannelOpen(), m.ChannelClose())
@@ -265,7 +267,7 @@ def test_budgets_for_output_and_input_shrink_with_the_room() -> None:
     assert [each.messages() for each in subscribers] == [[], []]
     frontend.receive(publisher.socket.conn, wire.subscribe(1, ("a", 0)) + wire.publish("u", LARGE))
     assert frontend.overdraft_bytes > 0
-    measure(fleet, 1, UNMEASURED)
+    measure(fleet, 1, UNMEASURED_ROOM)
     assert [each.messages() for each in subscribers] == [[("t", LARGE)]] * 2
 
 

@@ -93,7 +93,7 @@ def test_messages_of_one_turn_are_bounded_too() -> None:
         watched(broker).publish("q", bytes(BOUND), channel=9)
     broker.held.clear()
     broker._apply()
-    assert broker.frontend._context.output_budget.built_bytes < 4 * BOUND
+    assert broker.frontend._context.output_budget.turn_output_bytes < 4 * BOUND
     broker.run()
     assert [len(client.take()) for client in clients] == [1] * 6
 

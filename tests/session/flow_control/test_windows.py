@@ -7,7 +7,12 @@ import pytest
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import windows
 from node.session.flow_control.charges import ASSIGNED_RUN
-from node.session.flow_control.memory_guard import HEADROOM_RESERVES, NEEDS, UNMEASURED_TICKS, Room
+from node.session.flow_control.memory_guard import (
+    ACCOUNTS_PER_ROOM,
+    HEADROOM_RESERVES,
+    UNMEASURED_TICKS,
+    Room,
+)
 from tests.session.client import Client
 from tests.session.delivery.test_stream_reader import offsets, reader, writer
 from tests.session.loopback import Loopback
@@ -17,8 +22,8 @@ from tests.session.remote_shards import RemoteShards
 
 @pytest.fixture
 def small_bounds(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(windows, "SLICES_MAX", 4)
-    monkeypatch.setattr(windows, "NARROW_WINDOW", 2)
+    monkeypatch.setattr(windows, "UNSENT_SLICES_MAX", 4)
+    monkeypatch.setattr(windows, "CAPPED_WINDOW_MAX", 2)
 
 
 def _consumer(broker: Loopback) -> Client:
@@ -72,7 +77,7 @@ RUNS = 600
 
 def _room_for(broker: Loopback, runs: int) -> None:
     """So many runs are spare."""
-    free_bytes = HEADROOM_RESERVES * RESERVE_BYTES + NEEDS * runs * ASSIGNED_RUN.size_bytes
+    free_bytes = HEADROOM_RESERVES * RESERVE_BYTES + ACCOUNTS_PER_ROOM * runs * ASSIGNED_RUN.size_bytes
     broker.frontend.set_headroom(Room(free_bytes, RESERVE_BYTES), [])
 
 

@@ -3,7 +3,7 @@
 from itertools import count
 from types import SimpleNamespace
 
-from node.session.clients.closes import Closes
+from node.session.clients.closes import ClosePacer
 from node.session.clients.timers import Timers
 from node.session.faults import Faults
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome
@@ -18,7 +18,7 @@ class Scene:
     def __init__(self) -> None:
         self.now_ms = 0
         node = SimpleNamespace(now_ms=lambda: self.now_ms, next_id=count(1).__next__)
-        self.requests = PendingRequests(node, Timers(node, Closes(Faults(int, []))), 1_000)
+        self.requests = PendingRequests(node, Timers(node, ClosePacer(Faults(int, []))), 1_000)
         self.reports: list[int] = []
         context = SimpleNamespace(node=node, requests=self.requests)
         self.sender = OutboxSender(context, self.reports.append, PAUSE_MS)

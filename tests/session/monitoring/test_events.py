@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta
-from node.broker.events import ACTOR, EVENT_EXCHANGE, OMITTED_HEADERS_KEY, table_terms
+from cluster.replication.state_machine import ApplyContext
+from node.broker.events import ACTOR_HEADER, EVENT_EXCHANGE, OMITTED_HEADERS_KEY, erlang_table_terms
 from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope, VhostMetadata
@@ -82,7 +82,7 @@ def test_event_is_a_persistent_message_with_headers_and_no_body() -> None:
         "exclusive": False,
         "owner_pid": "",
         "arguments": ['{<<"x-max-length">>,signedint,5}', '{<<"x-queue-type">>,longstr,<<"classic">>}'],
-        ACTOR: "guest",
+        ACTOR_HEADER: "guest",
         "timestamp_in_ms": 1000,
     }
 
@@ -123,7 +123,7 @@ def test_life_of_a_client_makes_pairs_of_events() -> None:
     assert type(connection["peer_port"]) is Long
     assert connection["pid"] == seen["channel.created"]["connection"] == seen["queue.created"]["owner_pid"]
     assert seen["channel.closed"]["pid"] == seen["consumer.deleted"]["channel"]
-    assert seen["queue.deleted"][ACTOR] == "rmq-internal"
+    assert seen["queue.deleted"][ACTOR_HEADER] == "rmq-internal"
 
 
 @pytest.mark.parametrize(
@@ -215,7 +215,7 @@ def test_event_names_the_user_for_whom_the_node_asks() -> None:
     context = audit.broker.frontend.context
     context.requests.run(add_vhost, user="anna")
     audit.broker.run()
-    assert [headers[ACTOR] for _, headers in audit.take()] == ["anna"]
+    assert [headers[ACTOR_HEADER] for _, headers in audit.take()] == ["anna"]
 
 
 def test_events_hold_no_password_and_no_hash() -> None:
@@ -244,7 +244,7 @@ def test_header_that_cannot_be_encoded_is_named_instead(value: object) -> None:
 
 def test_tables_are_shown_as_erlang_terms() -> None:
     table: Headers = {"t": {"b": True, "v": None}, "a": ['"', "", b"\xff", Long(1), Decimal(1, 5), 0.5]}
-    assert table_terms(table) == [
+    assert erlang_table_terms(table) == [
         '{<<"t">>,table,[{<<"b">>,bool,true},{<<"v">>,void,undefined}]}',
         '{<<"a">>,array,[{longstr,<<"\\"">>},{longstr,<<>>},{binary,<<255>>},{long,1},{decimal,{1,5}},{double,0.5}]}',
     ]
@@ -265,13 +265,13 @@ def test_queues_of_a_lost_node_are_published_by_the_leader(is_leader: bool, expe
     broker.is_leader = is_leader
     broker.submit_elsewhere(0, declare("q", exclusive=True))
     broker.run()
-    broker.frontend.on_effects(0, broker.metadata.origin_gone(Meta(99, 1000, OTHER_NODE)))
+    broker.frontend.on_effects(0, broker.metadata.origin_gone(ApplyContext(99, 1000, OTHER_NODE)))
     broker.run()
     assert audit.keys() == expected
 
 
 def test_nothing_is_made_while_nothing_is_bound() -> None:
-    assert MetadataMachine(1).apply(Meta(1, 0, 1), b"".join(declare("q")), 0) == []
+    assert MetadataMachine(1).apply(ApplyContext(1, 0, 1), b"".join(declare("q")), 0) == []
 
 
 def test_alarms_are_published_when_they_change() -> None:
@@ -286,7 +286,7 @@ def test_alarms_are_published_when_they_change() -> None:
 def test_large_change_is_published_over_several_ticks(monkeypatch: pytest.MonkeyPatch) -> None:
     audit = Audit("queue.deleted")
     audit.change(changes.add_vhost(0, "v"), *[declare(f"q{number}", vhost="v") for number in range(25)])
-    monkeypatch.setattr(events, "STEPS_MAX", 10)
+    monkeypatch.setattr(events, "EVENTS_PER_TICK_MAX", 10)
     audit.broker.tick(50)
     audit.change(changes.delete_vhost(0, "v"))
     counts = [len(audit.take())]
@@ -304,7 +304,7 @@ def hold_shards(broker: Loopback) -> None:
     ("bound", "hinder"),
     [
         ("IN_FLIGHT_BYTES_MAX", hold_shards),
-        ("SHORTAGE_BYTES_MAX", lambda broker: broker.frontend.set_shortage("low on disk")),
+        ("ALARM_SENT_BYTES_MAX", lambda broker: broker.frontend.set_shortage("low on disk")),
     ],
 )
 def test_events_above_a_bound_are_dropped_and_counted(

@@ -137,7 +137,7 @@ def test_key_of_a_long_name_is_cut() -> None:
 def test_burst_is_copied_over_several_ticks_and_its_excess_is_counted(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(firehose, "BACKLOG_BYTES_MAX", 600 * firehose.WAITING_BYTES)
+    monkeypatch.setattr(firehose, "BACKLOG_BYTES_MAX", 600 * firehose.COPY_OVERHEAD_BYTES)
     traced = Traced("publish.")
     traced.user.publish("key", *[b""] * 1000, exchange="amq.direct")  # not bound, so they take no room
     traced.user.publish("q", *[b"%d" % number for number in range(1000)])
@@ -203,9 +203,9 @@ def test_no_copies_are_stored_in_a_virtual_host_that_is_at_its_quota() -> None:
     traced.user.publish("q", b"first")
     traced.user.publish("q", b"second")
     frontend = traced.broker.frontend
-    frontend.context.pressure.set_full({"/": 1})
+    frontend.context.pressure.set_full_vhosts({"/": 1})
     traced.user.send(1, m.BasicGet(queue="q"))
     assert (traced.copies(), frontend.context.firehose.sender.dropped) == ([], 1)
-    frontend.context.pressure.set_full({})
+    frontend.context.pressure.set_full_vhosts({})
     traced.user.send(1, m.BasicGet(queue="q"))
     assert [each.body for each in traced.copies()] == [b"second"]

@@ -6,7 +6,7 @@ from node.broker.effects import Overflowed, Reply
 from node.broker.queues.commands.publishing import decode_enqueue
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.protocols.amqp091.wire import methods as m
-from node.session.publishing.bundler import COPIED_BYTES_MAX, OVERLAPS_MIN
+from node.session.publishing.bundler import COPIED_BYTES_MAX, OVERLAPS_BEFORE_SORTING
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher
@@ -73,7 +73,7 @@ def test_refusal_that_nobody_expected_nacks_the_messages_of_its_group() -> None:
     broker = Loopback()
     client, group = _audited(broker), broker.place("/", FAR)
     broker.held[group] = None
-    client.write(_burst(OVERLAPS_MIN + 4))
+    client.write(_burst(OVERLAPS_BEFORE_SORTING + 4))
     client.take()
     *_, last = [data for each, data in broker.commands if each == group]
     broker.frontend.on_effects(group, [Reply(decode_enqueue(last, 5, len(last))[0], Overflowed(()))])

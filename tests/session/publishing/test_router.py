@@ -102,7 +102,7 @@ def test_sender_does_not_create_a_queue_that_moves(send: Callable[[Client], obje
     assert record is not None
     places = {"source": record.group, "target": 3 - record.group}
     audit.change(changes.plan_move(0, record.uid, **places, reason=MoveReason.OPERATOR))
-    audit.change(changes.begin_move(0, record.uid, **places))
+    audit.change(changes.begin_queue_cutover(0, record.uid, **places))
     send(client)
     broker.tick(50)
     assert not broker.machines[record.group].has_queue(record.uid)

@@ -123,12 +123,14 @@ def test_compiled_key_class_is_that_of_the_reference(seed: int) -> None:
 
 
 @pytest.mark.parametrize("module", SORTERS)
-@pytest.mark.parametrize("hashes", range(sorter_reference.PATHS_MAX - 2, sorter_reference.PATHS_MAX + 2))
+@pytest.mark.parametrize(
+    "hashes", range(sorter_reference.TRIE_PATHS_MAX - 2, sorter_reference.TRIE_PATHS_MAX + 2)
+)
 def test_key_that_follows_too_many_paths_has_no_class(module: ModuleType, hashes: int) -> None:
     trie = TopicTrie[None]()
     trie.add(".".join("#" * hashes), None).signature = "marked"
     found = module.key_class(_args(b"e", b".".join([b"a"] * 128)), {b"e": (trie,)})
-    assert found == ((b"e", "marked", None) if hashes < sorter_reference.PATHS_MAX else None)
+    assert found == ((b"e", "marked", None) if hashes < sorter_reference.TRIE_PATHS_MAX else None)
 
 
 def _bound(broker: Loopback, exchange: str, keys: list[str], *, user: str = "guest") -> Client:

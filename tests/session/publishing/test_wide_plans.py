@@ -16,13 +16,13 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring import counters
 from node.session.publishing import audiences, route_cache, router
-from node.session.publishing.route_cache import WIDE_MIN, RoutePlan, new_plan
-from node.session.publishing.router import QueuesComing, TopicPlans
+from node.session.publishing.route_cache import WIDE_PLAN_QUEUES_MIN, RoutePlan, new_plan
+from node.session.publishing.router import QueuesNotReady, TopicPlans
 from tests.counting import counted
 from tests.session.loopback import SHARDS, Loopback
 from tests.session.ready import publisher
 
-COUNT = 2 * WIDE_MIN
+COUNT = 2 * WIDE_PLAN_QUEUES_MIN
 
 
 class Scene:
@@ -57,7 +57,7 @@ def _meaning(plan: RoutePlan) -> tuple[Any, ...]:
         plan.may_refuse,
         plan.id_flags,
         plan.priority_max,
-        plan.is_by_priority,
+        plan.may_sort_by_priority,
     )
 
 
@@ -103,11 +103,11 @@ def test_a_plan_outlasts_a_deleted_queue_but_not_a_policy() -> None:
 def test_a_new_plan_takes_several_turns_and_always_ends(
     monkeypatch: pytest.MonkeyPatch, is_disturbed: bool, attempts: int
 ) -> None:
-    monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 4)
+    monkeypatch.setattr(audiences, "QUEUES_PER_STEP", COUNT // 4)
     scene = Scene()
     for _ in range(attempts - 1):
         for _publisher in range(5):
-            with pytest.raises(QueuesComing):
+            with pytest.raises(QueuesNotReady):
                 scene.plan()
         scene.broker.tick(TICK_MS)
         if is_disturbed:
@@ -116,10 +116,10 @@ def test_a_new_plan_takes_several_turns_and_always_ends(
 
 
 def test_the_last_step_of_a_plan_finds_who_has_come_or_gone(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 4 + 2)
+    monkeypatch.setattr(audiences, "QUEUES_PER_STEP", COUNT // 4 + 2)
     scene = Scene()
     for attempt in range(3):
-        with pytest.raises(QueuesComing):
+        with pytest.raises(QueuesNotReady):
             scene.plan()
         scene.subscribe(COUNT // 2 + attempt, is_wanted=False)
         scene.subscribe(COUNT + attempt)
@@ -128,7 +128,7 @@ def test_the_last_step_of_a_plan_finds_who_has_come_or_gone(monkeypatch: pytest.
 
 
 def test_a_whole_tick_lies_between_two_steps_of_a_plan(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(audiences, "STEP_QUEUES", COUNT // 2)
+    monkeypatch.setattr(audiences, "QUEUES_PER_STEP", COUNT // 2)
     scene = Scene()
     client = publisher(scene.broker, queues=())
     client.publish("all", b"x", exchange="amq.topic")
@@ -138,7 +138,7 @@ def test_a_whole_tick_lies_between_two_steps_of_a_plan(monkeypatch: pytest.Monke
 
 
 def test_outdated_plans_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(route_cache, "TARGETS_MAX", 2 * COUNT)
+    monkeypatch.setattr(route_cache, "CACHED_TARGETS_MAX", 2 * COUNT)
     scene = Scene()
     for device in range(COUNT, COUNT + 10):
         scene.subscribe(device)
@@ -147,9 +147,9 @@ def test_outdated_plans_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_queues_are_created_over_several_turns(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(router, "CREATIONS_MAX", 4)
+    monkeypatch.setattr(router, "CREATIONS_PER_TURN_MAX", 4)
     scene = Scene(15)
-    with pytest.raises(QueuesComing):
+    with pytest.raises(QueuesNotReady):
         scene.plan()
     assert scene.broker.submitted == 4
     client = publisher(scene.broker, queues=())

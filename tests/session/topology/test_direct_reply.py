@@ -2,8 +2,8 @@
 
 import pytest
 
-from cluster.types import TRANSIENT_GROUP
-from node.broker.metadata.records import OUTSIDE_METADATA
+from cluster.types import TRANSIENT_GROUP_BASE
+from node.broker.metadata.records import DIRECT_REPLY_UID_BIT
 from node.broker.queues import commands
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
@@ -43,7 +43,7 @@ def _declare(client: Client, name: str) -> m.Method:
 
 def _elsewhere(broker: Loopback, uid: int) -> str:
     """The address of a requester on the other node."""
-    group = TRANSIENT_GROUP + OTHER_NODE
+    group = TRANSIENT_GROUP_BASE + OTHER_NODE
     config = commands.QueueConfig(durable=False, exclusive=True, auto_delete=True).encode()
     broker.submit_elsewhere(group, commands.create_queue(0, uid, config))
     broker.run()
@@ -70,8 +70,8 @@ def test_addresses_differ_and_cannot_be_guessed() -> None:
         found = direct_reply.target(broker, address)
         assert found is not None
         group, uid = found
-        assert group == TRANSIENT_GROUP + NODE
-        assert uid & OUTSIDE_METADATA
+        assert group == TRANSIENT_GROUP_BASE + NODE
+        assert uid & DIRECT_REPLY_UID_BIT
 
 
 @pytest.mark.parametrize(
@@ -153,7 +153,7 @@ def test_nothing_is_left_of_a_requester_that_has_gone(end: str) -> None:
     other = broker.connect().login().open()
     other.publish(address, b"late", mandatory=True)
     assert other.take() == []
-    memory = broker.machines[TRANSIENT_GROUP + NODE]
+    memory = broker.machines[TRANSIENT_GROUP_BASE + NODE]
     assert list(memory.queue_uids()) == []
     assert dict(memory.live()) == {}
     assert broker.frontend.pending_bytes == 0
@@ -161,30 +161,30 @@ def test_nothing_is_left_of_a_requester_that_has_gone(end: str) -> None:
 
 def test_reply_goes_to_another_node() -> None:
     broker = Loopback()
-    address = _elsewhere(broker, OUTSIDE_METADATA | 7)
+    address = _elsewhere(broker, DIRECT_REPLY_UID_BIT | 7)
     client = broker.connect().login().open()
     client.call(m.ConfirmSelect(), m.ConfirmSelectOk)
     client.publish(address, b"reply")
     assert client.take_methods() == [m.BasicAck(1)]
-    assert broker.other_memory.counts(OUTSIDE_METADATA | 7) == (1, 0, 0)
+    assert broker.other_memory.counts(DIRECT_REPLY_UID_BIT | 7) == (1, 0, 0)
 
 
 def test_requester_on_another_node_is_asked_for() -> None:
     broker = Loopback()
-    address = _elsewhere(broker, OUTSIDE_METADATA | 7)
+    address = _elsewhere(broker, DIRECT_REPLY_UID_BIT | 7)
     client = broker.connect().login().open()
     assert _declare(client, address) == m.QueueDeclareOk(address, 0, 1)
-    gone = direct_reply.address(OTHER_NODE, OUTSIDE_METADATA | 8)
+    gone = direct_reply.address(OTHER_NODE, DIRECT_REPLY_UID_BIT | 8)
     assert isinstance(_declare(client, gone), m.ChannelClose)
 
 
 def test_other_node_that_ends_has_no_requester() -> None:
     broker = Loopback()
-    address = _elsewhere(broker, OUTSIDE_METADATA | 7)
-    broker.held[TRANSIENT_GROUP + OTHER_NODE] = None
+    address = _elsewhere(broker, DIRECT_REPLY_UID_BIT | 7)
+    broker.held[TRANSIENT_GROUP_BASE + OTHER_NODE] = None
     client = broker.connect().login().open()
     client.send(1, m.QueueDeclare(queue=address, passive=True))
-    broker.frontend.on_group_lost(TRANSIENT_GROUP + OTHER_NODE)
+    broker.frontend.on_group_lost(TRANSIENT_GROUP_BASE + OTHER_NODE)
     broker.run()
     assert [method.reply_code for method in client.take_methods()] == [404]
 

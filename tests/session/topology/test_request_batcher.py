@@ -57,4 +57,4 @@ def test_request_waits_at_most_once_for_clients_that_do_not_return() -> None:
     for number, ms_max in enumerate((TICK_MS + ROUND_MS, ROUND_MS, ROUND_MS)):
         other.amqp.declare(1, f"other{number}", durable=True)
         assert answer_ms(fleet, other) <= ms_max
-    assert not fleet.cores[1].frontend.context.batcher.is_crowded
+    assert not fleet.cores[1].frontend.context.batcher.is_batching

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from cluster.raft import leader
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table
 from node.broker.queues.handlers import reconfigure
@@ -86,7 +86,7 @@ class Assignments:
                 self._stamps[gid, index, raft.term] = Stamp(gid, raft.time.last_ts, now_ms, name)
         return first
 
-    def _apply(self, original: Any, machine: QueueMachine, meta: Meta, *values: Any) -> Steps[Any]:
+    def _apply(self, original: Any, machine: QueueMachine, meta: ApplyContext, *values: Any) -> Steps[Any]:
         steps, call = original(machine, meta, *values), (meta.index, len(values))
         gid = self._group_with(machine._engine.effects.local_node, machine)
         if not gid or call <= self._foremost.get(gid, (0, 0)):

@@ -7,7 +7,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from node.broker.queues.books_summary import BooksSummary
-from node.broker.queues.state.books import FROM_OUTBOX, FROM_QUEUE, TO_OUTBOX
+from node.broker.queues.state.books import EXITS_FROM_OUTBOX, EXITS_FROM_QUEUE, EXITS_TO_OUTBOX
 from tests.sim.checks.history import require
 
 if TYPE_CHECKING:
@@ -28,7 +28,7 @@ def _check_queue(run: "Run", name: str, books: BooksSummary) -> None:
         low = low if is_whole else 0
         require(low <= count <= high, "books", f"{name} has {count} {what}, not {low} to {high}: {books}")
 
-    history, left = run.history, Counter(books.by_reason(FROM_QUEUE))
+    history, left = run.history, Counter(books.by_reason(EXITS_FROM_QUEUE))
     offers = [offer for model in run.model.groups.values() for offer in model.offers.get(run.uids[name], ())]
     is_whole = all(offer.ts > books.since_ms for offer in offers)
     run.changes["books checked from the first message" if is_whole else "books checked in part"] += 1
@@ -71,5 +71,5 @@ def _check_queue(run: "Run", name: str, books: BooksSummary) -> None:
         purged = history.purges.get(name, 0)
         within("purged", purged, left["purged"], came if history.is_purged[name] else purged)
     if (target := history.dead_letter_queues.get(name)) is not None:
-        sent = books.opening_outbox + sum(books.by_reason(TO_OUTBOX).values())
-        within("forwarded", delivered[target], books.by_reason(FROM_OUTBOX).get("forwarded", 0), sent)
+        sent = books.opening_outbox + sum(books.by_reason(EXITS_TO_OUTBOX).values())
+        within("forwarded", delivered[target], books.by_reason(EXITS_FROM_OUTBOX).get("forwarded", 0), sent)

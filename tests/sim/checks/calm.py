@@ -48,9 +48,10 @@ class CalmChecks(Part):
         readiness = self.run.cluster.cores[sim.id].host.health.availability.readiness
         if readiness is Readiness.SERVING:
             self._serving.add(sim.id)
-        if (turn.resets or readiness.is_cut_off) and self._stays(sim.id):
+        if (turn.reset_groups or readiness.is_cut_off) and self._stays(sim.id):
             raise Violation(
-                "staying node disturbed", f"n{sim.id} is {readiness.value}, its sessions end in {turn.resets}"
+                "staying node disturbed",
+                f"n{sim.id} is {readiness.value}, its sessions end in {turn.reset_groups}",
             )
 
     def closed(self, node: int, text: str) -> None:

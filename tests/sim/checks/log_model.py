@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from cluster.membership.placement import first_configuration_of
-from cluster.raft.membership import changed, decode_change
+from cluster.raft.membership import apply_change, decode_change
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 from tests.sim.checks.history import Message, Violation
@@ -144,7 +144,9 @@ class GroupModel:
             if self.origins.get(node, (0, 0))[0] == epoch:
                 self.origins[node] = (epoch, 0)
         elif entry.kind == EntryKind.MEMBERSHIP:
-            self.configurations.append((entry.index, changed(self.configuration, decode_change(entry.data))))
+            self.configurations.append(
+                (entry.index, apply_change(self.configuration, decode_change(entry.data)))
+            )
         elif entry.kind == EntryKind.ROSTER:
             self.revision = max(self.revision, *_REVISION.unpack_from(entry.data))
         self.streams.append(tuple(sorted((node, *stream) for node, stream in self.origins.items())))

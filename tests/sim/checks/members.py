@@ -10,7 +10,7 @@ from cluster.raft.membership import Operation, decode_change, is_voter
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
 from cluster.replication.turn import Turn
-from cluster.roster import Departure, Roster, State
+from cluster.roster import LeaveReason, Roster, State
 from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
 from tests.sim.checks.history import Violation
 from tests.sim.checks.log_model import roster_in
@@ -187,7 +187,7 @@ class MemberChecks:
         }
         self._counts["forced moves" if forced else "free moves"] += 1
         choices = combinations({*old} - forced | {*new.voters}, len(old))
-        best = min(_sharing(roster, each) for each in choices if len(roster.nodes_of(each)) == len(old))
+        best = min(_sharing(roster, each) for each in choices if len(roster.node_names_of(each)) == len(old))
         if _sharing(roster, new.voters) > max(best, _sharing(roster, old)):
             raise Violation("spread worsens", f"g{gid} goes from {old} to {new.voters}")
 
@@ -216,7 +216,7 @@ class MemberChecks:
         dead = [
             n
             for n, m in proposed.members.items()
-            if m.departure is Departure.DEAD and n in before.ids(State.ACTIVE)
+            if m.departure is LeaveReason.DEAD and n in before.ids(State.ACTIVE)
         ]
         members = {node for node, member in before.members.items() if member.state is not State.JOINING}
         noticed_ms = self._world.now_ms - self._run.limits.silent_ms_max
@@ -227,8 +227,8 @@ class MemberChecks:
             and self._world.machines[node].process is None
             and self._down_ms[node] < noticed_ms
         }
-        nodes = before.nodes_of(members)
-        silent = nodes - before.nodes_of(members - down)
+        nodes = before.node_names_of(members)
+        silent = nodes - before.node_names_of(members - down)
         if dead and 3 * len(silent) > len(nodes):
             raise Violation("mass removal", f"n{sim.id} gives up {dead} while {sorted(silent)} are down")
 
@@ -270,7 +270,9 @@ class MemberChecks:
             if any(group.raft.recovering for group in core.host.groups.values()):
                 return f"n{node} still recovers, and may get votes afterwards"
         # A member that has given its votes away for lack of disk gets none for a minute, which is longer than a run.
-        backing_off = cluster.cores[roster.placements[0].leader].host.membership.lifecycle.usage.backing_off
+        recently_low_members = cluster.cores[
+            roster.placements[0].leader
+        ].host.membership.lifecycle.usage.recently_low_members
         for gid, (voters, leader) in enumerate(roster.placements):
             learners = () if gid else tuple(node for node in roster.members if node not in voters)
             wanted = Configuration(voters, learners)
@@ -281,9 +283,9 @@ class MemberChecks:
             if not cluster.cores[leader].host.handles[gid].leads:
                 return f"n{leader} does not lead g{gid}"
             for old in voters:
-                for new in roster.members.keys() - voters - backing_off:
+                for new in roster.members.keys() - voters - recently_low_members:
                     other = {*voters, new} - {old}
-                    if len(roster.nodes_of(other)) == len(voters) and _sharing(roster, other) < _sharing(
+                    if len(roster.node_names_of(other)) == len(voters) and _sharing(roster, other) < _sharing(
                         roster, voters
                     ):
                         return f"g{gid} would be spread better with n{new} for n{old}"

@@ -16,7 +16,7 @@ from typing import Any
 
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.queues.sizes import count_queue
+from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams.kind import stream_of
 from node.control.memory_survey import Survey
@@ -76,7 +76,7 @@ def _compared_alone(core: NodeCore, scale: "Scale") -> Iterator[tuple[str, int, 
     for machine in core.queues.values():
         for queue in machine._engine.stored.values():
             sizes.by_holder.clear()
-            count_queue(queue, sizes)
+            count_queue_memory(queue, sizes)
             for holder, tables in _tables_of(queue).items():
                 empty_bytes = sum([_empty_bytes(type(table)) for table in tables])
                 real_bytes = scale.weigh(tables) - empty_bytes

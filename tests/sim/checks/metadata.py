@@ -2,8 +2,8 @@
 
 from typing import TYPE_CHECKING, Any
 
-from cluster.membership.failure_detector import CONTACTS_PER_GRACE
-from cluster.membership.metadata_lease import binding_ms
+from cluster.membership.failure_detector import CONTACT_TIMEOUT_DIVISOR
+from cluster.membership.metadata_lease import promise_duration_ms
 from cluster.replication import version
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Reply
@@ -69,8 +69,8 @@ class MetadataChecks:
 
         So the promises that this process has made end early for it. The rule holds again when they have run out.
         """
-        lease_ms = self._cluster.limits.silent_ms_max // CONTACTS_PER_GRACE
-        self._unbound_until_ms = self._cluster.world.now_ms + binding_ms(lease_ms)
+        lease_ms = self._cluster.limits.silent_ms_max // CONTACT_TIMEOUT_DIVISOR
+        self._unbound_until_ms = self._cluster.world.now_ms + promise_duration_ms(lease_ms)
 
     def forget(self) -> None:
         """A recovery may give the indexes of answered changes to other entries."""

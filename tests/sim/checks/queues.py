@@ -263,7 +263,7 @@ def _rules(who: str, queue: Queue) -> None:
         if any(run[6][0] & PRIORITY_MASK != lane.priority for run in (*lane.runs(), *lane.returned)):
             raise Violation("lanes", f"{who}: lane {lane.priority}")
     if [lane.priority for lane in queue.in_order] != sorted(
-        [0, *queue.by_priority], key=queue.urgency, reverse=True
+        [0, *queue.by_priority], key=queue.lane_rank, reverse=True
     ):
         raise Violation("lanes", f"{who}: {[lane.priority for lane in queue.in_order]}")
     size = sum(run[3] * run[6][2] for run in ready)

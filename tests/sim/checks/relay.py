@@ -20,8 +20,8 @@ from cluster.replication import outbox, version
 from cluster.replication.envelope import Envelope, RecordsRequest, RelayFrame
 from cluster.replication.group import Group, Handle
 from cluster.replication.incarnations import Incarnations
-from cluster.replication.origin import HEADER, ORIGIN_GONE_LAYOUT, Origins
-from cluster.replication.state_machine import Meta
+from cluster.replication.origin import BATCH_HEADER, ORIGIN_GONE_LAYOUT, Origins
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.turn import GroupOutput, Turn
 from cluster.roster import NODE_ID_MAX
 from cluster.types import METADATA_GROUP, Entry, EntryKind
@@ -80,8 +80,8 @@ class Reference:
             node, epoch = ORIGIN_GONE_LAYOUT.unpack(entry.data)
             if origins.end(node, epoch):
                 self._keep(entry, machine.origin_gone(self._meta(entry, node)))
-        elif entry.kind == EntryKind.BATCH and origins.accepts(*HEADER.unpack_from(entry.data)):
-            node, epoch, seq = HEADER.unpack_from(entry.data)
+        elif entry.kind == EntryKind.BATCH and origins.accepts(*BATCH_HEADER.unpack_from(entry.data)):
+            node, epoch, seq = BATCH_HEADER.unpack_from(entry.data)
             known, next_seq = origins.get(node)
             if known != epoch:
                 self._begin_incarnation(entry)
@@ -89,15 +89,15 @@ class Reference:
             if known != epoch and next_seq:
                 self._keep(entry, machine.origin_gone(meta))
             origins.advance(node, epoch, seq)
-            self._keep(entry, machine.apply(meta, entry.data, HEADER.size))
+            self._keep(entry, machine.apply(meta, entry.data, BATCH_HEADER.size))
 
     def _begin_incarnation(self, entry: Entry) -> None:
         self._term = entry.term
         if self._machine.version >= version.RELEASE_1_0:
             self._incarnations.begin(entry)
 
-    def _meta(self, entry: Entry, node: int) -> Meta:
-        return Meta(entry.index, self._ts, node, self._incarnations.present)
+    def _meta(self, entry: Entry, node: int) -> ApplyContext:
+        return ApplyContext(entry.index, self._ts, node, self._incarnations.present)
 
     def _keep(self, entry: Entry, effects: list[Any]) -> None:
         for node, own in effects[-1].by_origin.items() if effects else ():
@@ -109,7 +109,7 @@ class Reference:
 @contextmanager
 def watching(run: "Run") -> Iterator[None]:
     """A turn does not say to which epoch its effects belong, so they are noted as they enter it."""
-    dispatch_batches, on_take_over = GroupRunner.dispatch_batches, ReplicaSet.on_take_over
+    dispatch_batches, on_replica_caught_up = GroupRunner.dispatch_batches, ReplicaSet.on_replica_caught_up
 
     def is_own(replicas: ReplicaSet) -> bool:
         """A part may have another cluster."""
@@ -122,11 +122,11 @@ def watching(run: "Run") -> Iterator[None]:
 
     def count(replicas: ReplicaSet, group: Group) -> None:
         run.changes["take-overs"] += is_own(replicas)
-        on_take_over(replicas, group)
+        on_replica_caught_up(replicas, group)
 
     with (
         patch.object(GroupRunner, "dispatch_batches", dispatch),
-        patch.object(ReplicaSet, "on_take_over", count),
+        patch.object(ReplicaSet, "on_replica_caught_up", count),
     ):
         yield
 

@@ -6,7 +6,7 @@ One wrong clock moves the time in no log. Where all were wrong, what is due come
 import random
 from typing import TYPE_CHECKING
 
-from cluster.cluster_time import CLOSE_MS
+from cluster.cluster_time import SKEW_TOLERANCE_MS
 from cluster.roster import State
 from tests.sim.checks.history import Violation
 
@@ -57,8 +57,8 @@ class Clocks:
         """
         ahead_ms = ts - self._run.world.now_ms
         roster = self._run.model.roster
-        self.are_all_wrong |= len(roster.nodes_of(roster.members.keys() - roster.ids(State.JOINING))) < 3
-        if ahead_ms > 2 * CLOSE_MS and not self.are_all_wrong:
+        self.are_all_wrong |= len(roster.node_names_of(roster.members.keys() - roster.ids(State.JOINING))) < 3
+        if ahead_ms > 2 * SKEW_TOLERANCE_MS and not self.are_all_wrong:
             raise Violation("time is ahead", f"g{group} by {ahead_ms} ms")
 
     def set_right(self) -> None:

@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from tests.sim.run import Run
 
 CONSTANTS: list[tuple[Any, str, int]] = [
-    (catch_up_throttle, "CATCH_UP_BYTES_MAX", 100),
-    (catch_up_throttle, "SNAPSHOT_BYTES_MAX", 500),
+    (catch_up_throttle, "FULL_DISK_APPEND_BYTES_MAX", 100),
+    (catch_up_throttle, "FULL_DISK_SNAPSHOT_BYTES_MAX", 500),
     (catch_up_throttle, "BACKOFF_TICKS", 4),
 ]
 """Of the size of the simulator's messages."""
@@ -87,7 +87,9 @@ class DiskFaults:
             rows = [
                 entry for entry in write.live_rows if (write.group, entry.index) not in self._world.damaged
             ]
-            if (size := sum(len(entry.data) for entry in rows)) > catch_up_throttle.SNAPSHOT_BYTES_MAX:
+            if (
+                size := sum(len(entry.data) for entry in rows)
+            ) > catch_up_throttle.FULL_DISK_SNAPSHOT_BYTES_MAX:
                 raise Violation(
                     "full disk overflows", f"n{sim.id} g{write.group} stores {size} bytes of a snapshot"
                 )
@@ -114,12 +116,12 @@ class DiskFaults:
         pasts = {node: self._chance.choice((CLUSTER, "", None)) for node in self._world.nodes}
         pasts[self._chance.choice(list(pasts))] = self._chance.choice((CLUSTER, ""))
         replies = {
-            node: DiscoveryReply(bootstrap.offered_store(f"empty {node}", past), None)
+            node: DiscoveryReply(bootstrap.advertised_store_id(f"empty {node}", past), None)
             for node, past in pasts.items()
         }
         for node, past in pasts.items():
             others = {other: reply for other, reply in replies.items() if other != node}
-            if bootstrap.decide(node, f"empty {node}", others, lambda: "second", past) is not None:
+            if bootstrap.choose_cluster(node, f"empty {node}", others, lambda: "second", past) is not None:
                 raise Violation(
                     "second cluster", f"n{node} bootstraps one; the nodes were members of {pasts}"
                 )
@@ -130,7 +132,7 @@ class DiskFaults:
         for sim in self._world.nodes.values():
             if sim is not whole:
                 assert (
-                    bootstrap.decide(sim.id, "empty", replies, lambda: "second", CLUSTER)
+                    bootstrap.choose_cluster(sim.id, "empty", replies, lambda: "second", CLUSTER)
                     == self._bootstrap_record
                 )
                 self._quarantined[sim.id] = sim.disk
@@ -147,8 +149,8 @@ class DiskFaults:
         if not self._quarantined:
             return
         for node in self._quarantined:
-            recovering = self._run.cluster.cores[node].host.replicas.unrecovered()
-            if bootstrap.is_replaced(CLUSTER, self._bootstrap_record, recovering):
+            recovering = self._run.cluster.cores[node].host.replicas.count_unrecovered()
+            if bootstrap.may_delete_quarantined(CLUSTER, self._bootstrap_record, recovering):
                 raise Violation("quarantined store deleted", f"n{node} has not got its data back")
         self._crash_all()
         for node, disk in self._quarantined.items():

@@ -14,7 +14,7 @@ from cluster.membership import roster_changes
 from cluster.membership.roster_changes import ChangeRefused
 from cluster.membership.roster_requests import Change, Outcome
 from cluster.replication.version import RELEASE_0_4
-from cluster.roster import Departure, Member, State, member_name, node_name_of
+from cluster.roster import LeaveReason, Member, State, member_name, node_name_of
 from cluster.types import Entry, EntryKind
 from tests.sim.faults.budget import VOTERS_MIN
 from tests.sim.world import SimNode
@@ -183,12 +183,12 @@ class MemberFaults:
             return
         if others < roster.replicas:
             self.join()
-        elif len(roster.nodes_of(roster.ids(State.ACTIVE))) - len(founders) >= roster.replicas:
+        elif len(roster.node_names_of(roster.ids(State.ACTIVE))) - len(founders) >= roster.replicas:
             self._drain(founders)
         self._world.after(200, self.replace_founders)
 
     def undrain(self) -> None:
-        names = [member.name for member in self._members if member.departure is Departure.DRAINED]
+        names = [member.name for member in self._members if member.departure is LeaveReason.DRAINED]
         if names := names or self._waiting:
             name = self._chance.choice(names)
             self._request(

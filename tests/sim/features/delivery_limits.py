@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from cluster.backup.restore import FOUNDER
+from cluster.backup.restore import FOUNDER_NODE_ID
 from cluster.types import METADATA_GROUP, UncachedEntry
 from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
@@ -42,7 +42,12 @@ RATE, KEY_RATE = "x-delivery-rate", "x-key-delivery-rate"
 NO_LIMITS: Table = dict.fromkeys(
     (RATE, KEY_RATE, "x-max-unacked", "x-key-max-unacked", "x-fair-by", "x-order-by")
 )
-SMALL_BLOCK_INDEXES = {"BLOCK_BYTES": 64, "ENTRY_BYTES_MIN": 0, "READS_MIN": 1, "DATA_BYTES_MAX": 500}
+SMALL_BLOCK_INDEXES = {
+    "BLOCK_BYTES": 64,
+    "ENTRY_BYTES_MIN": 0,
+    "READS_BEFORE_INDEXING": 1,
+    "DATA_BYTES_MAX": 500,
+}
 TENANTS = 4
 FLOODER = 0
 BACKLOG = 24
@@ -65,10 +70,10 @@ class DeliveryLimits(Plain):
         self._is_calm = False
         self._received_ms: list[int] = []
         run.history.unordered[self.name] = None
-        run.limits.constants.append((fair_order, "STALE_MIN", rng.choice((0, 256))))
+        run.limits.constants.append((fair_order, "STALE_ITEMS_ALLOWED", rng.choice((0, 256))))
         run.limits.constants.append((limits, "BLOCK_RECORDS", rng.choice((2, 256))))
         if rng.random() < 0.5:  # a backfill then takes several steps
-            run.limits.constants.append((reconfigure, "RUNS_MAX", 8))
+            run.limits.constants.append((reconfigure, "BACKFILL_RUNS_MAX", 8))
 
     def _draw(self) -> Table:
         choose = self.rng.choice
@@ -242,7 +247,9 @@ class DeliveryLimits(Plain):
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         """The limits of the backup hold, and hold back no more than they must. The client acks nothing."""
-        rules = rules_of(cluster.cores[FOUNDER].metadata.topology.queue("/", self.name).effective_arguments)
+        rules = rules_of(
+            cluster.cores[FOUNDER_NODE_ID].metadata.topology.queue("/", self.name).effective_arguments
+        )
         intervals_ms = rules.intervals_ms(FLOODER).values()
         if not (intervals_ms or rules.unacked_max or rules.key_unacked_max):
             return

@@ -43,7 +43,7 @@ class KeyOrder(Plain):
             (parked, "BLOCK_POSITIONS", rng.choice((2, 5, 256))),
             (key_index, "SEGMENT_POSITIONS", 7),
             (selection, "LOOK_AHEAD_RUNS", rng.choice((1, 1024))),
-            (reconfigure, "RUNS_MAX", rng.choice((20, 8192))),
+            (reconfigure, "BACKFILL_RUNS_MAX", rng.choice((20, 8192))),
         ]
 
     def arguments(self) -> Table:

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from cluster.types import GroupId
 from node.broker.queues import commands
-from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.broker.version import Behaviour
 from node.core import NodeCore
@@ -69,7 +69,7 @@ class Operator(Actor):
             self.rng.choice(self.feature.actions),
             self.rng.choice((MessageState.READY, MessageState.DELAYED)),
         )
-        steps = core.shards[group].browse(record.uid, state, START)
+        steps = core.shards[group].browse(record.uid, state, START_POSITION)
         runs = [seen for step in steps for seen in step][:50]
         if not runs:
             return

@@ -6,13 +6,13 @@ Clients cannot know when an ack was applied. So a ledger follows the committed l
 from dataclasses import dataclass, field
 from functools import partial
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from cluster.types import METADATA_GROUP, Entry
 from node.broker.effects import Rejection, Reply
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.part import Handler
-from node.broker.queues.replay.commands import REPLAY, Period, cancel_replay, start_replay
+from node.broker.queues.replay.commands import START_REPLAY_LAYOUT, Period, cancel_replay, start_replay
 from node.broker.queues.state.runs import COUNT, FIRST, RETURNS
 from node.broker.version import Behaviour
 from node.message.field_types import Table
@@ -131,13 +131,13 @@ class Ledger(Reference):
         self._observe()
 
     def _apply_command(
-        self, meta: Meta, data: bytes, body: int, end: int, *, kind: int, handler: Handler
+        self, meta: ApplyContext, data: bytes, body: int, end: int, *, kind: int, handler: Handler
     ) -> Steps[None]:
         self._observe()  # an unfinished assignment has gone on before the command, and may have ended a replay
         yield from handler(meta, data, body, end) or ()
         if kind == CommandKind.START_REPLAY:
             effects = self._machine._engine.effects.others[meta.origin]
-            request_id, _, *period = REPLAY.unpack_from(data, body)[:4]
+            request_id, _, *period = START_REPLAY_LAYOUT.unpack_from(data, body)[:4]
             (reply,) = [each for each in effects if isinstance(each, Reply) and each[0] == request_id]
             self._start(reply.value, Period(*period), meta.ts)
         elif kind == CommandKind.CANCEL_REPLAY and self._has_queue:

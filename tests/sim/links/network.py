@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 
 from node.core import NodeCore
-from node.links.amqp.client import DATA
+from node.links.amqp.client import DATA_CHANNEL
 from node.links.interfaces import Receiver
 from node.links.uri import Uri
 from node.protocols.amqp091.session.session import AmqpSession
@@ -24,7 +24,7 @@ from tests.sim.world import SimNode, World
 AMQP10_OPTIONS = Amqp10Options(properties={"product": "RabbitMQ"}, frame_max=4_096, heartbeat_s=2)
 END = b""
 RETRY_MS = 20
-CONFIRM_SELECT = method_frame(DATA, ConfirmSelect())
+CONFIRM_SELECT = method_frame(DATA_CHANNEL, ConfirmSelect())
 
 
 class Pipe:

@@ -40,20 +40,20 @@ RESTORED_MS_MAX = 10_000
 LEFT_OUT = ("copy_disk", "lose_disk", "old_disk", "clock_jump")
 """These faults need the model of the log, which the second cluster lacks."""
 CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
-    (manager, "TAKE_OVER_MS", (0, 100)),
-    (instance, "SAVE_MS", (1_000,)),
-    (instance, "LAST_SAVE_MS", (200,)),
+    (manager, "TAKEOVER_DELAY_MS", (0, 100)),
+    (instance, "SAVE_INTERVAL_MS", (1_000,)),
+    (instance, "FINAL_SAVE_TIMEOUT_MS", (200,)),
     (link, "RECONNECT_MS_MAX", (100,)),
     (mqtt_session, "RECONNECT_MS_MAX", (100,)),
     (link, "REFUSAL_BACKOFF_MS", ((0, 0), (10, 100), (10, 100))),
-    (link, "STOP_MS", (100, 1_000)),
+    (link, "STOP_TIMEOUT_MS", (100, 1_000)),
     (link, "HELD_BYTES_MAX", (2_000, 8 << 20, 8 << 20)),
-    (connection, "LOGIN_MS", (1_000,)),
-    (mqtt_client, "LOGIN_MS", (1_000,)),
+    (connection, "LOGIN_TIMEOUT_MS", (1_000,)),
+    (mqtt_client, "LOGIN_TIMEOUT_MS", (1_000,)),
     (sequence_window, "RANGES_MAX", (2, 2_048)),
     *moves.CONSTANTS,
     # After this time a federated queue may repeat messages, as its manual says. A clock's jump would use it up.
-    (federated_queue, "RELEASE_MS", (1 << 40,)),
+    (federated_queue, "IDLE_RELEASE_MS", (1 << 40,)),
 )
 """With the product's delays, a link would wait for most of a run."""
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from cluster.multiraft.host import TICK_TASKS
+from cluster.multiraft.host import TASK_PERIOD_TICKS
 from cluster.replication.turn import Turn
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
@@ -109,7 +109,7 @@ class Site:
                     ManagerOptions(self.name, check_lease=partial(self.world.rouse, sim)),
                     partial(self._report, sim.id),
                 )
-            if sim.is_asleep and core.clock.ticks % TICK_TASKS:
+            if sim.is_asleep and core.clock.ticks % TASK_PERIOD_TICKS:
                 continue
             self._managers[sim.id].tick()
             if core.has_pending_work():

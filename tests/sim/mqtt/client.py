@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING
 
-from node.limits import RELEASE_TIMEOUT_MS
+from node.limits import REQUEUE_TIMEOUT_MS
 from tests.protocols.mqtt import client as packets
 from tests.protocols.mqtt.client import Packet, Will
 from tests.sim.checks.history import Violation, require
@@ -268,7 +268,7 @@ class MqttClient:
         self.begin(is_present=packet.is_present)
 
     def _judge(self, link: Link) -> None:
-        is_overdue = self.run.world.now_ms - link.ended_ms >= RELEASE_TIMEOUT_MS
+        is_overdue = self.run.world.now_ms - link.ended_ms >= REQUEUE_TIMEOUT_MS
         link.has_failed = is_overdue or self.part.has_failed(link.socket, link.epochs)
         self.history.seen["MQTT orderly successions"] += not link.has_failed
         for message in link.sent:

@@ -58,11 +58,11 @@ class Mqtt(Part):
     def __init__(self, run: Run) -> None:
         super().__init__(run)
         self._chance = chance = random.Random(f"MQTT of {run.seed}")
-        window, ids = chance.choice(((2, 5), (8, 20), (outbound.WINDOW_MAX, outbound.DERIVED_IDS)))
+        window, ids = chance.choice(((2, 5), (8, 20), (outbound.WINDOW_MAX, outbound.QUEUE_PACKET_ID_MAX)))
         self.run.limits.constants += [
             *[(module, name, chance.choice(values)) for module, name, values in CONSTANTS],
             *[(module, "WINDOW_MAX", window) for module in (outbound, session_consumer)],
-            (outbound, "DERIVED_IDS", ids),
+            (outbound, "QUEUE_PACKET_ID_MAX", ids),
         ]
         self.run.limits.actor_ms = chance.choice((20, 40, 80))
         self.run.limits.fault_ms = max(self.run.limits.fault_ms, chance.choice((30, 100, 200)))

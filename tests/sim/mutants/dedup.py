@@ -13,10 +13,10 @@ def an_id_outlasts_its_window(patch: pytest.MonkeyPatch) -> None:
 
 
 def an_id_is_as_old_as_the_first_of_its_chunk(patch: pytest.MonkeyPatch) -> None:
-    original = dedup.DedupWindow.add_stamps
+    original = dedup.DedupWindow.add_arrival_stamps
     patch.setattr(
         dedup.DedupWindow,
-        "add_stamps",
+        "add_arrival_stamps",
         lambda window, number, stamps: number in window.stamps or original(window, number, stamps),
     )
 

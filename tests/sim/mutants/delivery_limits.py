@@ -90,17 +90,19 @@ def equal_keys_take_no_turns(patch: Patch) -> None:
 
 @found_as("consumer idles")
 def one_throttled_key_holds_back_all(patch: Patch) -> None:
-    original = FairOrder.has_turn
+    original = FairOrder.has_deliverable_key
     patch.setattr(
-        FairOrder, "has_turn", lambda order, queue: not order.next_refill_ns(queue) and original(order, queue)
+        FairOrder,
+        "has_deliverable_key",
+        lambda order, queue: not order.next_refill_ns(queue) and original(order, queue),
     )
 
 
 @found_as("consumer idles")
 def a_backfill_stops_the_deliveries(patch: Patch) -> None:
-    original = selection.allowance
+    original = selection.deliverable_count
     patch.setattr(
-        selection, "allowance", lambda queue, kind: 0 if kind.is_rekeying else original(queue, kind)
+        selection, "deliverable_count", lambda queue, kind: 0 if kind.is_rekeying else original(queue, kind)
     )
 
 

@@ -11,7 +11,7 @@ from cluster.raft.core import Raft
 from cluster.raft.log import RaftLog
 from cluster.raft.rpc import AppendReply
 from cluster.repair.snapshot_receivers import SnapshotReceivers
-from cluster.replication.origin import HEADER
+from cluster.replication.origin import BATCH_HEADER
 from cluster.types import EntryKind
 from node.broker.effects import Slice
 from node.session.channels.channel import ClientChannel
@@ -45,7 +45,7 @@ def recovery_ends_with_a_batch_of_an_earlier_process(patch: Patch) -> None:
     def ready(raft: Any) -> Any:
         found = original(raft)
         for entry in found.committed:
-            if entry.kind == EntryKind.BATCH and HEADER.unpack_from(entry.data)[0] == raft.id:
+            if entry.kind == EntryKind.BATCH and BATCH_HEADER.unpack_from(entry.data)[0] == raft.id:
                 raft.recovering = False
         return found
 
@@ -83,13 +83,15 @@ def damaged_entry_is_not_applied(patch: Patch) -> None:
 
 def former_member_bootstraps_again(patch: Patch) -> None:
     """A node with an empty store offers it for a bootstrap, whatever it has been."""
-    patch.setattr(bootstrap, "offered_store", lambda store, member_of: store)
+    patch.setattr(bootstrap, "advertised_store_id", lambda store, member_of: store)
 
 
 def quarantined_store_goes_at_once(patch: Patch) -> None:
     """A node deletes its old store when it has found its cluster, and not when it has the data back."""
     patch.setattr(
-        bootstrap, "is_replaced", lambda quarantined, found, recovering: quarantined == found.cluster
+        bootstrap,
+        "may_delete_quarantined",
+        lambda quarantined, found, recovering: quarantined == found.cluster,
     )
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from cluster.replication.group import Group
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import finish
 from node.broker.metadata import machine as topology
 from node.broker.metadata.changes import ChangeKind
@@ -44,11 +44,11 @@ def _plant(patch: Patch, owner: Any, name: str, mutated: Callable[..., Any]) -> 
     patch.setattr(Group, "collect", collect)
 
 
-def _pass_over(patch: Patch, kind: CommandKind, is_passed_over: Callable[[Meta], bool]) -> None:
+def _pass_over(patch: Patch, kind: CommandKind, is_passed_over: Callable[[ApplyContext], bool]) -> None:
     """The node that is wrong does not carry out some commands."""
     original, frames = QueueMachine.apply_in_steps, framing.frames
 
-    def apply(machine: Any, meta: Meta, *data: Any) -> Any:
+    def apply(machine: Any, meta: ApplyContext, *data: Any) -> Any:
         yield from ()
         with pytest.MonkeyPatch.context() as once:
             if is_passed_over(meta):

@@ -21,7 +21,7 @@ from cluster.raft.ready import Role
 from cluster.raft.rpc import AppendEntries, InstallSnapshot
 from cluster.repair.snapshot import SnapshotSender
 from cluster.replication import checkpoint
-from cluster.replication.checkpoint import MACHINE_ROWS
+from cluster.replication.checkpoint import MACHINE_ROW_PREFIX
 from cluster.replication.group import Group
 from cluster.replication.intake import Intake
 from cluster.replication.origin import CommandPipeline, Origins
@@ -164,8 +164,8 @@ def older_snapshot_is_installed(patch: Patch) -> None:
         follower.acknowledge(raft, message.meta.index)
 
     for role in (Role.FOLLOWER,):
-        patch.setitem(core.STEPS[role], InstallSnapshot, step)
-    patch.setitem(follower.STEPS, InstallSnapshot, step)
+        patch.setitem(core.HANDLERS_BY_ROLE[role], InstallSnapshot, step)
+    patch.setitem(follower.MESSAGE_HANDLERS, InstallSnapshot, step)
 
 
 # -- snapshots -------------------------------------------------------------------------------------------
@@ -190,7 +190,9 @@ def checkpoint_rows_are_lost(patch: Patch) -> None:
     original = checkpoint.changed_rows
 
     def without(*state: Any) -> Any:
-        return [row for row in original(*state) if row[1] is not None or not row[0].startswith(MACHINE_ROWS)]
+        return [
+            row for row in original(*state) if row[1] is not None or not row[0].startswith(MACHINE_ROW_PREFIX)
+        ]
 
     patch.setattr(checkpoint, "changed_rows", without)
 
@@ -240,10 +242,10 @@ def any_later_batch_is_accepted(patch: Patch) -> None:
         return seq >= expected > 0 if epoch == known else epoch > known
 
     def takes(intake: Any, node: int, epoch: int, seq: int) -> bool:
-        is_taken = accepts(intake, node, epoch, seq)
-        if is_taken:
+        has_pubrec = accepts(intake, node, epoch, seq)
+        if has_pubrec:
             intake.expect_next(node, epoch, seq + 1)
-        return is_taken
+        return has_pubrec
 
     patch.setattr(Origins, "accepts", accepts)
     patch.setattr(Intake, "accepts", takes)
@@ -281,13 +283,13 @@ def streams_are_forgotten_at_failover(patch: Patch) -> None:
 def only_the_oldest_batch_is_sent_again(patch: Patch) -> None:
     """After a change of leader one batch is resent, and what came after it is taken for delivered."""
 
-    def from_seq(stream: Any, seq: int) -> Any:
+    def batches_from(stream: Any, seq: int) -> Any:
         found = [batch for batch in stream.pending if batch.seq >= seq][:1]
         if found:
             stream.pending = deque(found)
         return found
 
-    patch.setattr(CommandPipeline, "from_seq", from_seq)
+    patch.setattr(CommandPipeline, "batches_from", batches_from)
 
 
 def effects_run_on_replay(patch: Patch) -> None:
@@ -297,7 +299,7 @@ def effects_run_on_replay(patch: Patch) -> None:
 
 def gone_streams_stay(patch: Patch) -> None:
     """Nobody ends the sessions of a process that is gone: what they hold stays with them."""
-    patch.setattr(SessionExpiry, "end_origins", lambda expiry, roster, now_ms, turn: None)
+    patch.setattr(SessionExpiry, "end_dead_origins", lambda expiry, roster, now_ms, turn: None)
     for machine in (QueueMachine, MetadataMachine):
         patch.setattr(machine, "origin_gone_in_steps", without_effects)
 

@@ -31,16 +31,16 @@ def publishing_ids_are_not_saved(patch: Patch) -> None:
 
 
 def a_successor_does_not_wait_for_the_answer(patch: Patch) -> None:
-    original = groups.advance
+    original = groups.advance_activations
 
     def advance(queue: Queue, stream: Any, engine: Any) -> None:
         original(queue, stream, engine)
         for reader in queue.consumers.by_key.values():
             if reader.member and reader.member.turn is ActivationState.STOPPING:
-                groups.answer(queue, stream, reader, NEXT, engine.now)
+                groups.apply_activation_answer(queue, stream, reader, NEXT, engine.now)
         original(queue, stream, engine)
 
-    patch.setattr(groups, "advance", advance)
+    patch.setattr(groups, "advance_activations", advance)
 
 
 def a_silent_member_keeps_its_turn(patch: Patch) -> None:

@@ -56,9 +56,11 @@ def a_lost_consumer_keeps_its_keys(patch: Patch) -> None:
 
 
 def parked_messages_are_not_saved(patch: Patch) -> None:
-    original = key_orders.values_of
-    patch.setattr(key_orders, "values_of", lambda *state: original(*state) | {key_orders.PARKED_RUNS: {}})
-    patch.setattr(key_orders, "index_of", lambda _: {})
+    original = key_orders.state_blocks
+    patch.setattr(
+        key_orders, "state_blocks", lambda *state: original(*state) | {key_orders.PARKED_RUNS_PART: {}}
+    )
+    patch.setattr(key_orders, "key_index_blocks", lambda _: {})
 
 
 def a_backlog_keeps_its_old_keys(patch: Patch) -> None:

@@ -101,7 +101,7 @@ def a_paused_link_returns_what_may_have_arrived(patch: Patch) -> None:
 
 @found_as("out of order")
 def a_link_overtakes_what_a_full_queue_has_refused(patch: Patch) -> None:
-    patch.setattr(SequenceWindow, "take_turn", lambda *_: True)
+    patch.setattr(SequenceWindow, "try_admit_in_order", lambda *_: True)
 
 
 @found_as("out of order")

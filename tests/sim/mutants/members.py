@@ -109,7 +109,7 @@ def every_replica_counts_as_caught_up(patch: Patch) -> None:
         return original(self, roster, now_ms)
 
     patch.setattr(Lifecycle, "next_roster", next_roster)
-    patch.setattr(Raft, "keeps_up", lambda raft, peer: raft.is_leader and not raft.transferee)
+    patch.setattr(Raft, "is_peer_caught_up", lambda raft, peer: raft.is_leader and not raft.transferee)
 
 
 @found_as("too few voters")
@@ -128,9 +128,9 @@ def a_move_demotes_before_it_promotes(patch: Patch) -> None:
 
 @found_as("spread worsens")
 def the_planner_prefers_shared_hosts_and_zones(patch: Patch) -> None:
-    original = planner.crowding
+    original = planner.colocated_pairs
     patch.setattr(
-        planner, "crowding", lambda roster, voters: tuple(-each for each in original(roster, voters))
+        planner, "colocated_pairs", lambda roster, voters: tuple(-each for each in original(roster, voters))
     )
 
 
@@ -166,7 +166,7 @@ def a_node_that_loses_its_vote_loses_its_sessions(patch: Patch) -> None:
         )
         for node, epoch in list(group.origins.alive()) if group is not None else ():
             if node in demoted and is_voter(raft.configuration, node):
-                group.propose_gone(node, epoch)
+                group.propose_origin_gone(node, epoch)
         return original(raft, change)
 
     patch.setattr(Group, "follows", remember)
@@ -195,7 +195,7 @@ def a_removed_node_is_heard_and_needs_no_pre_vote(patch: Patch) -> None:
 
 @found_as("mass removal")
 def silent_members_are_replaced_however_many_they_are(patch: Patch) -> None:
-    patch.setattr(lifecycle, "SILENT_SHARE_MAX", 0)
+    patch.setattr(lifecycle, "MEMBERS_PER_SILENT_MIN", 0)
 
 
 def _choose_leaders(patch: Patch, choose: Callable[[Placement, int], int]) -> None:

@@ -67,8 +67,8 @@ def a_repeated_delivery_gets_a_new_packet_id(patch: Patch) -> None:
         with pytest.MonkeyPatch.context() as inner:
             inner.setattr(
                 session_consumer,
-                "derived_ids",
-                lambda _first, count, _kind: self.session.outbound.new_ids(count),
+                "derive_packet_ids",
+                lambda _first, count, _kind: self.session.outbound.new_packet_ids(count),
             )
             write(self, *arguments)
 
@@ -96,7 +96,7 @@ def a_will_is_sent_without_its_number(patch: Patch) -> None:
     enqueue_with = commands.enqueue_with
 
     def enqueue_unnumbered(request_id, targets, count, packed, options):
-        if options.source_uid & wills.SHARD_SOURCE == wills.SHARD_SOURCE:
+        if options.source_uid & wills.WILL_SOURCE_BITS == wills.WILL_SOURCE_BITS:
             options = options._replace(source_uid=0, source_low=0, source_seq=0)
         return enqueue_with(request_id, targets, count, packed, options)
 
@@ -164,7 +164,7 @@ def a_retained_message_is_routed_before_it_is_stored(patch: Patch) -> None:
 
 @found_as(("stale retained value", "retained value"))
 def a_copy_follows_a_newer_value(patch: Patch) -> None:
-    patch.setattr(SessionConsumer, "expect_copies", lambda _consumer, _count, _read_after: None)
+    patch.setattr(SessionConsumer, "expect_retained_copies", lambda _consumer, _count, _read_after: None)
 
 
 @found_as("older value")

@@ -34,7 +34,7 @@ def a_change_waits_for_no_peer(patch: Patch) -> None:
 @found_as("stale metadata")
 def a_promise_binds_nobody(patch: Patch) -> None:
     """A peer that is out of reach is passed over at once, although its lease still runs."""
-    patch.setattr(MetadataLease, "is_bound_to", lambda lease, node: False)
+    patch.setattr(MetadataLease, "has_open_promise_to", lambda lease, node: False)
 
 
 def a_leader_stays_at_a_broken_link(patch: Patch) -> None:

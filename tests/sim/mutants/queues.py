@@ -307,7 +307,7 @@ def what_times_out_is_lost(patch: Patch) -> None:
 @needs(features.Transactions)
 def commits_come_in_pieces(patch: Patch) -> None:
     """Each command of a commit is submitted for itself: a crash in between leaves a part."""
-    original = tx.submit
+    original = tx.submit_round
 
     def commit(replies: Any, *parts: Any) -> Any:
         node = replies.session.node
@@ -331,7 +331,7 @@ def commits_come_in_pieces(patch: Patch) -> None:
         finally:
             del node.submit
 
-    patch.setattr(tx, "submit", commit)
+    patch.setattr(tx, "submit_round", commit)
 
 
 @needs(features.Transactions)
@@ -369,8 +369,8 @@ def messages_keep_their_time_to_live(patch: Patch) -> None:
 @needs(features.MessageOps)
 def message_operations_leave_the_messages(patch: Patch) -> None:
     """What is moved or deleted is still in its queue, too."""
-    original = message_ops.split
-    patch.setattr(message_ops, "split", lambda run, records: ([run], original(run, records)[1]))
+    original = message_ops.cut_out_records
+    patch.setattr(message_ops, "cut_out_records", lambda run, records: ([run], original(run, records)[1]))
 
 
 @needs(features.MessageOps)

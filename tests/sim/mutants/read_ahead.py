@@ -19,7 +19,7 @@ Patch = pytest.MonkeyPatch
 def what_was_never_sent_is_settled(patch: Patch) -> None:
     """A node takes what lies ahead for done when it is asked for it."""
     for module in (commands, consuming):  # `rewind` calls it too
-        patch.setattr(module, "unsent", commands.settle)
+        patch.setattr(module, "requeue_unsent", commands.settle)
 
 
 def returned_read_ahead_is_still_delivered(patch: Patch) -> None:

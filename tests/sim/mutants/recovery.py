@@ -18,8 +18,8 @@ def any_survivor_is_the_source(patch: Patch) -> None:
 
 
 def a_plan_conceals_losses(patch: Patch) -> None:
-    restart = plan.Restart
-    patch.setattr(plan, "Restart", lambda *fields: restart(*fields)._replace(loss=Loss.NONE))
+    restart = plan.GroupRestart
+    patch.setattr(plan, "GroupRestart", lambda *fields: restart(*fields)._replace(loss=Loss.NONE))
 
 
 def gateways_keep_their_cursors(patch: Patch) -> None:

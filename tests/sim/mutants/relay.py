@@ -50,8 +50,8 @@ def a_replica_takes_over_before_it_has_caught_up_with_its_gateway(patch: Patch) 
 
 @found_as("effects differ")
 def an_outbox_that_begins_late_claims_the_whole_epoch(patch: Patch) -> None:
-    original = RelayBuffers.keep_for
-    patch.setattr(RelayBuffers, "keep_for", lambda self, origins, _: original(self, origins, 0))
+    original = RelayBuffers.set_origins
+    patch.setattr(RelayBuffers, "set_origins", lambda self, origins, _: original(self, origins, 0))
 
 
 @found_as("lost")

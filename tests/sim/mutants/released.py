@@ -36,8 +36,8 @@ def a_passive_declaration_renews_nothing(patch: Patch) -> None:
 def a_link_names_a_message_by_its_offset_alone(patch: Patch) -> None:
     """A restored stream now skips the lost offsets, which would hide this fault. So that is taken out too."""
     rollbacks.a_stream_gives_out_lost_offsets(patch)
-    found = StreamCursor.found_incarnations
-    patch.setattr(StreamCursor, "found_incarnations", lambda cursor, _: found(cursor, ()))
+    found = StreamCursor.on_incarnations
+    patch.setattr(StreamCursor, "on_incarnations", lambda cursor, _: found(cursor, ()))
 
 
 @found_as("drained too early")

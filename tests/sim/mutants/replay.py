@@ -25,11 +25,11 @@ def replay_takes_what_is_acked_again(patch: Patch) -> None:
 
 
 def replay_is_not_marked_redelivered(patch: Patch) -> None:
-    patch.setattr(kind, "as_acked", lambda run: run)
+    patch.setattr(kind, "as_history_run", lambda run: run)
 
 
 def replay_is_overtaken_by_basic_get(patch: Patch) -> None:
-    patch.setattr(feeding, "feed_get", lambda _queue, _replay, more: more)
+    patch.setattr(feeding, "feed_for_basic_get", lambda _queue, _replay, more: more)
 
 
 def replay_counts_the_gaps_of_earlier_ones(patch: Patch) -> None:

@@ -31,7 +31,7 @@ def a_subscribers_packet_ids_are_not_freed(patch: Patch) -> None:
 @found_as("duplicate: MqttSubscriber")
 def each_connection_frees_the_same_packet_ids(patch: Patch) -> None:
     patch.setattr(mqtt_commands, "free_stale_ids", lambda request_id, *_: commands.sync_point(request_id))
-    patch.setattr(deliveries, "note_received", lambda *_: None)
+    patch.setattr(deliveries, "clear_stale_ids_on_pubrec", lambda *_: None)
 
 
 @found_as(("lost: StreamReader", "lost: OffsetReader"))
@@ -51,7 +51,7 @@ def each_restore_of_a_backup_skips_the_same_offsets(patch: Patch) -> None:
 
 @found_as("lost")
 def a_recovery_tells_no_shard(patch: Patch) -> None:
-    patch.setattr(participant, "HAS_LOST", 0)
+    patch.setattr(participant, "DATA_LOSS_FLAG", 0)
 
 
 @found_as("lost")
@@ -71,8 +71,8 @@ def a_copy_of_an_old_release_is_told_before_its_upgrade(patch: Patch) -> None:
 
 @found_as("duplicate: MqttSubscriber")
 def a_planned_switch_counts_as_a_rollback(patch: Patch) -> None:
-    first_rows = backups.first_rows
-    patch.setattr(backups, "first_rows", lambda rows, is_rollback: first_rows(rows))
+    restored_rows = backups.restored_rows
+    patch.setattr(backups, "restored_rows", lambda rows, is_rollback: restored_rows(rows))
 
 
 MUTANTS = [

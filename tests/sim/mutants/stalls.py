@@ -8,7 +8,7 @@ from tests.sim.mutants.members import Patch, found_as
 @found_as("no progress")
 def a_leader_stays_with_a_stalled_disk(patch: Patch) -> None:
     """Its heartbeats keep the others from electing another."""
-    patch.setattr(LeaderBalancer, "yield_leaderships", lambda balancer: None)
+    patch.setattr(LeaderBalancer, "step_down_if_degraded", lambda balancer: None)
 
 
 @found_as("no progress")

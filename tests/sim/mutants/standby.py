@@ -6,7 +6,7 @@ from cluster.backup import rounds, stream
 from cluster.backup.export import Cut
 from cluster.backup.stream import Header
 from cluster.replication.cut_changes import CutChanges
-from cluster.standby.copy import Instant
+from cluster.standby.copy import RecoveryPoint
 from cluster.standby.follower import Follower
 from node.session.frontend import Frontend
 from tests.sim.mutants.members import Patch, found_as
@@ -36,12 +36,12 @@ def dead_entries_go_before_the_commit(patch: Patch) -> None:
 
 @found_as("cut is no instant")
 def a_copy_is_reported_younger_than_it_is(patch: Patch) -> None:
-    original = Instant.of
+    original = RecoveryPoint.of
 
-    def of(header: Header) -> Instant:
+    def of(header: Header) -> RecoveryPoint:
         return original(header._replace(time_ms=header.time_ms + 100))
 
-    patch.setattr(Instant, "of", of)
+    patch.setattr(RecoveryPoint, "of", of)
 
 
 @found_as("copy is no cut")

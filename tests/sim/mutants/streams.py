@@ -24,14 +24,14 @@ def a_merge_reverses_its_copies(patch: Patch) -> None:
 
 
 def a_merge_keeps_the_old_entries(patch: Patch) -> None:
-    original = merging.replace
+    original = merging.replace_with_copies
 
     def replace(queue: Queue, *rest: Any) -> int:
         count = original(queue, *rest)
         queue.gone.clear()
         return count
 
-    patch.setattr(merging, "replace", replace)
+    patch.setattr(merging, "replace_with_copies", replace)
 
 
 def a_merge_forgets_the_seconds(patch: Patch) -> None:
@@ -48,7 +48,7 @@ def nobody_merges(patch: Patch) -> None:
 
 
 def a_rewind_leaves_the_cursor(patch: Patch) -> None:
-    patch.setattr(Consumer, "set_back", lambda _reader, _next_id: None)
+    patch.setattr(Consumer, "rewind_next_id", lambda _reader, _next_id: None)
 
 
 def readers_are_not_woken(patch: Patch) -> None:
@@ -67,14 +67,14 @@ def the_stored_offset_passes_a_returned_message(patch: Patch) -> None:
     original = readers.store_progress
 
     def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
-        reader.returned_id = 0
+        reader.first_returned_id = 0
         original(stream, reader, now)
 
     patch.setattr(readers, "store_progress", store_progress)
 
 
 def a_standby_waits_for_ever(patch: Patch) -> None:
-    original = readers.promote
+    original = readers.promote_standbys
 
     def promote(queue: Queue, stream: Stream) -> None:
         consumers = queue.consumers
@@ -86,7 +86,7 @@ def a_standby_waits_for_ever(patch: Patch) -> None:
         }
         original(queue, stream)
 
-    patch.setattr(readers, "promote", promote)
+    patch.setattr(readers, "promote_standbys", promote)
 
 
 def stored_offsets_are_not_saved(patch: Patch) -> None:

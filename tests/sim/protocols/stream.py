@@ -39,7 +39,7 @@ STREAM, GROUP = PARTITIONS[1], "billing"
 UNCONFIRMED_MAX = 20
 CATCH_UP_MS = 30_000
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
-    (groups, "ANSWER_MS", (600, 2_000)),
+    (groups, "ANSWER_TIMEOUT_MS", (600, 2_000)),
     (merging, "WINDOW_WEIGHT", (4_000, 20_000)),
     (merging, "COMMANDS_MIN", (2, 3)),
     (readers, "WINDOW_MAX", (5, 65_535)),
@@ -168,16 +168,16 @@ class Member(StreamActor):
     """It goes on behind the group's stored offset. It may leave, be slow with credit, or never answer.
 
     Attributes:
-        has_turn: from its activation until it has answered the deactivation, or has left.
+        has_deliverable_key: from its activation until it has answered the deactivation, or has left.
         next_offset: None: it has not named its start.
     """
 
-    has_turn = _is_silent = False
+    has_deliverable_key = _is_silent = False
 
     def begin(self) -> None:
         super().begin()
         self._is_silent = False
-        self.has_turn, self._owed = False, 0
+        self.has_deliverable_key, self._owed = False, 0
         self.next_offset: int | None = None
         self._update: Frame | None = None  # the last one of its present subscription
         self._cancels = len(self.part.cancelled)
@@ -212,7 +212,7 @@ class Member(StreamActor):
         roll = self.rng.random()
         if roll < 0.04 and not self.part.is_calm:
             self._store()
-            self.is_ready, self.has_turn, self.next_offset, self._update = False, False, None, None
+            self.is_ready, self.has_deliverable_key, self.next_offset, self._update = False, False, None, None
             self.request(lambda _: self.opened(), frames.unsubscribe, 0)
         elif roll < 0.3:
             self._store()
@@ -236,7 +236,7 @@ class Member(StreamActor):
             return
         require(frame.key == frames.CONSUMER_UPDATE, "unexpected frame", str(frame))
         self._update, is_active = frame, frame.value[1]
-        require(is_active != self.has_turn, "turn repeated", str(frame))
+        require(is_active != self.has_deliverable_key, "turn repeated", str(frame))
         if is_active:
             self.part.activated(self)
         if not self.part.is_calm and self.rng.random() < 0.08:
@@ -258,13 +258,13 @@ class Member(StreamActor):
     def _stop(self, update: Frame) -> None:
         if update is self._update and self.socket.is_open:
             self._store()
-            self.has_turn, self.next_offset = False, None
+            self.has_deliverable_key, self.next_offset = False, None
             self.write(frames.consumer_update_response(update.correlation_id))
             self.socket.send(self.data_to_send())
             self.count("handovers")
 
     def _read(self, chunk: frames.Chunk) -> None:
-        require(self.has_turn, "delivery without the turn", str(chunk))
+        require(self.has_deliverable_key, "delivery without the turn", str(chunk))
         require(chunk.first_offset == self.next_offset, "gap", f"{chunk}, not {self.next_offset}")
         for offset, message in enumerate(chunk.messages, chunk.first_offset):
             known = self.part.read.setdefault(offset, (message, chunk.time_ms // 1000))
@@ -325,9 +325,9 @@ class StreamProtocol(Part):
         return [*self._writers, *self._members]
 
     def activated(self, member: Member) -> None:
-        others = [each for each in self._members if each.has_turn and each.has_its_place]
+        others = [each for each in self._members if each.has_deliverable_key and each.has_its_place]
         require(not (others and member.has_its_place), "two active members", f"on n{member.socket.node}")
-        member.has_turn = True
+        member.has_deliverable_key = True
 
     def check_node(self, sim: SimNode) -> None:
         for queue in self._replicas(sim.id):
@@ -352,9 +352,9 @@ class StreamProtocol(Part):
 
         def is_read() -> bool:
             end = max([queue.kind.history.end for queue in self._replicas(*run.cluster.cores)])
-            return [each.next_offset for each in self._members if each.has_turn and each.socket.is_open] == [
-                end
-            ]
+            return [
+                each.next_offset for each in self._members if each.has_deliverable_key and each.socket.is_open
+            ] == [end]
 
         run.until(is_read, "one member has read all", CATCH_UP_MS)
         read = [self.read[offset][0] for offset in range(len(self.read))]

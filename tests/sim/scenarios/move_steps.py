@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 
-from node.broker.metadata.records import Phase
+from node.broker.metadata.records import MovePhase
 from node.broker.queues.moves.incoming import IncomingCopy
 from node.broker.queues.moves.states import NO_STATE, MoveState, MoveStates, Stage
 from node.core import NodeCore
@@ -58,7 +58,7 @@ def steps_of(cluster: SimCluster) -> dict[str, Callable[[NodeCore], object]]:
         "seal": lambda core: state(core, source).stage is Stage.SEALED,
         "last round": is_in_last_round,
         "import": lambda core: state(core, target).move,
-        "switch": lambda core: core.metadata.moves.last(uid).phase is Phase.SWITCHED,
+        "switch": lambda core: core.metadata.moves.last(uid).phase is MovePhase.SWITCHED,
         "claim": lambda core: state(core, target).move and not state(core, target).nodes,
         "end": lambda core: (
             core.metadata.topology.queue_by_uid(uid).group == target and not core.metadata.moves.active

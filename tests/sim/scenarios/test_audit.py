@@ -8,8 +8,8 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.sections import BROKER, Tier, streams_of
-from node.broker.metadata.audit.trail import MIXED_LASTING
+from node.broker.metadata.audit.sections import BROKER_OWNER, Tier, streams_of
+from node.broker.metadata.audit.trail import LEGACY_LASTING_STREAM
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import Behaviour
 from node.control import audit_archiver
@@ -93,7 +93,7 @@ def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_repl
     monkeypatch.setattr(audit_archiver, "PAGE_BYTES", 1_000)
     cluster = started(nodes=5, shards=1)
     first, names = leader_of(cluster, AUDIT_SHARD), [f"v{number}" for number in range(40)]
-    stream = streams_of(BROKER.user_class, Tier.LASTING)[1]
+    stream = streams_of(BROKER_OWNER.user_class, Tier.LASTING)[1]
     for name in names:
         cluster.cores[first].submit(METADATA_GROUP, changes.add_vhost(0, name))
     cluster.world.wake(cluster.world.nodes[first])
@@ -140,7 +140,9 @@ def test_flood_through_all_nodes_spares_what_others_did_before_and_after_an_upgr
     assert cluster.cores[1].has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
     flood(cluster, "anna", 6)
     before = audit_at(cluster, 1, "user=anna")
-    assert len(before) == 24 and cluster.cores[1].shards[AUDIT_SHARD].has_queue(AUDIT_STREAMS[MIXED_LASTING])
+    assert len(before) == 24 and cluster.cores[1].shards[AUDIT_SHARD].has_queue(
+        AUDIT_STREAMS[LEGACY_LASTING_STREAM]
+    )
     flood(cluster, "app", 100)
     cluster.crash(leader_of(cluster, AUDIT_SHARD))
     flood(cluster, "app", 100)
@@ -181,4 +183,4 @@ def test_cluster_with_an_older_release_only_logs() -> None:
     )
     entries = cluster.replicas(METADATA_GROUP)[1]
     assert not entries.machine.audit.outboxes.by_stream
-    assert cluster.cores[1].auditor.attribute(changes.add_vhost(0, "v")) == changes.add_vhost(0, "v")
+    assert cluster.cores[1].auditor.prefix_with_actor(changes.add_vhost(0, "v")) == changes.add_vhost(0, "v")

@@ -155,7 +155,7 @@ def test_cancelled_move_leaves_nothing_in_the_target():
     live = dict(cluster.cores[1].shards[target].live())
     until(cluster, lambda: copied_bytes(cluster, target))
     ((uid, plan),) = cluster.cores[1].metadata.moves.plans.items()
-    cluster.cores[1].submit(METADATA_GROUP, changes.cancel_plan(0, uid, plan.id))
+    cluster.cores[1].submit(METADATA_GROUP, changes.cancel_move_plan(0, uid, plan.id))
     until(cluster, lambda: not copied_bytes(cluster, target))
     arrive(cluster, source)
     assert dict(cluster.cores[1].shards[target].live()) == live
@@ -169,8 +169,8 @@ def test_copy_on_a_busy_node_leaves_most_of_each_cycle_to_the_clients(monkeypatc
     core = cluster.cores[cluster.cores[1].host.handles[source].leader]
     while (sent_bytes := core.transfers.sent_bytes) < 35_000:
         until(cluster, lambda: core.transfers.sent_bytes > sent_bytes)
-        phases_ms.append(core.now_ms() % transfers.CYCLE_MS)
-    assert max(phases_ms) < transfers.DUTY_MS
+        phases_ms.append(core.now_ms() % transfers.DUTY_CYCLE_MS)
+    assert max(phases_ms) < transfers.DUTY_ON_MS
     arrive(cluster, target)
 
 

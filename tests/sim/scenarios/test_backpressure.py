@@ -20,8 +20,8 @@ JOB_MS = 2
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
     """All rates here are lower than in the product, so that the tests are short."""
-    monkeypatch.setattr(consumer_lag, "FAST_PER_S", 100)
-    monkeypatch.setattr(consumer_lag, "FREE_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FAST_ACKS_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FREE_CONFIRMS_PER_S", 100)
 
 
 def connected(cluster: SimCluster, node: int) -> SimClient:

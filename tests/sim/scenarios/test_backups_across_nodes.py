@@ -88,7 +88,7 @@ def test_backup_under_load_has_all_that_was_confirmed_and_pauses_briefly() -> No
 @pytest.mark.long
 def test_lost_requests_and_replies_lose_and_repeat_no_record(monkeypatch: pytest.MonkeyPatch) -> None:
     cluster, _ = spread()
-    monkeypatch.setattr(export, "ENTRIES_MAX", 1)
+    monkeypatch.setattr(export, "RECORD_ENTRIES_MAX", 1)
     whole = finish(cluster, 1, begin(cluster, 1))
 
     def disturb(_sim: SimNode, envelope: Envelope) -> None:

@@ -7,7 +7,7 @@ import pytest
 from cluster.membership import lifecycle, roster_changes, swaps
 from cluster.membership.moves import Moves
 from node.broker.metadata import changes
-from node.control.processes import with_processes
+from node.control.processes import with_process_count
 from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
@@ -18,8 +18,8 @@ GIB = 1 << 30
 
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lifecycle, "REVIEW_MS", 1_000)
-    monkeypatch.setattr(swaps, "DELAY_MS", 3_000)
+    monkeypatch.setattr(lifecycle, "BALANCE_CHECK_MS", 1_000)
+    monkeypatch.setattr(swaps, "IMBALANCE_MS_MIN", 3_000)
     monkeypatch.setattr(swaps, "FAIR_LOAD_MIN", 10)
 
 
@@ -72,7 +72,7 @@ def test_votes_pass_between_the_processes_of_one_node(nodes: int) -> None:
     for name in ("n1+2", "n1+3"):
         cluster.join(name)
     for processes in (3, 2, 1):
-        cluster.request(1, partial(with_processes, first=1, processes=processes))
+        cluster.request(1, partial(with_process_count, first=1, processes=processes))
         cluster.world.run(until_ms=cluster.world.now_ms + 8_000)
         roster = cluster.roster
         own = {member.id for member in roster.processes_of("n1")}

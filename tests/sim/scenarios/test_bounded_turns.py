@@ -81,7 +81,7 @@ def is_confirmed(client: SimClient) -> bool:
 
 @pytest.mark.parametrize("flags", [{}, {"exclusive": True}])
 def test_burst_is_applied_in_many_turns(flags: dict[str, bool], monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("node.broker.queues.fanout.enqueue.SPREAD_MAX", 6)
+    monkeypatch.setattr("node.broker.queues.fanout.enqueue.SPREAD_STEP_QUEUES_MAX", 6)
     scene = Scene(**flags)
     clients = scene.connect(5)
     changes = scene.changes(1, ready_count, scene.cluster.cores[1].metadata.topology.queue("/", "q0").group)
@@ -172,7 +172,7 @@ def test_exclusive_queues_drop_their_notes_in_steps(monkeypatch: pytest.MonkeyPa
 
 
 def test_node_that_still_replays_gets_no_leadership_back(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(leader_balancer, "SETTLED_MS", 100)
+    monkeypatch.setattr(leader_balancer, "PEER_STABLE_MS", 100)
     cluster = SimCluster(1, shards=1)
     world, preferred = cluster.world, cluster.roster.placements[SHARD].leader
     world.run(until_ms=world.now_ms + 1_500)

@@ -14,10 +14,10 @@ from tests.sim.scenarios.test_queue_moves import Stream, record_of
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(traffic, "WINDOW_PASSES", 1)
-    monkeypatch.setattr(traffic, "WINDOWS", 2)
+    monkeypatch.setattr(traffic, "BUSY_WINDOWS_MIN", 2)
     monkeypatch.setattr(traffic, "BUSY_PER_S", 3)
     monkeypatch.setattr(policy, "STEADY_PASSES", 2)
-    monkeypatch.setattr(policy, "PAUSE_MS", 0)
+    monkeypatch.setattr(policy, "ABORT_COOLDOWN_MS", 0)
     monkeypatch.setattr(policy, "BACKOFF_MS_MIN", 100)
 
 
@@ -91,7 +91,7 @@ def test_queue_whose_consumer_holds_a_message_follows_too() -> None:
 
 
 def test_backlog_does_not_follow(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(policy, "BUSY_BYTES_MAX", 10)
+    monkeypatch.setattr(policy, "BUSY_QUEUE_BYTES_MAX", 10)
     cluster, (stream,) = with_streams((1, 4, 4))
     holder = client_of(cluster, 4)
     holder.amqp.consume(1, stream.queue)

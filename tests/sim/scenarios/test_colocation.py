@@ -94,7 +94,10 @@ def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
         assert "1 colocation group stays apart, because no shard has room" in core.move_policy.explain()[0]
     cluster.cores[3].usage_reports._disk = DiskGauges()
     until(cluster, lambda: len(shards_of(cluster)) == 1 and is_at_rest(cluster))
-    assert cluster.cores[3].move_policy.explain() == [explanation.DISABLED_TEXT, explanation.FULLY_REPLICATED]
+    assert cluster.cores[3].move_policy.explain() == [
+        explanation.DISABLED_TEXT,
+        explanation.FULLY_REPLICATED_TEXT,
+    ]
 
 
 def test_group_that_fits_none_of_its_shards_gathers_in_another():

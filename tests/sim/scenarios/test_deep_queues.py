@@ -23,7 +23,7 @@ BODIES = [b"%d" % number for number in range(COUNT)]
 @pytest.fixture(autouse=True)
 def tiny_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
     use_tiny_blocks(monkeypatch)
-    monkeypatch.setattr(refcounts, "DEAD_MAX", 10)
+    monkeypatch.setattr(refcounts, "DEAD_PER_TAKE_MAX", 10)
     for name in ("SWEPT_ROWS_MAX", "TRIMS_MAX"):
         monkeypatch.setattr(compactor, name, 2)
 
@@ -76,7 +76,7 @@ def consumed(cluster: SimCluster, node: int, within_ms: int) -> list[bytes]:
 
 
 def test_counting_waits_for_its_share_of_a_turn(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("cluster.replication.steps.COUNTS_MAX", 1)
+    monkeypatch.setattr("cluster.replication.steps.LIVE_COUNT_STEPS_MAX", 1)
     cluster, turns = filled(), []
     group, count_more = shard(cluster), QueueMachine.count_more
     monkeypatch.setattr(

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.cluster_time import CLOSE_MS
+from cluster.cluster_time import SKEW_TOLERANCE_MS
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_cluster import step
@@ -63,7 +63,7 @@ def test_rate_holds_after_all_nodes_restart_with_other_clocks(jump_ms: int) -> N
     assert 385 <= steadily_received_in(cluster, client_of(cluster, 1), 4_000) <= 405
 
 
-@pytest.mark.parametrize("error_ms", [HOUR, -HOUR, CLOSE_MS])
+@pytest.mark.parametrize("error_ms", [HOUR, -HOUR, SKEW_TOLERANCE_MS])
 def test_rate_holds_under_a_leader_with_a_wrong_clock(error_ms: int) -> None:
     (leader,) = [node for node, each in started(shards=1).replicas(1).items() if each.leads]
     cluster = SimCluster(1, shards=1, walls_ms={1: 0, 2: 0, 3: 0} | {leader: error_ms})

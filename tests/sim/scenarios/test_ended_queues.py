@@ -8,7 +8,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues import commands
-from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.broker.queues.commands import MessageAction, MessageRange
 from node.control import ended_queues
 from node.control.reconciler import Reconciler
@@ -156,7 +156,7 @@ def test_messages_that_are_moved_just_before_a_delete_arrive() -> None:
     core, record = cluster.cores[1], record_of(cluster)
     (seen,) = [
         seen
-        for part in core.shards[record.group].browse(record.uid, MessageState.READY, START)
+        for part in core.shards[record.group].browse(record.uid, MessageState.READY, START_POSITION)
         for seen in part
     ]
     selection = [MessageRange(*cursor_after(seen, 0)[3:], 1, 0)]

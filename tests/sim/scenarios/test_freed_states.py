@@ -7,7 +7,7 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.raft.rpc import InstallSnapshot
-from cluster.replication.checkpoint import Loaded
+from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.types import METADATA_GROUP
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
@@ -57,6 +57,8 @@ def test_snapshot_that_comes_too_late_is_freed() -> None:
     core = next(core for core in started().cores.values() if not core.leads(METADATA_GROUP))
     group, machine = core.host.groups[METADATA_GROUP], core.metadata.blank()
     meta, context = group.compactor.checkpoint, weakref.ref(machine._context)
-    group.stage(InstallSnapshot(group.leader, group.node, group.term, meta), [], Loaded(meta, machine))
+    group.stage(
+        InstallSnapshot(group.leader, group.node, group.term, meta), [], StagedCheckpoint(meta, machine)
+    )
     del machine
     assert context() is None

@@ -22,10 +22,10 @@ BODY = bytes(10_000)
 
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lifecycle, "REVIEW_MS", 1_000)
+    monkeypatch.setattr(lifecycle, "BALANCE_CHECK_MS", 1_000)
     monkeypatch.setattr(low_disks, "EVACUATE_AFTER_MS", 0)
-    monkeypatch.setattr(usage_reports, "SIZES_MS", 1_000)
-    monkeypatch.setattr(disk_policy, "REVIEW_MS", 1_000)
+    monkeypatch.setattr(usage_reports, "SIZE_INTERVAL_MS", 1_000)
+    monkeypatch.setattr(disk_policy, "BALANCE_CHECK_MS", 1_000)
     monkeypatch.setattr(disk_policy, "SETTLING_MS", 3_000)
     monkeypatch.setattr(policy, "STEADY_PASSES", 3)
     monkeypatch.setattr(policy, "USELESS_PLAN_TIMEOUT_MS", 1_000)
@@ -130,7 +130,7 @@ def test_fanout_and_group_hide_no_other_queue_from_the_samples(monkeypatch: pyte
 
 def test_move_that_waits_for_room_does_not_hold_up_the_relief(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(transfers, "RUNNING_MAX", 1)
-    monkeypatch.setattr(disk_policy, "OTHER_PLAN_MS", 1_000)
+    monkeypatch.setattr(disk_policy, "OTHER_PLAN_WAIT_MS", 1_000)
     cluster = grown("a")
     until(cluster, lambda: cluster.roster.shard_count > 1)
     cluster.cores[1].mover.begin(record_of(cluster, "q0").uid, source=1, target=2, reason=MoveReason.OPERATOR)

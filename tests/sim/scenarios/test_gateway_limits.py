@@ -49,8 +49,8 @@ def flow_receivers(cluster: SimCluster) -> set[int]:
 def test_publisher_at_a_gateway_waits_for_the_workers(
     monkeypatch: pytest.MonkeyPatch, *, is_leader_killed: bool
 ) -> None:
-    monkeypatch.setattr(consumer_lag, "FAST_PER_S", 100)
-    monkeypatch.setattr(consumer_lag, "FREE_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FAST_ACKS_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FREE_CONFIRMS_PER_S", 100)
     cluster, leader, (gateway, bystander) = with_queue()
     set_delay(cluster, 1)
     worker, publisher = Worker(connected(cluster, gateway)), Publisher(connected(cluster, gateway))
@@ -73,9 +73,9 @@ def test_publisher_at_a_gateway_waits_for_the_workers(
 def test_publisher_at_any_node_waits_for_a_worker_without_a_prefetch(
     monkeypatch: pytest.MonkeyPatch, publish_at: str, work_at: str
 ) -> None:
-    monkeypatch.setattr(consumer_lag, "FAST_PER_S", 100)
-    monkeypatch.setattr(consumer_lag, "FREE_PER_S", 100)
-    monkeypatch.setattr(unread_deliveries, "HELD_MIN", 1)
+    monkeypatch.setattr(consumer_lag, "FAST_ACKS_PER_S", 100)
+    monkeypatch.setattr(consumer_lag, "FREE_CONFIRMS_PER_S", 100)
+    monkeypatch.setattr(unread_deliveries, "WATCHED_UNACKED_MIN", 1)
     cluster, leader, gateways = with_queue()
     follower = next(node for node in cluster.cores if node not in (leader, *gateways))
     nodes = {"leader": leader, "follower": follower, "gateway": gateways[0]}

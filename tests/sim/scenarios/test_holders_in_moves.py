@@ -232,7 +232,7 @@ def test_clients_follow_an_empty_queue_that_a_leader_of_release_1_0_moves():
     stream, record = Stream(client, client), record_of(cluster)
     uid, source, target = record.uid, record.group, 3 - record.group
     wait(cluster, 100)
-    core.submit(METADATA_GROUP, changes.begin_move(0, uid, source=source, target=target))
+    core.submit(METADATA_GROUP, changes.begin_queue_cutover(0, uid, source=source, target=target))
     until(cluster, lambda: len(core.shards[source].state_of(MoveStates).get(uid).nodes) == 3)
     until(cluster, lambda: counts_of(cluster, uid)[:2] == (0, 0))
     core.submit(source, seal_queue(0, uid, core.metadata.moves.last(uid).id, target))

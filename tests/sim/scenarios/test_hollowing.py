@@ -23,7 +23,7 @@ WHOLE_BYTES = len(SLOW) * sum(map(len, BUSY))
 
 @pytest.fixture(autouse=True)
 def _short_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(hollower, "ROUND_MS", 100)
+    monkeypatch.setattr(hollower, "ROUND_INTERVAL_MS", 100)
 
 
 def fill(cluster: SimCluster, slow: str = "slow", arguments=None) -> SimClient:

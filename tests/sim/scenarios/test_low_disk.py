@@ -17,7 +17,7 @@ GIB = 1 << 30
 
 @pytest.fixture(autouse=True)
 def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(lifecycle, "REVIEW_MS", 1_000)
+    monkeypatch.setattr(lifecycle, "BALANCE_CHECK_MS", 1_000)
     monkeypatch.setattr(low_disks, "EVACUATE_AFTER_MS", 2_000)
     monkeypatch.setattr(low_disks, "BACKOFF_MS_MIN", 4_000)
 

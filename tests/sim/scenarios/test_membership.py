@@ -101,7 +101,7 @@ def test_damaged_entry_comes_from_members_that_have_joined_after_it():
 
 @pytest.mark.parametrize("seed", [4, 6])
 def test_all_groups_elect_leaders_after_a_power_cut_at_the_moment_of_a_removal(seed, monkeypatch):
-    monkeypatch.setattr(manager, "IDLE_TICKS", 1)
+    monkeypatch.setattr(manager, "CONTROL_LOOP_TICKS", 1)
     cluster = SimCluster(seed, shards=2)
     world = cluster.world
     wait(cluster, 1_500)

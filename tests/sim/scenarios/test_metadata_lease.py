@@ -7,7 +7,7 @@ import pytest
 
 from cluster.cluster_time import TICK_MS
 from cluster.membership.invalidations import LAGGING_PEER_WAIT_TICKS
-from cluster.membership.metadata_lease import binding_ms
+from cluster.membership.metadata_lease import promise_duration_ms
 from cluster.replication.envelope import Invalidate, InvalidateReply
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
@@ -18,7 +18,7 @@ from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet
 from tests.sim.cluster import SimClient
 
-BINDING_MS = binding_ms(GRACE_MS // 2)
+BINDING_MS = promise_duration_ms(GRACE_MS // 2)
 ROUND_MS = 40
 """Enough for a few rounds without a fault."""
 

@@ -21,7 +21,7 @@ COUNT = 600
 def test_names_arrive_as_they_were_sealed(monkeypatch, forgets_all):
     monkeypatch.setattr(name_rounds, "STEP_NAMES_MAX", 50)
     monkeypatch.setattr(incoming, "UNSAVED_ROWS_MAX", 100)
-    monkeypatch.setattr(names, "FEW_NAMES", 10)
+    monkeypatch.setattr(names, "SMALL_TABLE_NAMES_MAX", 10)
     cluster, chance = filled(KINDS["stream"]), random.Random(1)
     record, steps = record_of(cluster), steps_of(cluster)
     uid, core = record.uid, cluster.cores[cluster.cores[1].host.handles[record.group].leader]

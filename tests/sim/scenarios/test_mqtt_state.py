@@ -57,7 +57,7 @@ def test_largest_retained_message_passes_the_relay_and_a_snapshot() -> None:
     assert pages.decode_retained_page(gateway.ask(read)) == ([(0, 1, large)], None)
     scene.compact()
     scene.set_replicas(4)
-    until(scene.cluster, scene.has_taken_over)
+    until(scene.cluster, scene.has_replaced_gateway)
     assert scene.cluster.replicas(scene.gid)[scene.node].installs == 1
     assert pages.decode_retained_page(gateway.ask(read)) == ([(0, 1, large)], None)
     assert gateway.ask(mqtt.receive_qos2(1, 7, session, 1, [1])) is None

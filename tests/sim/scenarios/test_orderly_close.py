@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from node.limits import RELEASE_TIMEOUT_MS, SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.limits import REQUEUE_TIMEOUT_MS, SHUTDOWN_REQUEUE_TIMEOUT_MS
 from node.protocols.amqp091.wire.methods import BasicAck
 from node.session.delivery.succession import Successions
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Received
@@ -215,7 +215,7 @@ def test_exclusive_queue_can_be_declared_again_at_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("close", "timeout_ms"), [(by_operator, RELEASE_TIMEOUT_MS), (by_shutdown, SHUTDOWN_RELEASE_TIMEOUT_MS)]
+    ("close", "timeout_ms"), [(by_operator, REQUEUE_TIMEOUT_MS), (by_shutdown, SHUTDOWN_REQUEUE_TIMEOUT_MS)]
 )
 def test_close_comes_although_the_shard_does_not_answer(
     close: Callable[[SimCluster, SimClient], None], timeout_ms: int

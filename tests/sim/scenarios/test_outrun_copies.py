@@ -218,7 +218,7 @@ def outrun_replica(monkeypatch):
     """Node 3 needs a snapshot, and its link carries half of what is published."""
     monkeypatch.setattr(compactor, "CHECKPOINT_BYTES", 5 * BODY_BYTES)
     monkeypatch.setattr(snapshot, "PART_BYTES_MAX", BODY_BYTES)
-    monkeypatch.setattr("cluster.raft.state.CLOSE_ENTRIES", 4)
+    monkeypatch.setattr("cluster.raft.state.CAUGHT_UP_LAG_MAX", 4)
     with Limits(raft={"message_bytes_max": BODY_BYTES, "inflight_bytes_max": 2 * BODY_BYTES}).applied():
         cluster = with_queue()
         flood = Flood(cluster, 1)
@@ -236,7 +236,7 @@ def test_replica_catches_up_over_a_slow_link(outrun_replica, monkeypatch, pinned
     monkeypatch.setattr(snapshot_senders, "SKIPPED_CHECKPOINTS_MAX", pinned)
     cluster, flood = outrun_replica
     raft = cluster.cores[LEADER].host.groups[record_of(cluster).group].raft
-    until(cluster, lambda: raft.keeps_up(3), 40_000)
+    until(cluster, lambda: raft.is_peer_caught_up(3), 40_000)
     assert is_limited(cluster)
     for pair in ((LEADER, 3), (3, LEADER)):
         cluster.world.rules[pair].delay_ms = (0, 3)

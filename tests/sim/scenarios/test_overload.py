@@ -5,7 +5,7 @@ import random
 import pytest
 
 from cluster.cluster_time import TICK_MS
-from cluster.membership.overload import SLACK_GRACES_MAX
+from cluster.membership.overload import EXTRA_GRACE_PERIODS_MAX
 from cluster.membership.stall_detector import StallDetector
 from cluster.replication.envelope import Health
 from cluster.timeouts import SESSION_GRACE_MS
@@ -91,14 +91,14 @@ def test_only_a_slow_majority_gains_time_and_only_while_it_is_slow() -> None:
     overloads = [core.host.health.overload for core in watched.cluster.cores.values()]
     one = starve(watched, [1], stop_ms=700)
     watched.run(3_000)
-    assert not any(each.slack_ms or each.is_busy for each in overloads)
+    assert not any(each.extra_grace_ms or each.is_busy for each in overloads)
     two = starve(watched, [2], stop_ms=700)
     watched.run(3_000)
-    assert all(0 < each.slack_ms <= SLACK_GRACES_MAX * SESSION_GRACE_MS for each in overloads)
+    assert all(0 < each.extra_grace_ms <= EXTRA_GRACE_PERIODS_MAX * SESSION_GRACE_MS for each in overloads)
     one.clear()
     two.clear()
     watched.run(12_000)
-    assert not any(each.slack_ms or each.is_busy for each in overloads)
+    assert not any(each.extra_grace_ms or each.is_busy for each in overloads)
 
 
 @pytest.mark.parametrize("way", ["pauses", "applies late"])

@@ -6,7 +6,7 @@ import pytest
 
 from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health
-from node.session.frontend import CUT_OFF
+from node.session.frontend import CUT_OFF_TEXT
 from tests.amqp_client import Confirmed, ConnectionGone, ConnectionReady, Received
 from tests.management.test_status import status_of
 from tests.sim.cluster import SimClient, SimCluster
@@ -84,7 +84,7 @@ def test_node_that_is_cut_off_sends_its_clients_away_and_comes_back(way):
     assert publish(cluster, client, "q", ms=3_500) == []
     assert close_reason(client) == [], "a short break costs no connection"
     wait(cluster, 2_000)
-    assert close_reason(client) == [(320, f"CONNECTION_FORCED - {CUT_OFF}")]
+    assert close_reason(client) == [(320, f"CONNECTION_FORCED - {CUT_OFF_TEXT}")]
     assert status_of(cluster, 1, {}).unready_reason() == "has no majority: it does not reach n2, n3"
     assert alarms(cluster, 1) == ["no_majority"]
     assert [status_of(cluster, node, {}).unready_reason() for node in (2, 3)] == [None, None]

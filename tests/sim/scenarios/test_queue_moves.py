@@ -7,9 +7,9 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.records import Phase, QueueRecord
+from node.broker.metadata.records import MovePhase, QueueRecord
 from node.broker.queues.moves.states import MoveStates, Stage
-from node.control.queue_moves.coordinator import CLAIM_MS_MAX, STANDBY_MS
+from node.control.queue_moves.coordinator import CLAIM_MS_MAX, FOLLOWER_TAKEOVER_MS
 from node.control.queue_moves.transfers import Transfer
 from node.protocols.amqp091.wire import methods
 from node.session.topology.moving_queues import MovingQueues
@@ -163,7 +163,7 @@ def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
         "stop": lambda core: core.shards[source].state_of(MoveStates).get(uid).stage is Stage.STOPPING,
         "seal": lambda core: core.shards[source].state_of(MoveStates).get(uid).stage is Stage.SEALED,
         "import": lambda core: core.shards[target].has_queue(uid),
-        "switch": lambda core: core.metadata.moves.last(uid).phase is Phase.SWITCHED,
+        "switch": lambda core: core.metadata.moves.last(uid).phase is MovePhase.SWITCHED,
         "claim": lambda core: (
             core.shards[target].has_queue(uid) and not core.shards[target].state_of(MoveStates).get(uid).nodes
         ),
@@ -257,7 +257,7 @@ def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     monkeypatch.setattr(Transfer, "_have_all_stopped", lambda *_: False)  # so it sends no seal
     stream = Stream(client, client, period_ms=50)
     begin(cluster)
-    wait(cluster, STANDBY_MS + 1_000)
+    wait(cluster, FOLLOWER_TAKEOVER_MS + 1_000)
     assert is_at_rest(cluster) and sum(core.mover.aborted for core in cluster.cores.values()) == 1
     stream.check()
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from cluster.cluster_time import TICK_MS
-from cluster.membership.leader_balancer import SETTLED_MS
+from cluster.membership.leader_balancer import PEER_STABLE_MS
 from cluster.membership.roster_changes import set_replicas
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.multiraft.quiescence import Quiescence
@@ -89,7 +89,7 @@ def count_calls(monkeypatch: pytest.MonkeyPatch, *methods: tuple[type, str]) -> 
 def fall_asleep(cluster: SimCluster, node: int) -> None:
     """Until just after a beat."""
     host = cluster.cores[node].host
-    until(cluster, lambda: host.rest.idle_ticks == host.quiescence.period_ticks - 1, 10_000)
+    until(cluster, lambda: host.rest.ticks_to_sleep == host.quiescence.period_ticks - 1, 10_000)
 
 
 @pytest.mark.parametrize("nodes", [1, 3, 5])
@@ -158,7 +158,7 @@ def test_a_sleeping_node_measures_each_pause_after_the_first_and_reports_a_short
 
 def test_a_node_in_deep_rest_replaces_a_silent_leader_in_time() -> None:
     cluster = idle_cluster()
-    until(cluster, lambda: all(core.host.rest.skips_passes for core in cluster.cores.values()), 30_000)
+    until(cluster, lambda: all(core.host.rest.skips_group_passes for core in cluster.cores.values()), 30_000)
     cluster.world.isolate(1)
     wait(cluster, FAILOVER_MS_MAX)
     assert all(group.leader != 1 for group in replicas(cluster, without=1))
@@ -247,7 +247,7 @@ def test_a_node_that_returns_gets_its_leaderships_back_from_resting_nodes() -> N
     cluster.world.crash(3)
     wait(cluster, 3_000)
     cluster.world.start(3)
-    until(cluster, lambda: [group.leader for group in replicas(cluster)] == before, SETTLED_MS + 2_000)
+    until(cluster, lambda: [group.leader for group in replicas(cluster)] == before, PEER_STABLE_MS + 2_000)
 
 
 def test_a_follower_that_missed_the_last_entry_keeps_its_group_awake() -> None:

@@ -81,5 +81,5 @@ def test_all_nodes_recover_different_groups_at_once():
     wait(cluster, 1_500)
     declare(cluster, client_of(cluster, 1), "q", durable=True)
     restart_without(cluster, {1: 0, 2: 1, 3: 2})
-    assert not any(core.host.replicas.unrecovered() for core in cluster.cores.values())
+    assert not any(core.host.replicas.count_unrecovered() for core in cluster.cores.values())
     assert publish(cluster, client_of(cluster, 1), "q") == [True]

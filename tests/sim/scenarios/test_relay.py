@@ -42,7 +42,7 @@ class Scene:
     def set_replicas(self, replicas: int) -> None:
         self.cluster.request(self.node, partial(set_replicas, replicas=replicas))
 
-    def has_taken_over(self) -> bool:
+    def has_replaced_gateway(self) -> bool:
         return self.node in self.cluster.replicas(self.gid)
 
     def compact(self) -> None:
@@ -64,7 +64,7 @@ def test_replica_takes_over_unnoticed_after_a_snapshot() -> None:
     scene.compact()
     scene.set_replicas(4)
     sent = 3
-    while not scene.has_taken_over():
+    while not scene.has_replaced_gateway():
         assert sent < 1_000
         client.amqp.publish(1, "", "q", b"x")
         step(cluster, client, 10)
@@ -100,7 +100,7 @@ def test_move_ends_although_a_node_restarts_in_it(victim: str) -> None:
     node = scene.leader if victim == "leader" else scene.node
     cluster.crash(node)
     cluster.world.start(node)
-    until(cluster, lambda: scene.has_taken_over() and cluster.is_placed())
+    until(cluster, lambda: scene.has_replaced_gateway() and cluster.is_placed())
     assert scene.client.is_open == (victim == "leader")
     client = client_of(cluster, scene.node)
     scene.consume(client)

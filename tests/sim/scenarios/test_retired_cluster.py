@@ -29,7 +29,7 @@ def retired() -> SimCluster:
     for name, arguments in QUEUES.items():
         declare(cluster, client, name, arguments, durable=True)
         assert publish(cluster, client, name) == [True]
-    change(cluster, changes.retire(0, "west", is_final=True))
+    change(cluster, changes.retire_cluster(0, "west", is_final=True))
     wait(cluster, 2 * LIFE_MS)
     return cluster
 

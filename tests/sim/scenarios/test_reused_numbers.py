@@ -142,7 +142,7 @@ def test_session_gets_no_uid_of_a_lost_one() -> None:
     clusters = [cluster := subscribed(1), restored(cluster)]
     for each in clusters:
         connect(each, "late")
-    lost, new = [each.cores[1].shards[1].state_of(MqttState).last_session for each in clusters]
+    lost, new = [each.cores[1].shards[1].state_of(MqttState).last_session_uid for each in clusters]
     assert new > lost
 
 

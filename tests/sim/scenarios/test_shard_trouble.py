@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from cluster.repair.entry_repair import GIVE_UP_MS
-from cluster.replication.gateway import ROLLBACK_MS
+from cluster.replication.gateway import ASSUME_ROLLBACK_AFTER_MS
 from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Placement
@@ -111,8 +111,8 @@ def test_lost_store_has_not_recovered_while_it_may_vote_in_a_shard_without_a_lea
     shard.run(5_000)
     host = cluster.cores[leaving].host
     assert not any(group.raft.recovering for group in host.groups.values())
-    assert host.replicas.unrecovered() == 1
-    assert cluster.cores[shard.gateways[1]].host.replicas.unrecovered() == 0
+    assert host.replicas.count_unrecovered() == 1
+    assert cluster.cores[shard.gateways[1]].host.replicas.count_unrecovered() == 0
 
 
 @pytest.mark.long
@@ -132,7 +132,7 @@ def test_gateway_follows_a_shard_whose_voters_have_got_older_stores_back() -> No
         disk.durable[SHARD], disk.images[SHARD] = image, image.copy()
     for node in copies:
         world.start(node)
-    shard.run(ROLLBACK_MS + 5_000)
+    shard.run(ASSUME_ROLLBACK_AFTER_MS + 5_000)
     assert shard.consume(gateway, 1_000) == [b"old"]
 
 

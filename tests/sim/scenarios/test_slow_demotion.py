@@ -3,7 +3,7 @@
 from functools import partial
 
 from cluster.membership.roster_changes import set_replicas
-from cluster.raft.state import CLOSE_ENTRIES
+from cluster.raft.state import CAUGHT_UP_LAG_MAX
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.test_cluster import step
@@ -44,7 +44,7 @@ def test_node_that_is_far_behind_is_not_removed_at_once() -> None:
     scene = Demotion()
     cluster, leader = scene.cluster, scene.leader
     cluster.world.cut(leader.node, scene.node)
-    for _ in range(CLOSE_ENTRIES + 1):
+    for _ in range(CAUGHT_UP_LAG_MAX + 1):
         leader.propose_version(leader.version)  # an entry that changes nothing
     wait(cluster, 1_000)
     cluster.world.heal()

@@ -103,7 +103,7 @@ def test_leader_that_cannot_transfer_steps_down() -> None:
     cluster.world.stall_disk(sick)
     for group in cluster.cores[sick].host.groups.values():
         if group.raft.leadership is not None:
-            group.raft.leadership.pending_change = group.raft.last_index + 1
+            group.raft.leadership.pending_change_index = group.raft.last_index + 1
     assert publish(cluster, clients[sick % 4 + 1], "q", ms=6_000) == [True]
 
 

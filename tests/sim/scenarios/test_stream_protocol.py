@@ -55,7 +55,7 @@ class Client(SimSocket):
         self.say(f.publish(0, [(each, f.data_message(b"%d" % each)) for each in ids]))
         assert [each for frame in self.take(f.PUBLISH_CONFIRM) for each in frame.value[1]] == list(ids)
 
-    def take_turn(self) -> list[bytes]:
+    def try_admit_in_order(self) -> list[bytes]:
         """Go on behind the group's offset. Returns the messages."""
         (update,) = self.take(f.CONSUMER_UPDATE)
         assert update.value[1]
@@ -75,7 +75,7 @@ def use(cluster: SimCluster, in_between: Callable[[], object] = lambda: None) ->
     client.publish(7)
     client.say(f.store_offset("billing", "s", 1))
     client.ask(f.subscribe, 0, "s", properties=MEMBER)
-    assert client.take_turn() == [f.data_message(b"7")]
+    assert client.try_admit_in_order() == [f.data_message(b"7")]
     return client
 
 
@@ -86,7 +86,7 @@ def check(client: Client, end_predecessor: Callable[[], None] = lambda: None) ->
     client.publish(5, 7, 8)
     client.ask(f.subscribe, 0, "s", properties=MEMBER)
     end_predecessor()
-    assert client.take_turn() == [f.data_message(b"7"), f.data_message(b"8")]
+    assert client.try_admit_in_order() == [f.data_message(b"7"), f.data_message(b"8")]
 
 
 def test_restore_has_ids_offsets_and_partitions_and_frees_the_turn() -> None:

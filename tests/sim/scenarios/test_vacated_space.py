@@ -16,7 +16,7 @@ from tests.sim.scenarios.test_queue_moves import is_at_rest, record_of, until
 NAMES = [f"q{number}" for number in range(12)]
 BODIES = [b"%2000d" % number for number in range(5)]
 QUEUE_BYTES = sum(map(len, BODIES))
-PASS_MS = vacated_space.SERIES_GAP_MS + 6 * hollower.ROUND_MS
+PASS_MS = vacated_space.SERIES_GAP_MS + 6 * hollower.ROUND_INTERVAL_MS
 
 
 def filled() -> tuple[SimCluster, int]:
@@ -100,7 +100,7 @@ def test_dead_entries_go_although_their_acks_are_worth_no_checkpoint():
     client = client_of(cluster, 1)
     for name in NAMES:
         client.amqp.consume(1, name, name, no_ack=True)
-    step(cluster, client, 3 * hollower.TRIM_MS)
+    step(cluster, client, 3 * hollower.TRIM_DELAY_MS)
     assert stored_queues(cluster, shard) == 0
 
 
@@ -135,7 +135,7 @@ def test_no_census_judges_an_entry_that_an_incoming_copy_pins(monkeypatch):
 
     until(cluster, shares_an_entry, 5_000)
     compact(cluster, target)
-    wait(cluster, 3 * hollower.ROUND_MS)
+    wait(cluster, 3 * hollower.ROUND_INTERVAL_MS)
     assert incoming.by_uid
     until(cluster, lambda: record_of(cluster, NAMES[0]).group == target and is_at_rest(cluster))
     assert consume(cluster, 1, NAMES[0]) == BODIES

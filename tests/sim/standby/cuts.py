@@ -65,7 +65,9 @@ class Cuts:
         with (
             mock.patch.object(Compactor, "restore", restored),
             mock.patch.object(checkpoint, "changed_rows", partial(changed, checkpoint.changed_rows)),
-            mock.patch.object(checkpoint, "early_rows", partial(changed, checkpoint.early_rows)),
+            mock.patch.object(
+                checkpoint, "take_some_changed_rows", partial(changed, checkpoint.take_some_changed_rows)
+            ),
             mock.patch.object(RoundExport, "__init__", pinned),
         ):
             yield

@@ -35,8 +35,8 @@ BOUNDS = (
     (manager, "ROUND_STALLED_MS_MAX", (700, 1_500)),
     (cut_changes, "CHANGED_BYTES_MAX", (2_000, 16 << 20, 16 << 20)),
     (compactor, "GATHERED_ROWS_MAX", (3, 4_096)),
-    (export, "ENTRIES_MAX", (3, 256)),
-    (export, "INDEXES_MAX", (5, 16_384)),
+    (export, "RECORD_ENTRIES_MAX", (3, 256)),
+    (export, "STEP_INDEXES_MAX", (5, 16_384)),
     (export, "RECORD_BYTES_MAX", (500, 256 * 1024)),
 )
 SWITCH_MS_MAX = 600
@@ -197,7 +197,7 @@ class PlannedSwitch(Standby):
         world, answers = self.run.world, list[Retirement]()
 
         def command(request_id: int) -> Parts:
-            return changes.retire(request_id, "standby", is_final=is_final)
+            return changes.retire_cluster(request_id, "standby", is_final=is_final)
 
         def ask(task: Task) -> Script:
             answers.append((yield from task.ask(METADATA_GROUP, command)))

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 from cluster.backup.export import Pause
 from cluster.backup.manager import Backup
 from cluster.backup.stream import Aborted, BackupFailed, End, GroupStart, Header, Lost, encode
-from cluster.standby.copy import Instant
+from cluster.standby.copy import RecoveryPoint
 from cluster.standby.follower import Follower, Refused
 from cluster.types import Entry
 from node.broker.metadata.sites import Predecessor, predecessor_row
@@ -68,7 +68,7 @@ class Round:
 class Held(NamedTuple):
     """What a copy must have since a commit, by group. `before` is a moment before the instant that it reports."""
 
-    instant: Instant
+    instant: RecoveryPoint
     machines: list[Any]
     rows: list[dict[bytes, bytes]]
     live: list[dict[int, Entry]]

@@ -4,7 +4,7 @@ import random
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING
 
-from node.broker.queues.retention import PRECISION
+from node.broker.queues.retention import SIZE_LIMIT_DIVISOR
 from node.broker.queues.streams.stream import Stream
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -91,7 +91,7 @@ class StreamModel:
         if self.is_purged:
             return self.end
         if self.kind == "sized":
-            kept_bytes = self.bytes_max - self.bytes_max // PRECISION
+            kept_bytes = self.bytes_max - self.bytes_max // SIZE_LIMIT_DIVISOR
             return bisect_left(self._bytes_before, self._bytes_before[-1] - kept_bytes)
         now = max(
             [*self._clocks.values(), self.run.model.groups[self.group].ts]

@@ -47,7 +47,7 @@ CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
     (jobs, "READ_BYTES_MAX", (1, 4 << 20)),
     (history, "BLOCK_RUNS", (4, 16, history.BLOCK_RUNS)),
     (readers, "WINDOW_MAX", (25, 65_535)),
-    (readers, "TURN_SLICES", (1, 256)),
+    (readers, "SLICES_PER_READER_TURN", (1, 256)),
 )
 
 

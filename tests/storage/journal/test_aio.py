@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from node.storage.journal import aio
-from node.storage.journal.aio import AsyncWrite, PageMemory
+from node.storage.journal.aio import AlignedBuffer, AsyncWrite
 
 PAGE = 4096
 
@@ -21,7 +21,7 @@ def write(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> As
 
 def test_what_was_begun_is_written(tmp_path: Path, write: AsyncWrite) -> None:
     """Parts of the memory, one after the other."""
-    memory = PageMemory(3 * PAGE)
+    memory = AlignedBuffer(3 * PAGE)
     memory.view[:] = bytes([1]) * PAGE + bytes([2]) * PAGE + bytes([3]) * PAGE
     fd = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
     for start, end, offset in ((PAGE, 3 * PAGE, 0), (0, PAGE, 5 * PAGE)):
@@ -41,7 +41,7 @@ def test_a_write_that_fails_raises(tmp_path: Path, write: AsyncWrite) -> None:
     fd = os.open(tmp_path / "file", os.O_RDONLY)
 
     def attempt() -> int:
-        write.begin(fd, PageMemory(PAGE), 0, PAGE, 0)
+        write.begin(fd, AlignedBuffer(PAGE), 0, PAGE, 0)
         write.wait()
         return write.end()
 
@@ -54,7 +54,7 @@ def test_a_write_that_fails_raises(tmp_path: Path, write: AsyncWrite) -> None:
 def test_close_waits_for_the_write_in_flight(tmp_path: Path, write: AsyncWrite) -> None:
     """Otherwise it could go to another file that has got the same descriptor."""
     fd = os.open(tmp_path / "file", os.O_RDWR | os.O_CREAT)
-    write.begin(fd, PageMemory(PAGE), 0, PAGE, 0)
+    write.begin(fd, AlignedBuffer(PAGE), 0, PAGE, 0)
     write.close()
     os.close(fd)
     assert (tmp_path / "file").read_bytes() == bytes(PAGE)

@@ -12,7 +12,7 @@ from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, SnapshotMeta
 from node.storage.errors import DamagedStore
 from node.storage.journal import record, replay
-from node.storage.journal.aio import AsyncWrite, PageMemory
+from node.storage.journal.aio import AlignedBuffer, AsyncWrite
 from node.storage.journal.blocks import BLOCK_BYTES, DATA_BYTES, SECTOR_BYTES
 from node.storage.journal.journal import BUFFER_BYTES, SEGMENT_ENTRIES_MAX, SEGMENTS, Journal
 from node.storage.journal.record import Journaled
@@ -79,7 +79,7 @@ def test_records_are_found_in_order_over_all_segments(journal: Journal, tmp_path
 def test_records_are_found_across_the_pieces_of_a_scan(
     journal: Journal, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, blocks: int
 ) -> None:
-    monkeypatch.setattr(replay, "PIECE_BYTES", blocks * BLOCK_BYTES)
+    monkeypatch.setattr(replay, "SCAN_CHUNK_BYTES", blocks * BLOCK_BYTES)
     for number in range(1, 6):
         append(journal, write_of(number, number))
     assert replayed(tmp_path) == [1, 2, 3, 4, 5]
@@ -399,7 +399,7 @@ def test_a_record_that_the_disk_takes_in_parts_is_written_completely(
     """What was left out is written next; nothing is durable before the end."""
     begin, ends = AsyncWrite.begin, []
 
-    def part(disk: AsyncWrite, fd: int, memory: PageMemory, *place: int) -> None:
+    def part(disk: AsyncWrite, fd: int, memory: AlignedBuffer, *place: int) -> None:
         start, end, offset = place
         ends.append(min(end, start + BLOCK_BYTES))
         begin(disk, fd, memory, start, ends[-1], offset)

@@ -41,7 +41,7 @@ def writes(draw: st.DrawFn) -> GroupWrite:
     data = draw(st.lists(payload, max_size=3))
     write.entries = [Entry(index, draw(u64), 1, draw(u64), one) for index, one in enumerate(data, first)]
     write.hard_state = draw(st.none() | st.builds(HardState, u64, u32, u64, st.booleans()))
-    indexes = st.lists(st.integers(0, record.REPLACED - 1), max_size=5)
+    indexes = st.lists(st.integers(0, record.REPLACED_BIT - 1), max_size=5)
     write.trims, write.replaced = draw(indexes), tuple(draw(indexes))
     write.live_rows = draw(st.lists(live_entries, max_size=3))
     return write
@@ -129,7 +129,7 @@ def test_the_compiled_codec_overlooks_no_field() -> None:
     assert codec.encode(group_writes) == record.encode(group_writes)
 
 
-def is_taken(data: bytes, seed: bytes = SEED) -> bool:
+def has_pubrec(data: bytes, seed: bytes = SEED) -> bool:
     view = memoryview(data)
     lengths = record.lengths_at(view, 0, seed)
     if lengths is None:
@@ -142,17 +142,17 @@ def test_no_flipped_bit_and_no_cut_goes_unnoticed() -> None:
     entries = [Entry(5, 1, 1, 9, b"data"), Entry(6, 1, 1, 9, b"more")]
     write = GroupWrite(1, entries=entries, hard_state=HardState(1, 2, 3), trims=[1], live_rows=entries[:1])
     data = joined([write])
-    assert is_taken(data)
+    assert has_pubrec(data)
     for at in range(len(data)):
         spoiled = bytearray(data)
         spoiled[at] ^= 4
-        assert not is_taken(bytes(spoiled)), at
-        assert not is_taken(data[:at]), at
-        assert not is_taken(data[:at] + bytes(len(data) - at)) or data[at:].strip(b"\0") == b"", at
+        assert not has_pubrec(bytes(spoiled)), at
+        assert not has_pubrec(data[:at]), at
+        assert not has_pubrec(data[:at] + bytes(len(data) - at)) or data[at:].strip(b"\0") == b"", at
 
 
 def test_record_of_another_directory_is_none() -> None:
     """The seed is the directory's own: neither a copied file nor a crafted message counts."""
     data = joined([GroupWrite(1, entries=[Entry(1, 1, 1, 1, joined([GroupWrite(1)]))])])
-    assert is_taken(data)
-    assert not is_taken(data, b"of another")
+    assert has_pubrec(data)
+    assert not has_pubrec(data, b"of another")

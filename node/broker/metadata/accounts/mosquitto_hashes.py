@@ -18,16 +18,16 @@ FAST_ITERATIONS_MAX: Final = 101
 
 _BASE64: Final = rb"[A-Za-z0-9+/]{16}|[A-Za-z0-9+/]{86}=="
 """Of 12 or 64 bytes."""
-_SETTING: Final = re.compile(rb"\$(?:6|7\$([1-9][0-9]{0,8}))\$(" + _BASE64 + rb")")
+_HASH_PREFIX_PATTERN: Final = re.compile(rb"\$(?:6|7\$([1-9][0-9]{0,8}))\$(" + _BASE64 + rb")")
 
 
 def iterations_of(setting: bytes) -> int | None:
     """0 for plain SHA-512. None: it is no setting."""
-    found = _SETTING.fullmatch(setting)
+    found = _HASH_PREFIX_PATTERN.fullmatch(setting)
     return int(found[1] or 0) if found else None
 
 
-def is_setting(setting: bytes) -> bool:
+def is_hash_prefix(setting: bytes) -> bool:
     iterations = iterations_of(setting)
     return iterations is not None and iterations <= ITERATIONS_MAX
 
@@ -38,7 +38,7 @@ def is_fast(setting: bytes) -> bool:
 
 def derive(password: bytes, setting: bytes) -> bytes:
     """Empty if the setting is none."""
-    if not is_setting(setting):
+    if not is_hash_prefix(setting):
         return b""
     salt, iterations = b64decode(setting.rpartition(b"$")[2]), iterations_of(setting)
     if iterations:

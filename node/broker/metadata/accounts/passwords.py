@@ -54,20 +54,20 @@ def _pbkdf2(password: bytes, salt: bytes) -> bytes:
     return hashlib.pbkdf2_hmac("sha256", password, salt, 210_000)  # RabbitMQ's fixed count
 
 
-def _digest(name: str) -> Callable[[bytes, bytes], bytes]:
+def _salted_hasher(name: str) -> Callable[[bytes, bytes], bytes]:
     return lambda password, salt: hashlib.new(name, salt + password, usedforsecurity=False).digest()
 
 
 ALGORITHMS: dict[str, Algorithm] = {
     ARGON2ID: Algorithm(_argon2id, SALT_SIZE_BYTES, 32),
     SCRYPT: Algorithm(_scrypt, SALT_SIZE_BYTES, 32),
-    "rabbit_password_hashing_sha256": Algorithm(_digest("sha256"), 4, 32),
-    "rabbit_password_hashing_sha512": Algorithm(_digest("sha512"), 4, 64),
-    "rabbit_password_hashing_md5": Algorithm(_digest("md5"), 4, 16),
+    "rabbit_password_hashing_sha256": Algorithm(_salted_hasher("sha256"), 4, 32),
+    "rabbit_password_hashing_sha512": Algorithm(_salted_hasher("sha512"), 4, 64),
+    "rabbit_password_hashing_md5": Algorithm(_salted_hasher("md5"), 4, 16),
     PBKDF2: Algorithm(_pbkdf2, 16, 32),
     MOSQUITTO: Algorithm(mosquitto_hashes.derive, 0, mosquitto_hashes.HASH_SIZE_BYTES),
 }
-RABBITMQ_DEFAULT = "rabbit_password_hashing_sha256"
+RABBITMQ_DEFAULT_ALGORITHM = "rabbit_password_hashing_sha256"
 
 
 def hash_password(password: str, salt: bytes) -> bytes:
@@ -76,8 +76,8 @@ def hash_password(password: str, salt: bytes) -> bytes:
 
 
 def hash_as_rabbitmq(password: str, entropy: bytes) -> str:
-    """A text for `import_hash` with `RABBITMQ_DEFAULT`. The salt is the start of `entropy`."""
-    spec = ALGORITHMS[RABBITMQ_DEFAULT]
+    """A text for `import_hash` with `RABBITMQ_DEFAULT_ALGORITHM`. The salt is the start of `entropy`."""
+    spec = ALGORITHMS[RABBITMQ_DEFAULT_ALGORITHM]
     salt = entropy[: spec.salt_size_bytes]
     return b64encode(salt + spec.derive(_encoded(password), salt)).decode()
 
@@ -87,7 +87,7 @@ def verify_password(user: UserRecord | None, password: str, *, others_in_use: It
 
     A failure costs one run of every slow algorithm in use, so its timing does not reveal whether the user exists.
     """
-    algorithm, expected = (ARGON2ID, b"") if user is None else _split(user.password_hash)
+    algorithm, expected = (ARGON2ID, b"") if user is None else _split_stored_hash(user.password_hash)
     if user is not None and _is_default_guest(user):
         algorithm, is_valid = "", hmac.compare_digest(_encoded(password), GUEST_PASSWORD)
     else:
@@ -108,7 +108,7 @@ def matches_fast_hash(user: UserRecord | None, password: str) -> bool:
     """
     if user is None:
         return False
-    algorithm, expected = _split(user.password_hash)
+    algorithm, expected = _split_stored_hash(user.password_hash)
     if algorithm in (ARGON2ID, *OTHER_SLOW_ALGORITHMS) or (
         algorithm == MOSQUITTO and not mosquitto_hashes.is_fast(user.salt)
     ):
@@ -117,7 +117,7 @@ def matches_fast_hash(user: UserRecord | None, password: str) -> bool:
 
 
 def uses_algorithm(user: UserRecord, algorithm: str) -> bool:
-    return _split(user.password_hash)[0] == algorithm and not _is_default_guest(user)
+    return _split_stored_hash(user.password_hash)[0] == algorithm and not _is_default_guest(user)
 
 
 def _is_default_guest(user: UserRecord) -> bool:
@@ -135,10 +135,10 @@ def algorithm_of(text: str) -> str:
             and spec.salt_size_bytes + spec.hash_size_bytes == size_bytes
         ):
             return name
-    return RABBITMQ_DEFAULT
+    return RABBITMQ_DEFAULT_ALGORITHM
 
 
-def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT) -> tuple[bytes, bytes]:
+def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT_ALGORITHM) -> tuple[bytes, bytes]:
     """The salt and hash to store, from the management API's base64 of both. Empty: no password is accepted.
 
     Raises 406 if the text is not a hash of this algorithm.
@@ -154,13 +154,13 @@ def import_hash(text: str, algorithm: str = RABBITMQ_DEFAULT) -> tuple[bytes, by
         raw = b""
     salt, digest = raw[: -spec.hash_size_bytes], raw[-spec.hash_size_bytes :]
     if not (
-        mosquitto_hashes.is_setting(salt) if algorithm == MOSQUITTO else len(salt) == spec.salt_size_bytes
+        mosquitto_hashes.is_hash_prefix(salt) if algorithm == MOSQUITTO else len(salt) == spec.salt_size_bytes
     ):
         raise PreconditionFailed(f"the password hash is not a hash of {algorithm}")
     return salt, _with_algorithm(algorithm, digest)
 
 
-def version_of(algorithm: str) -> Behaviour:
+def required_version(algorithm: str) -> Behaviour:
     """From which on all nodes can check a password that is hashed like this."""
     if algorithm == PBKDF2:
         return Behaviour.RELEASE_1_1
@@ -169,7 +169,7 @@ def version_of(algorithm: str) -> Behaviour:
 
 def export_hash(user: UserRecord) -> tuple[str, str]:
     """The inverse of `import_hash`: the base64 text, and the algorithm."""
-    algorithm, digest = _split(user.password_hash)
+    algorithm, digest = _split_stored_hash(user.password_hash)
     return (b64encode(user.salt + digest).decode() if digest else ""), algorithm
 
 
@@ -177,7 +177,7 @@ def _with_algorithm(algorithm: str, digest: bytes) -> bytes:
     return digest if algorithm == SCRYPT else algorithm.encode() + b":" + digest
 
 
-def _split(stored: bytes) -> tuple[str, bytes]:
+def _split_stored_hash(stored: bytes) -> tuple[str, bytes]:
     """The algorithm and the digest. The digest is empty if this release does not know the algorithm."""
     if not stored:
         return ARGON2ID, b""

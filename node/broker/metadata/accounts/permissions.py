@@ -13,7 +13,7 @@ from functools import lru_cache
 from operator import methodcaller
 from typing import Final
 
-from node.broker.regex.automaton import TABLES_KEPT_MAX, Automaton, decode_automaton
+from node.broker.regex.automaton import CACHED_PATTERNS_MAX, Automaton, decode_automaton
 from node.broker.regex.compiler import PATTERN_SIZE_MAX, compile_pattern
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, NotAllowed, PreconditionFailed
@@ -21,23 +21,23 @@ from node.errors import AccessRefused, NotAllowed, PreconditionFailed
 OLD_PATTERN_SIZE_MAX: Final = 255
 """Characters of a pattern before `Behaviour.RELEASE_0_4`."""
 
-_TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
+_REGEX_TOKEN: Final = re.compile(r"\\.|\[\^?\]?(?:\\.|[^\]])*\]|\(\?[=!]|\)[*+?{]|.", re.DOTALL)
 _NEW_SYNTAX: Final = re.compile(
     r"\\(?![dDwWsStnfrAzZ])[0-9A-Za-z]|\[.*\[[:.=]|\(\?(?![:=!])|[*+?}]\+|\{,|\\[dws]-[^\[]*\]"
 )
-_NOT_FOR_PYTHON: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
+_SYNTAX_NEEDING_DFA: Final = re.compile(r"\(|\\(?![dDwWsS])[0-9A-Za-z]|\{,|\[.*(\[|--|&&|~~|\|\|)", re.DOTALL)
 """Python would be slow with it, or read it in another way than PCRE."""
-_PREFIX: Final = re.compile(r"\^((?:[\w :/@-]|\\[-./]|\[\.\]){1,255})(\$|\.\*|)", re.ASCII)
+_LITERAL_PREFIX_PATTERN: Final = re.compile(r"\^((?:[\w :/@-]|\\[-./]|\[\.\]){1,255})(\$|\.\*|)", re.ASCII)
 """A name, or the start of names. Where each of many users has its own pattern, it is mostly such a one."""
 
 
 def check_pattern(pattern: str) -> None:
     """Raise 406 for a pattern that is invalid, too long or too complex."""
-    if not _PREFIX.fullmatch(pattern):
+    if not _LITERAL_PREFIX_PATTERN.fullmatch(pattern):
         compile_pattern(pattern)
 
 
-def check_sizes(*patterns: str, version: int) -> None:
+def check_pattern_sizes(*patterns: str, version: int) -> None:
     """Raise 406 for a pattern that is too long in this version of the behaviour. All replicas agree on this."""
     size_max = PATTERN_SIZE_MAX if version >= Behaviour.RELEASE_0_4 else OLD_PATTERN_SIZE_MAX
     if any(len(pattern) > size_max for pattern in patterns):
@@ -57,7 +57,7 @@ def needs_new_syntax(*patterns: str) -> bool:
     )
 
 
-def read_pattern(pattern: str, *, is_caseless: bool = False) -> Automaton:
+def automaton_of(pattern: str, *, is_caseless: bool = False) -> Automaton:
     """The DFA of a pattern. Raises 406 as `check_pattern` does."""
     table = compile_pattern(pattern, is_caseless=True) if is_caseless else compile_pattern(pattern)
     return decode_automaton(table)
@@ -97,7 +97,7 @@ def allows(pattern: str, name: str) -> bool:
 def _has_inner_lookahead(pattern: str) -> bool:
     """Whether a lookahead stands inside a group, or is repeated."""
     groups: list[bool] = []  # for each open group, whether it is a lookahead
-    for lexeme in _TOKEN.findall(pattern):
+    for lexeme in _REGEX_TOKEN.findall(pattern):
         if lexeme.startswith("("):
             groups.append(lexeme != "(")
         elif lexeme.startswith(")") and groups and groups.pop() and (groups or lexeme != ")"):
@@ -105,15 +105,15 @@ def _has_inner_lookahead(pattern: str) -> bool:
     return False
 
 
-@lru_cache(TABLES_KEPT_MAX)
+@lru_cache(CACHED_PATTERNS_MAX)
 def _matcher(pattern: str) -> Callable[[str], object] | None:
-    if prefix := _PREFIX.fullmatch(pattern):  # needs no compilation
+    if prefix := _LITERAL_PREFIX_PATTERN.fullmatch(pattern):  # needs no compilation
         text = prefix[1].replace("\\", "").replace("[.]", ".")
         return (text, text + "\n").__contains__ if prefix[2] == "$" else methodcaller("startswith", text)
-    if not _NOT_FOR_PYTHON.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
+    if not _SYNTAX_NEEDING_DFA.search(pattern) and sum(pattern.count(sign) for sign in "*+?{") <= 1:
         with suppress(re.error):
             return re.compile(pattern, re.ASCII).search
     try:
-        return read_pattern(pattern).matches
+        return automaton_of(pattern).matches
     except PreconditionFailed:
         return None

@@ -17,55 +17,57 @@ from typing import Final
 
 from node.broker.metadata.accounts.permissions import allows
 from node.broker.regex import syntax_tree
-from node.broker.regex.automaton import TABLES_KEPT_MAX
+from node.broker.regex.automaton import CACHED_PATTERNS_MAX
 from node.broker.regex.syntax_tree import Alternation, Character, Concatenation, Lookaround, Tree
-from node.broker.regex.template import DEPTH_MAX, VARIABLES
+from node.broker.regex.template import DEPTH_MAX, VARIABLE_PLACEHOLDERS
 
 INNER_DOT: Final = "\0"
 """No topic has this character."""
 ANY_DOT: Final = f"[.{INNER_DOT}]"
-HEAD_SIZE_MAX: Final = 255
+FILTER_PREFIX_SIZE_MAX: Final = 255
 """Characters at the start of a filter that decide whether it can match an allowed topic."""
 
-_LEVEL_KEY: Final = str.maketrans("./", f"{INNER_DOT}.")
+_LEVEL_KEY_TRANSLATION: Final = str.maketrans("./", f"{INNER_DOT}.")
 _VARIABLE: Final = r"\{(?:username|vhost|client_id)\}"
-_BRACKET: Final = r"\((?:\?(?:[:=!>]|<[=!]|P?<\w+>|[a-zA-Z-]*[:)]))?|[)*+?]|\{\d+,?\d*\}"
+_GROUP_OR_QUANTIFIER: Final = r"\((?:\?(?:[:=!>]|<[=!]|P?<\w+>|[a-zA-Z-]*[:)]))?|[)*+?]|\{\d+,?\d*\}"
 """The tokens that group or repeat others."""
-_TOKEN: Final = re.compile(rf"{_VARIABLE}|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|{_BRACKET}|\\.|.", re.DOTALL)
+_TOKEN: Final = re.compile(
+    rf"{_VARIABLE}|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|{_GROUP_OR_QUANTIFIER}|\\.|.", re.DOTALL
+)
 _DOT: Final = re.compile(r"\\\.|\[\\?\.\]")
 _WILDCARD: Final = re.compile(r"\.|\\[dDwWsS]|\[(?!\\?.\]).*", re.DOTALL)
-_SPELLED_OUT: Final = re.compile(r"[^.|^$]|\\[\Wd]|\[(\\?.|\d-\d|\\d)\]", re.DOTALL)
+_LITERAL_ATOM: Final = re.compile(r"[^.|^$]|\\[\Wd]|\[(\\?.|\d-\d|\\d)\]", re.DOTALL)
 """One character, or a digit: `v1[.][0-9]` is a version."""
-_TEXT: Final = rf"(?:[\w:@=-]|\\\W|{_DOT.pattern})*+"
-_ONE_KEY: Final = re.compile(rf"\^{_TEXT}{_VARIABLE}{_TEXT}\$")
+_LITERAL_TEXT: Final = rf"(?:[\w:@=-]|\\\W|{_DOT.pattern})*+"
+_EXACT_KEY_PATTERN: Final = re.compile(rf"\^{_LITERAL_TEXT}{_VARIABLE}{_LITERAL_TEXT}\$")
 _QUOTED: Final = re.compile(r"\\Q(.*?)(?:\\E|\Z)|\\.", re.DOTALL)
 
 
 def level_key_of(topic: str) -> str:
-    return topic.translate(_LEVEL_KEY)
+    return topic.translate(_LEVEL_KEY_TRANSLATION)
 
 
-def as_level(value: str) -> str:
+def escape_inner_dots(value: str) -> str:
     """The value of a variable in a level key. One with a slash is in none."""
     return value.replace(".", INNER_DOT)
 
 
-def whole_variable(source: str) -> str:
+def forbid_adjacent_inner_dots(source: str) -> str:
     """Makes a part of a pattern neither begin nor end at an inner dot."""
     return f"(?:(?<!{INNER_DOT}){source}(?!{INNER_DOT}))"
 
 
-@lru_cache(TABLES_KEPT_MAX)
+@lru_cache(CACHED_PATTERNS_MAX)
 def level_pattern(pattern: str) -> str:
     """The pattern for level keys. It keeps its variables."""
     tokens = _TOKEN.findall(_QUOTED.sub(_unquote, pattern))
-    places = [at for at, token in enumerate(tokens) if not re.fullmatch(_BRACKET, token)]
+    places = [at for at, token in enumerate(tokens) if not re.fullmatch(_GROUP_OR_QUANTIFIER, token)]
     atoms = ["^", *[tokens[at] for at in places], "$"]
     for at, before, atom, after in zip(places, atoms, atoms[1:], atoms[2:], strict=False):
         if _DOT.fullmatch(atom):
-            tokens[at] = ANY_DOT if _WILDCARD.fullmatch(before) or _SPELLED_OUT.fullmatch(after) else atom
-        elif re.fullmatch(_VARIABLE, atom) and not _ONE_KEY.fullmatch(pattern):
-            tokens[at] = whole_variable(atom)
+            tokens[at] = ANY_DOT if _WILDCARD.fullmatch(before) or _LITERAL_ATOM.fullmatch(after) else atom
+        elif re.fullmatch(_VARIABLE, atom) and not _EXACT_KEY_PATTERN.fullmatch(pattern):
+            tokens[at] = forbid_adjacent_inner_dots(atom)
         elif atom.startswith("[") and not atom.startswith("[^") and allows(atom, "."):
             tokens[at] = f"(?:{atom}|{INNER_DOT})"
     return "".join(tokens)
@@ -78,9 +80,9 @@ def _unquote(found: re.Match[str]) -> str:
 def may_match_longer(tree: Tree, head: str, values: Sequence[str | None]) -> bool:
     """Whether a pattern may match a key that has more characters after `head`. It errs only towards True.
 
-    `values` are those of the `VARIABLES` in the tree.
+    `values` are those of the `VARIABLE_PLACEHOLDERS` in the tree.
     """
-    head = head[:HEAD_SIZE_MAX]
+    head = head[:FILTER_PREFIX_SIZE_MAX]
     beyond = len(head) + 1  # stands for every position after the head
 
     def ends(part: Tree, starts: set[int], depth: int) -> set[int]:
@@ -89,8 +91,8 @@ def may_match_longer(tree: Tree, head: str, values: Sequence[str | None]) -> boo
         if not starts or isinstance(part, Lookaround):
             return starts
         match part:
-            case Character(((code, last),)) if code == last and chr(code) in VARIABLES:
-                value = values[VARIABLES.index(chr(code))]
+            case Character(((code, last),)) if code == last and chr(code) in VARIABLE_PLACEHOLDERS:
+                value = values[VARIABLE_PLACEHOLDERS.index(chr(code))]
                 if value is None:
                     return set()
                 return {

@@ -13,21 +13,28 @@ from node.broker.metadata.accounts.permissions import (
     expand_variables,
     needs_new_syntax,
 )
-from node.broker.metadata.accounts.topic_levels import as_level, level_key_of, level_pattern, may_match_longer
-from node.broker.regex.automaton import TABLES_KEPT_MAX
+from node.broker.metadata.accounts.topic_levels import (
+    escape_inner_dots,
+    level_key_of,
+    level_pattern,
+    may_match_longer,
+)
+from node.broker.regex.automaton import CACHED_PATTERNS_MAX
 from node.broker.regex.parser import parse
 from node.broker.regex.syntax_tree import PatternError, Tree
-from node.broker.regex.template import VARIABLES, Template
+from node.broker.regex.template import VARIABLE_PLACEHOLDERS, Template
 from node.broker.topics.filter_lists import LIST_PREFIX, FilterListRule, check_list, is_filter_list
 from node.broker.topics.names import routing_key_of
 from node.broker.version import Behaviour
 
 ALLOW_ALL: Final = (".*", "^.*", "^.*$")
-CLIENT_ID: Final = "{client_id}"
+CLIENT_ID_VARIABLE: Final = "{client_id}"
 
-_NAMES: Final = ("{username}", "{vhost}")
-_NAME = f"[{VARIABLES[0]}{VARIABLES[1]}]"
-_NEEDS_TEXT: Final = re.compile(rf"{_NAME}[*+?{{]|\[{_NAME}|\(\?[a-zA-Z]*i.*{_NAME}", re.DOTALL)
+_USER_VHOST_VARIABLES: Final = ("{username}", "{vhost}")
+_USER_VHOST_MARKER = f"[{VARIABLE_PLACEHOLDERS[0]}{VARIABLE_PLACEHOLDERS[1]}]"
+_NEEDS_TEXT_EXPANSION: Final = re.compile(
+    rf"{_USER_VHOST_MARKER}[*+?{{]|\[{_USER_VHOST_MARKER}|\(\?[a-zA-Z]*i.*{_USER_VHOST_MARKER}", re.DOTALL
+)
 """A name means something else there as text than as a variable: before a quantifier, in a class, or without case."""
 
 
@@ -53,14 +60,22 @@ class PatternRule(NamedTuple):
             return False
         if "." not in f"{topic}{user}{vhost}{client_id}":
             return True
-        user, vhost, client_id = as_level(user), as_level(vhost), client_id and as_level(client_id)
+        user, vhost, client_id = (
+            escape_inner_dots(user),
+            escape_inner_dots(vhost),
+            client_id and escape_inner_dots(client_id),
+        )
         key = level_key_of(topic)
         return allows_key(level_pattern(pattern), action, key, user=user, vhost=vhost, client_id=client_id)
 
     def may_allow_longer(self, head: str) -> bool:
-        tree, client_id = _level_tree(self.pattern), self.client_id
-        own = as_level(client_id) if client_id and is_literal(client_id, self.action) else None
-        values = (as_level(self.user), as_level(self.vhost), own)
+        tree, client_id = _level_syntax_tree(self.pattern), self.client_id
+        own = (
+            escape_inner_dots(client_id)
+            if client_id and is_client_id_literal(client_id, self.action)
+            else None
+        )
+        values = (escape_inner_dots(self.user), escape_inner_dots(self.vhost), own)
         return tree is not None and may_match_longer(tree, level_key_of(head), values)
 
 
@@ -89,8 +104,12 @@ def allows_key(
     """Whether the pattern matches the key. Without a client id, as in AMQP, `{client_id}` is ordinary text."""
     if pattern.startswith(LIST_PREFIX):
         return FilterListRule(pattern, user, vhost, client_id).allows_key(action, routing_key)
-    has_id = client_id is not None and CLIENT_ID in pattern
-    values = (user, vhost, client_id if has_id and client_id and is_literal(client_id, action) else None)
+    has_id = client_id is not None and CLIENT_ID_VARIABLE in pattern
+    values = (
+        user,
+        vhost,
+        client_id if has_id and client_id and is_client_id_literal(client_id, action) else None,
+    )
     template = _read_template(pattern, has_id)
     is_allowed = template.matches(routing_key, values) if template is not None else None
     if is_allowed is not None:
@@ -103,20 +122,20 @@ def allows_key(
     return template is not None and bool(template.matches(routing_key, values))
 
 
-def is_literal(client_id: str, action: str) -> bool:
+def is_client_id_literal(client_id: str, action: str) -> bool:
     """Whether the id means only itself in a key. To `read`, the id `*` would subscribe to the topics of all ids."""
     if action != "read" or ("*" not in client_id and "#" not in client_id):
         return True
     return not any(word in ("*", "#") for word in client_id.split("."))
 
 
-@lru_cache(TABLES_KEPT_MAX)
+@lru_cache(CACHED_PATTERNS_MAX)
 def _read_template(pattern: str, has_id: bool) -> Template | None:
     """None if the pattern has no variable, or a `Template` cannot match it."""
-    if any(variable in pattern for variable in VARIABLES):
+    if any(variable in pattern for variable in VARIABLE_PLACEHOLDERS):
         return None
     marked = _mark_variables(pattern, has_id=has_id)
-    if marked == pattern or _NEEDS_TEXT.search(marked):
+    if marked == pattern or _NEEDS_TEXT_EXPANSION.search(marked):
         return None
     try:
         return Template(marked)
@@ -124,8 +143,8 @@ def _read_template(pattern: str, has_id: bool) -> Template | None:
         return None
 
 
-@lru_cache(TABLES_KEPT_MAX)
-def _level_tree(pattern: str) -> Tree | None:
+@lru_cache(CACHED_PATTERNS_MAX)
+def _level_syntax_tree(pattern: str) -> Tree | None:
     """None if the pattern allows no topic."""
     try:
         return parse(_mark_variables(level_pattern(pattern), has_id=True)) if pattern else None
@@ -134,6 +153,10 @@ def _level_tree(pattern: str) -> Tree | None:
 
 
 def _mark_variables(pattern: str, *, has_id: bool) -> str:
-    for name, variable in zip((*_NAMES, CLIENT_ID) if has_id else _NAMES, VARIABLES, strict=False):
+    for name, variable in zip(
+        (*_USER_VHOST_VARIABLES, CLIENT_ID_VARIABLE) if has_id else _USER_VHOST_VARIABLES,
+        VARIABLE_PLACEHOLDERS,
+        strict=False,
+    ):
         pattern = pattern.replace(name, variable)
     return pattern

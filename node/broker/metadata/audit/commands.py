@@ -13,10 +13,10 @@ TEXT_SIZE_MAX: Final = 500
 """Characters of each field. A request's text may quote an argument of a megabyte."""
 NO_SESSION: Final = 0
 """No session has this number, so closing it is a no-op command."""
-PREFIXES: Final = (ChangeKind.ACTOR, ChangeKind.DETAIL)
-SUBSCRIBER_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
+PREFIX_COMMAND_KINDS: Final = (ChangeKind.ACTOR, ChangeKind.DETAIL)
+SUBSCRIBER_QUEUE_PREFIXES: Final = (SESSION_QUEUE_PREFIX, SHARE_QUEUE_PREFIX)
 ADMINISTRATOR: Final = "administrator"
-ACTORS_MAX: Final = 256
+CACHED_ACTORS_MAX: Final = 256
 """So many stay encoded."""
 _SEPARATOR: Final = "\0"
 """Between the texts of a prefix, which are one field, because each declaration has one on each node to decode."""
@@ -56,7 +56,7 @@ class Detail(NamedTuple):
     messages: int = NO_COUNT
 
 
-@lru_cache(ACTORS_MAX)
+@lru_cache(CACHED_ACTORS_MAX)
 def actor_prefix(actor: Actor) -> Parts:
     """Only a command that has this prefix is audited."""
     return changes.command(ChangeKind.ACTOR, 0, _join_texts(actor))
@@ -66,7 +66,7 @@ def detail_prefix(detail: Detail) -> Parts:
     return changes.command(ChangeKind.DETAIL, 0, _join_texts(detail[:-1]), detail.messages)
 
 
-@lru_cache(ACTORS_MAX)
+@lru_cache(CACHED_ACTORS_MAX)
 def read_actor(joined: str) -> Actor:
     return Actor(*joined.split(_SEPARATOR)[: len(Actor._fields)])
 
@@ -77,7 +77,7 @@ def read_detail(joined: str, messages: int) -> Detail:
     return Detail(kind, action, vhost, name, text, cause, messages)
 
 
-def note(request_id: int, detail: Detail) -> Parts:
+def record_external_change(request_id: int, detail: Detail) -> Parts:
     """Record a change that was made outside the metadata. Reply: None."""
     return detail_prefix(detail) + changes.close_session(request_id, NO_SESSION)
 
@@ -97,10 +97,10 @@ def drop_sections(request_id: int, before_ms: int) -> Parts:
     return changes.command(ChangeKind.DROP_SECTIONS, request_id, before_ms)
 
 
-def delete_ended(request_id: int, record: QueueRecord, messages: int | None = None) -> Parts:
+def delete_ended_queue(request_id: int, record: QueueRecord, messages: int | None = None) -> Parts:
     """`changes.delete_queue` for one that its group has ended. Whoever has noticed that is not the actor."""
     causes = ["auto-delete"] * record.auto_delete + ["x-expires"] * bool(record.settings.expires_ms)
-    if record.name.startswith(SUBSCRIBER_PREFIXES):
+    if record.name.startswith(SUBSCRIBER_QUEUE_PREFIXES):
         causes = ["its subscribers are gone"]
     detail = Detail(cause=" or ".join(causes) or "it had ended in its shard")
     detail = detail if messages is None else detail._replace(messages=messages)

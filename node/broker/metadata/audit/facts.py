@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table
-from node.broker.metadata.audit.commands import SUBSCRIBER_PREFIXES
+from node.broker.metadata.audit.commands import SUBSCRIBER_QUEUE_PREFIXES
 from node.broker.metadata.audit.redaction import redacted, redacted_table
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.founding import FOUNDING_PARAMETER
@@ -20,14 +20,14 @@ from node.broker.metadata.rows import RowChange, RowKind
 from node.broker.metadata.state.topology import Topology
 from node.broker.metadata.stepping import STEP_ITEMS, slices_of
 
-SINGLE_MAX: Final = 20
+INDIVIDUAL_FACTS_MAX: Final = 20
 """Things of a kind that go with something else, and still get a record each."""
 NAMES_MAX: Final = 200
 """Names in a record for many things."""
-MADE_KINDS: Final = {RowKind.QUEUE: "queue", RowKind.EXCHANGE: "exchange", RowKind.BINDING: "binding"}
+KINDS_WITH_MAKER: Final = {RowKind.QUEUE: "queue", RowKind.EXCHANGE: "exchange", RowKind.BINDING: "binding"}
 """The things that have a maker, with their kinds in a record."""
-_NAMED_BY_NODE: Final = (RESERVED_PREFIX, *SUBSCRIBER_PREFIXES)
-_TARGETS: Final[dict[int, tuple[RowKind | None, str]]] = {
+_GENERATED_NAME_PREFIXES: Final = (RESERVED_PREFIX, *SUBSCRIBER_QUEUE_PREFIXES)
+_CASCADES_BY_COMMAND: Final[dict[int, tuple[RowKind | None, str]]] = {
     ChangeKind.DELETE_QUEUE: (RowKind.QUEUE, "its queue was deleted"),
     ChangeKind.DELETE_EXCHANGE: (RowKind.EXCHANGE, "its exchange was deleted"),
     ChangeKind.DELETE_VHOST: (RowKind.VHOST, "its vhost was deleted"),
@@ -40,7 +40,7 @@ _TARGETS: Final[dict[int, tuple[RowKind | None, str]]] = {
 }
 """For commands with side effects: the kind of the row that they aim at, and the cause of the other changes."""
 
-View = dict[str, Any]
+ShownFields = dict[str, Any]
 
 
 class Fact(NamedTuple):
@@ -56,8 +56,8 @@ class Fact(NamedTuple):
     action: str
     vhost: str
     name: str
-    before: View | None = None
-    after: View | None = None
+    before: ShownFields | None = None
+    after: ShownFields | None = None
     uid: int = 0
     is_temporary: bool = False
     cause: str = ""
@@ -72,7 +72,7 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
     for some in slices_of(changed):
         rows += [row for row in some if row.new is None or row.old != row.new]
         yield
-    target, cause = _TARGETS.get(command, (None, ""))
+    target, cause = _CASCADES_BY_COMMAND.get(command, (None, ""))
     if command == ChangeKind.CHANGE_QUEUE:
         return [_arguments_changed(rows, topology)] if rows else []
     groups: dict[tuple[RowKind, bool], list[RowChange]] = {}
@@ -91,7 +91,7 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
     for (kind, is_minor), group in sorted(groups.items()):
         group.sort(key=lambda row: getattr(row.new or row.old, "uid", 0))
         is_unbound = kind is RowKind.EXCHANGE and target is not RowKind.VHOST and group[0].new is None
-        own = _bulk_facts(group) if len(group) > SINGLE_MAX else map(_fact, group)
+        own = _bulk_facts(group) if len(group) > INDIVIDUAL_FACTS_MAX else map(_fact, group)
         yield
         for fact in own:
             facts.append(fact._replace(cause="auto-delete" if is_unbound else cause, is_temporary=is_minor))
@@ -102,15 +102,15 @@ def facts_of(command: int, changed: Sequence[RowChange], topology: Topology) -> 
 def is_temporary(entity: object) -> bool:
     """Whether it is of the things that clients make and leave all day."""
     if isinstance(entity, QueueRecord):
-        return entity.auto_delete or not entity.durable or entity.name.startswith(_NAMED_BY_NODE)
+        return entity.auto_delete or not entity.durable or entity.name.startswith(_GENERATED_NAME_PREFIXES)
     if isinstance(entity, Binding):
         return is_temporary(entity.destination.record) or is_temporary(entity.source.record)
     return isinstance(entity, ExchangeRecord) and (entity.auto_delete or not entity.durable)
 
 
-def creation_of(row: RowChange) -> Fact:
+def creation_fact(row: RowChange) -> Fact:
     """The fact of a new queue, exchange or binding."""
-    kind, vhost, name, view = _SUBJECTS[row.kind](row.new)
+    kind, vhost, name, view = _SUBJECT_BUILDERS[row.kind](row.new)
     return Fact(kind, "created", vhost, name, None, view, row.new.uid, is_temporary(row.new))
 
 
@@ -118,7 +118,7 @@ def _fact(row: RowChange) -> Fact:
     kind, old, new = row
     if kind is RowKind.PARAMETER and new is None and old[1:4] == FOUNDING_PARAMETER:
         return Fact("cluster", old.value["action"], "", old.value["name"])
-    subject = _SUBJECTS.get(kind, lambda entity: _unknown(kind, entity))
+    subject = _SUBJECT_BUILDERS.get(kind, lambda entity: _fallback_subject(kind, entity))
     *names, view = subject(new or old)
     if old is None or new is None:
         action, before, after = ("created", None, view) if old is None else ("deleted", view, None)
@@ -132,7 +132,7 @@ def _fact(row: RowChange) -> Fact:
             action = "restarted"
     if kind is RowKind.TRACING:
         action = "stopped" if new is None else "started"
-    uid = (new or old).uid if kind in MADE_KINDS else 0
+    uid = (new or old).uid if kind in KINDS_WITH_MAKER else 0
     return Fact(names[0], action, names[1], names[2], before, after, uid, is_temporary(new or old))
 
 
@@ -165,7 +165,7 @@ def _arguments_changed(rows: list[RowChange], topology: Topology) -> Fact:
 
 # What a record says of each kind of row: its kind, vhost and name, and how it was.
 
-Subject = tuple[str, str, str, View]
+Subject = tuple[str, str, str, ShownFields]
 
 
 def _queue(record: QueueRecord) -> Subject:
@@ -213,12 +213,12 @@ def _link(record: LinkRecord) -> Subject:
     return "link", record.vhost, record.name, view
 
 
-def _unknown(kind: RowKind, entity: object) -> Subject:
+def _fallback_subject(kind: RowKind, entity: object) -> Subject:
     """Without its fields: they may be secret."""
     return kind.name.lower(), str(getattr(entity, "vhost", "")), str(getattr(entity, "name", "")), {}
 
 
-_SUBJECTS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
+_SUBJECT_BUILDERS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
     RowKind.QUEUE: _queue,
     RowKind.EXCHANGE: _exchange,
     RowKind.BINDING: _binding,

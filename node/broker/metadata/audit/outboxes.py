@@ -3,8 +3,8 @@
 from collections import OrderedDict
 from typing import Final, NamedTuple
 
-from cluster.replication.state_machine import Meta
-from node.broker.metadata.audit.sections import OTHER_USERS, Owner, Section, Shares, streams_of
+from cluster.replication.state_machine import ApplyContext
+from node.broker.metadata.audit.sections import OTHER_USERS, ByteQuotas, Owner, Section, streams_of
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import MetadataContext
 
@@ -34,13 +34,13 @@ class AuditOutboxes:
         self.by_stream: dict[int, OrderedDict[int, UnarchivedRecord]] = {}
         self.sizes: dict[int, int] = {}
         self.sections: dict[int, Section] = {}
-        self._uids: dict[int, int] = {}  # of the rows of the sections
-        self._streams: dict[tuple[Owner, int], int] = {}  # by owner and tier
-        self._shares = Shares(OUTBOXES_BYTES_MAX)
+        self._section_row_uids: dict[int, int] = {}  # of the rows of the sections
+        self._stream_by_owner_tier: dict[tuple[Owner, int], int] = {}  # by owner and tier
+        self._byte_quotas = ByteQuotas(OUTBOXES_BYTES_MAX)
 
-    def stream_for(self, meta: Meta, owner: Owner, tier: int, *, is_busy: bool) -> int:
+    def stream_for(self, meta: ApplyContext, owner: Owner, tier: int, *, is_busy: bool) -> int:
         """That of the owner's section, which is opened if there is room for it."""
-        if (stream := self._streams.get((owner, tier))) is not None:
+        if (stream := self._stream_by_owner_tier.get((owner, tier))) is not None:
             return stream
         streams = streams_of(owner.user_class, tier)
         own = streams[1 : None if is_busy else -RESERVED_SECTIONS] if owner.user != OTHER_USERS else ()
@@ -54,20 +54,20 @@ class AuditOutboxes:
         self.put_record(uid, row)
         if row.stream in self.sections:
             owner, owed_bytes = self.sections[row.stream].owner, len(row.text)
-            while owed_bytes > 0 and (stream := self._shares.to_shorten(owner)) is not None:
+            while owed_bytes > 0 and (stream := self._byte_quotas.stream_to_trim(owner)) is not None:
                 oldest = self._drop_oldest(stream)
                 self.note_displaced(stream, oldest.at_ms)
                 owed_bytes -= len(oldest.text)
 
-    def drop_archived(self, meta: Meta, stream: int, last_id: int) -> None:
+    def drop_archived(self, meta: ApplyContext, stream: int, last_id: int) -> None:
         while stream in self.by_stream and next(iter(self.by_stream[stream])) <= last_id:
             self._drop_oldest(stream)
         if stream in self.sections:
-            self.put_section(self._uids[stream], self.sections[stream]._replace(used_ms=meta.ts))
+            self.put_section(self._section_row_uids[stream], self.sections[stream]._replace(used_ms=meta.ts))
 
     def note_displaced(self, stream: int, until_ms: int) -> None:
         if (section := self.sections.get(stream)) is not None and until_ms > section.displaced_ms:
-            self.put_section(self._uids[stream], section._replace(displaced_ms=until_ms))
+            self.put_section(self._section_row_uids[stream], section._replace(displaced_ms=until_ms))
 
     def unused(self, before_ms: int) -> list[Section]:
         """The sections that have had no record since then."""
@@ -77,30 +77,30 @@ class AuditOutboxes:
             if max(section.used_ms, section.displaced_ms) < before_ms and stream not in self.by_stream
         ]
 
-    def drop_unused(self, before_ms: int) -> None:
+    def drop_unused_sections(self, before_ms: int) -> None:
         for section in self.unused(before_ms):
-            del self.sections[section.stream], self._streams[section.owner, section.tier]
-            self._context.rows.drop(RowKind.AUDIT_SECTION, self._uids.pop(section.stream))
+            del self.sections[section.stream], self._stream_by_owner_tier[section.owner, section.tier]
+            self._context.rows.drop(RowKind.AUDIT_SECTION, self._section_row_uids.pop(section.stream))
 
     def put_section(self, uid: int, section: Section) -> None:
-        self.sections[section.stream], self._uids[section.stream] = section, uid
-        self._streams[section.owner, section.tier] = section.stream
+        self.sections[section.stream], self._section_row_uids[section.stream] = section, uid
+        self._stream_by_owner_tier[section.owner, section.tier] = section.stream
         self._context.rows.put(RowKind.AUDIT_SECTION, uid, section)
 
     def put_record(self, uid: int, row: UnarchivedRecord) -> None:
         self.by_stream.setdefault(row.stream, OrderedDict())[uid] = row
-        self._count(row.stream, len(row.text))
+        self._count_bytes(row.stream, len(row.text))
         self._context.rows.put(RowKind.AUDIT_RECORD, uid, row)
 
     def _drop_oldest(self, stream: int) -> UnarchivedRecord:
         uid, row = self.by_stream[stream].popitem(last=False)
-        self._count(stream, -len(row.text))
+        self._count_bytes(stream, -len(row.text))
         if not self.by_stream[stream]:
             del self.by_stream[stream], self.sizes[stream]
         self._context.rows.drop(RowKind.AUDIT_RECORD, uid)
         return row
 
-    def _count(self, stream: int, size_bytes: int) -> None:
+    def _count_bytes(self, stream: int, size_bytes: int) -> None:
         self.sizes[stream] = self.sizes.get(stream, 0) + size_bytes
         if stream in self.sections:
-            self._shares.add(self.sections[stream], size_bytes)
+            self._byte_quotas.add(self.sections[stream], size_bytes)

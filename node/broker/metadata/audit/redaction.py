@@ -31,12 +31,12 @@ _URI: Final = re.compile(
 def redacted_table(table: bytes) -> Any:
     """For encoded arguments. Callers share the result: do not change it."""
     return (
-        _redacted_short(table or EMPTY) if len(table) <= CACHED_BYTES_MAX else redacted(decode_table(table))
+        _redacted_cached(table or EMPTY) if len(table) <= CACHED_BYTES_MAX else redacted(decode_table(table))
     )
 
 
 @lru_cache(CACHED_TABLES_MAX)
-def _redacted_short(table: bytes) -> Any:
+def _redacted_cached(table: bytes) -> Any:
     return redacted(decode_table(table))
 
 
@@ -54,14 +54,14 @@ def _redacted(value: Any, name: str, depth: int) -> Any:
     if depth > DEPTH_MAX or isinstance(value, JsonText) or _SECRET_NAME.search(name):
         return HIDDEN
     if isinstance(value, Mapping):
-        return {_text(key): _redacted(each, key, depth + 1) for key, each in value.items()}
+        return {_redact_uri(key): _redacted(each, key, depth + 1) for key, each in value.items()}
     if isinstance(value, list):
         return [_redacted(each, "", depth + 1) for each in value]
     value = value if isinstance(value, str) else shown(value)
-    return _text(value) if isinstance(value, str) else value
+    return _redact_uri(value) if isinstance(value, str) else value
 
 
-def _text(text: str) -> str:
+def _redact_uri(text: str) -> str:
     """A URI keeps its host, and its path if that is a vhost. Of a malformed one, any part may be the secret."""
     if "@" not in text and "://" not in text:
         return text

@@ -12,7 +12,7 @@ SECTIONS_MAX: Final = 256
 """For each class and tier. The first is that of `OTHER_USERS`."""
 OTHER_USERS: Final = "(other users)"
 """Stands for the users of a class who have come when all sections or tallies were taken."""
-MIXED_STREAMS: Final = range(2)
+LEGACY_SHARED_STREAMS: Final = range(2)
 """Release 1.0 has put the records of all users into these. They get no new ones, and end by their age."""
 
 
@@ -40,7 +40,7 @@ class Owner(NamedTuple):
 
 
 _TIER_COUNT: Final = len(Tier)
-BROKER: Final = Owner(UserClass.ADMINISTRATOR, "")
+BROKER_OWNER: Final = Owner(UserClass.ADMINISTRATOR, "")
 
 
 class Section(NamedTuple):
@@ -56,19 +56,19 @@ class Section(NamedTuple):
 
     @property
     def owner(self) -> Owner:
-        return Owner((self.stream - len(MIXED_STREAMS)) // SECTIONS_MAX // _TIER_COUNT + 1, self.user)
+        return Owner((self.stream - len(LEGACY_SHARED_STREAMS)) // SECTIONS_MAX // _TIER_COUNT + 1, self.user)
 
     @property
     def tier(self) -> int:
-        return (self.stream - len(MIXED_STREAMS)) // SECTIONS_MAX % _TIER_COUNT
+        return (self.stream - len(LEGACY_SHARED_STREAMS)) // SECTIONS_MAX % _TIER_COUNT
 
 
 def streams_of(user_class: int, tier: int) -> range:
-    first = len(MIXED_STREAMS) + ((user_class - 1) * _TIER_COUNT + tier) * SECTIONS_MAX
+    first = len(LEGACY_SHARED_STREAMS) + ((user_class - 1) * _TIER_COUNT + tier) * SECTIONS_MAX
     return range(first, first + SECTIONS_MAX)
 
 
-class Shares:
+class ByteQuotas:
     """Divides some bytes among the sections.
 
     Each owner may hold an eighth. What owners hold beyond that is borrowed, and together they may borrow half. A
@@ -97,15 +97,15 @@ class Shares:
         if not tiers:
             del self._by_owner[owner], self._owner_bytes[owner]
 
-    def to_shorten(self, adder: Owner | None) -> int | None:
+    def stream_to_trim(self, adder: Owner | None) -> int | None:
         """The stream whose oldest records must go, now that `adder` has added some. None: there is room."""
         is_borrower = adder is not None and self._owner_bytes[adder] > self._share_bytes
         is_full = self.total_bytes > self._bytes_max
         if adder is not None and is_borrower and (is_full or self._borrowed_bytes > self._bytes_max // 2):
-            return self._lowest_tier(adder)
-        return self._lowest_tier(self._largest(adder)) if is_full else None
+            return self._lowest_tier_stream(adder)
+        return self._lowest_tier_stream(self._largest_owner(adder)) if is_full else None
 
-    def _largest(self, adder: Owner | None) -> Owner:
+    def _largest_owner(self, adder: Owner | None) -> Owner:
         by_class: Counter[int] = Counter()
         for owner, size_bytes in self._owner_bytes.items():
             by_class[owner.user_class] += size_bytes
@@ -115,7 +115,7 @@ class Shares:
             user_class = max(by_class, key=lambda each: (by_class[each], each))
         return max([(size, each) for each, size in self._owner_bytes.items() if each[0] == user_class])[1]
 
-    def _lowest_tier(self, owner: Owner) -> int:
+    def _lowest_tier_stream(self, owner: Owner) -> int:
         """Each tier keeps a quarter of what its owner holds. Of three, one has more."""
         tiers = [each for _, each in sorted(self._by_owner[owner].items())]
         return next(stream for stream, size_bytes in tiers if 4 * size_bytes > self._owner_bytes[owner])

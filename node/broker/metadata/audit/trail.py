@@ -13,22 +13,22 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.metadata.audit.commands import (
-    ACTORS_MAX,
     ADMINISTRATOR,
+    CACHED_ACTORS_MAX,
     Actor,
     Detail,
     read_actor,
     read_detail,
 )
-from node.broker.metadata.audit.facts import MADE_KINDS, Fact, creation_of, facts_of, is_temporary
-from node.broker.metadata.audit.makers import CreatedRange, Makers
+from node.broker.metadata.audit.facts import KINDS_WITH_MAKER, Fact, creation_fact, facts_of, is_temporary
+from node.broker.metadata.audit.makers import Makers, MakerUidRange
 from node.broker.metadata.audit.outboxes import AuditOutboxes, UnarchivedRecord
 from node.broker.metadata.audit.sections import (
-    BROKER,
-    MIXED_STREAMS,
+    BROKER_OWNER,
+    LEGACY_SHARED_STREAMS,
     OTHER_USERS,
     Owner,
     Section,
@@ -45,20 +45,20 @@ from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
 WINDOW_MS: Final = 600_000
-TEMPORARY_MAX: Final = 100
-DECLARED_MAX: Final = 500
-OTHERS_MAX: Final = 10_000
+TEMPORARY_RECORDS_MAX: Final = 100
+DECLARATION_RECORDS_MAX: Final = 500
+OTHER_RECORDS_MAX: Final = 10_000
 """The allowances: for temporary things; for declarations of durable ones; for all other changes that have one."""
 TALLIES_MAX: Final = 1_000
 """With so many of a class in a window, further users share those of `OTHER_USERS`."""
-BUSY_RECORDS: Final = 10
+BUSY_USER_RECORDS_MIN: Final = 10
 """A user who has so many records of one kind in a window may open a reserved section."""
 TOPOLOGY_KINDS: Final = ("queue", "exchange", "binding")
 
-MIXED: Final = 0
+LEGACY_USER_CLASS: Final = 0
 """In place of a class, for what release 1.0 records: all users share two streams."""
-MIXED_LASTING, MIXED_ROUTINE = MIXED_STREAMS
-MIXED_BYTES_MAX: Final = 8 << 20
+LEGACY_LASTING_STREAM, LEGACY_ROUTINE_STREAM = LEGACY_SHARED_STREAMS
+LEGACY_OUTBOX_BYTES_MAX: Final = 8 << 20
 """While so much waits for such a stream, its changes are only counted."""
 
 Record = dict[str, Any]
@@ -75,10 +75,10 @@ _DECLARING_COMMANDS: Final = frozenset(
         *(ChangeKind.SUBSCRIBE, ChangeKind.DECLARE_SHARE),
     )
 )
-"""If one of these commands changes a single audited row, that is a new one of the `MADE_KINDS`."""
-_RECORDS_SINCE: Final = Behaviour.RELEASE_1_0
-_SECTIONS_SINCE: Final = Behaviour.RELEASE_1_1
-_owner: Final = lru_cache(ACTORS_MAX)(Owner)
+"""If one of these commands changes a single audited row, that is a new one of the `KINDS_WITH_MAKER`."""
+_RECORDS_VERSION_MIN: Final = Behaviour.RELEASE_1_0
+_SECTIONS_VERSION_MIN: Final = Behaviour.RELEASE_1_1
+_cached_owner: Final = lru_cache(CACHED_ACTORS_MAX)(Owner)
 
 
 @dataclass(slots=True)
@@ -107,7 +107,7 @@ class Tally:
     vhost: str = ""
     name: str = ""
     address: str = ""
-    user_class: int = MIXED
+    user_class: int = LEGACY_USER_CLASS
     is_by_broker: bool = False
 
     @property
@@ -194,30 +194,34 @@ class AuditTrail(MetadataPart):
             ChangeKind.DROP_SECTIONS: self._apply_drop_sections,
         }
 
-    def _apply_actor(self, meta: Meta, joined: str) -> None:
-        if self._context.version >= _RECORDS_SINCE:
+    def _apply_actor(self, meta: ApplyContext, joined: str) -> None:
+        if self._context.version >= _RECORDS_VERSION_MIN:
             self.actor = read_actor(joined)
 
-    def _apply_detail(self, meta: Meta, joined: str, messages: int) -> None:
+    def _apply_detail(self, meta: ApplyContext, joined: str, messages: int) -> None:
         self._detail = read_detail(joined, messages)
 
-    def _apply_drop_archived(self, meta: Meta, stream: int, last_id: int) -> None:
+    def _apply_drop_archived(self, meta: ApplyContext, stream: int, last_id: int) -> None:
         self.outboxes.drop_archived(meta, stream, last_id)
         self._end_window(meta)
 
-    def _apply_note_displaced(self, meta: Meta, stream: int, until_ms: int) -> None:
+    def _apply_note_displaced(self, meta: ApplyContext, stream: int, until_ms: int) -> None:
         self.outboxes.note_displaced(stream, until_ms)
 
-    def _apply_drop_sections(self, meta: Meta, before_ms: int) -> None:
-        self.outboxes.drop_unused(before_ms)
+    def _apply_drop_sections(self, meta: ApplyContext, before_ms: int) -> None:
+        self.outboxes.drop_unused_sections(before_ms)
 
-    def end_command(self, meta: Meta, command: int, changed: Sequence[RowChange]) -> Steps[None]:
+    def end_command(self, meta: ApplyContext, command: int, changed: Sequence[RowChange]) -> Steps[None]:
         """Record what a command that is no prefix has changed."""
         actor, detail = self.actor, self._detail
-        self.forget_prefixes()
+        self.clear_actor_and_detail()
         if actor is None:
             return
-        if len(changed) == 1 and command in _DECLARING_COMMANDS and self._context.version >= _SECTIONS_SINCE:
+        if (
+            len(changed) == 1
+            and command in _DECLARING_COMMANDS
+            and self._context.version >= _SECTIONS_VERSION_MIN
+        ):
             self._add_creation(meta, actor, detail, changed[0])
             return
         facts = (yield from facts_of(command, changed, self._topology)) if changed else []
@@ -229,7 +233,7 @@ class AuditTrail(MetadataPart):
             return
         self._end_window(meta)
         details = [detail, *[Detail(cause=detail.cause)] * (len(facts) - 1)]
-        if self._context.version >= _SECTIONS_SINCE:
+        if self._context.version >= _SECTIONS_VERSION_MIN:
             links = (
                 [row for row in changed if row.kind is RowKind.LINK] if command == ChangeKind.END_LINK else []
             )
@@ -237,35 +241,37 @@ class AuditTrail(MetadataPart):
             filings = yield from self._file(owner, facts, details)
             yield from self._makers.follow(meta, owner, changed)
         else:
-            filings = [_RecordDestination(Owner(MIXED, actor.user))] * len(facts)
+            filings = [_RecordDestination(Owner(LEGACY_USER_CLASS, actor.user))] * len(facts)
         for fact, own, filing in zip(facts, details, filings, strict=True):
-            if record := self._add(meta, actor, fact, own._replace(text=text), filing):
+            if record := self._record_or_tally(meta, actor, fact, own._replace(text=text), filing):
                 self.effects.append(AuditLogEffect(record, own.text))
             yield
 
-    def _add_creation(self, meta: Meta, actor: Actor, detail: Detail, row: RowChange) -> None:
+    def _add_creation(self, meta: ApplyContext, actor: Actor, detail: Detail, row: RowChange) -> None:
         """The same for the most frequent change. One that is only counted needs no fact."""
         kind, _, new = row
         self._end_window(meta)
         owner = self._owner_of(actor.user, actor.tag)
         self._makers.add(meta, owner, new.uid)
-        tally = self._tally_for(meta, actor, owner, (MADE_KINDS[kind], "created", is_temporary(new)))
+        tally = self._tally_for(meta, actor, owner, (KINDS_WITH_MAKER[kind], "created", is_temporary(new)))
         if tally.summary_id:
             named = new.destination.record if isinstance(new, Binding) else new
             tally.total, tally.vhost, tally.name = tally.total + 1, named.vhost, named.name
             self._extend_summary(meta, actor, detail, tally)
             return
         stored = detail._replace(text="") if detail.text else detail
-        if record := self._add(meta, actor, creation_of(row), stored, _RecordDestination(owner)):
+        if record := self._record_or_tally(
+            meta, actor, creation_fact(row), stored, _RecordDestination(owner)
+        ):
             self.effects.append(AuditLogEffect(record, detail.text))
 
-    def forget_prefixes(self) -> None:
+    def clear_actor_and_detail(self) -> None:
         """They are in no row, so they must not outlast their entry."""
         self.actor, self._detail = None, _NO_DETAIL
 
-    def record_loss(self, meta: Meta, changed: Sequence[RowChange]) -> Steps[None]:
+    def record_node_loss(self, meta: ApplyContext, changed: Sequence[RowChange]) -> Steps[None]:
         """Record what has ended with a node."""
-        if self._context.version >= _RECORDS_SINCE:
+        if self._context.version >= _RECORDS_VERSION_MIN:
             self.actor, self._detail = Actor(), Detail(cause="the node of its connection has ended")
             yield from self.end_command(meta, 0, changed)
             self.effects.clear()
@@ -273,8 +279,8 @@ class AuditTrail(MetadataPart):
     def _owner_of(self, user: str, tag: str) -> Owner:
         stored = self._accounts.user(user)
         if not user or tag == ADMINISTRATOR or (stored is not None and ADMINISTRATOR in stored.tags):
-            return _owner(UserClass.ADMINISTRATOR, user)
-        return _owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
+            return _cached_owner(UserClass.ADMINISTRATOR, user)
+        return _cached_owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
 
     def _file(
         self, owner: Owner, facts: list[Fact], details: list[Detail]
@@ -288,27 +294,34 @@ class AuditTrail(MetadataPart):
         filings = []
         for fact, detail, made_by in zip(facts, details, makers, strict=True):
             is_own = all(each is not None and each.user == owner.user for each in made_by)
-            if owner != BROKER:
+            if owner != BROKER_OWNER:
                 filings.append(_destination_of(owner, fact, detail, is_own=is_own))
                 continue
             maker = next(iter(made_by)) if len(made_by) == 1 else None
-            filing = _destination_of(maker or BROKER, fact, detail, is_own=True)
+            filing = _destination_of(maker or BROKER_OWNER, fact, detail, is_own=True)
             filings.append(filing._replace(is_limited=filing.is_limited and (has_one_maker or not made_by)))
         return filings
 
-    def _add(
-        self, meta: Meta, actor: Actor, fact: Fact, detail: Detail, filing: _RecordDestination
+    def _record_or_tally(
+        self, meta: ApplyContext, actor: Actor, fact: Fact, detail: Detail, filing: _RecordDestination
     ) -> Record | None:
         """Returns the record, or the summary if this change begins one."""
         tally = self._tally_for(meta, actor, filing.owner, (fact.kind, fact.action, fact.is_temporary))
-        if tally.user_class == MIXED:
+        if tally.user_class == LEGACY_USER_CLASS:
             window_uid = (self._oldest_tally or tally).uid
-            stream = MIXED_ROUTINE if fact.is_temporary or _is_made_since(fact, window_uid) else MIXED_LASTING
-            if self._has_allowance(tally, fact) and self.outboxes.sizes.get(stream, 0) < MIXED_BYTES_MAX:
+            stream = (
+                LEGACY_ROUTINE_STREAM
+                if fact.is_temporary or _is_made_since(fact, window_uid)
+                else LEGACY_LASTING_STREAM
+            )
+            if (
+                self._has_allowance(tally, fact)
+                and self.outboxes.sizes.get(stream, 0) < LEGACY_OUTBOX_BYTES_MAX
+            ):
                 self._count_record(tally)
                 return self._append(meta, stream, {"at_ms": meta.ts, **stored_fields(fact, actor, detail)})
         elif not filing.is_limited or self._has_allowance(tally, fact):
-            is_busy = tally.recorded >= BUSY_RECORDS and tally.user != OTHER_USERS
+            is_busy = tally.recorded >= BUSY_USER_RECORDS_MIN and tally.user != OTHER_USERS
             self._count_record(tally)
             stream = self.outboxes.stream_for(meta, filing.owner, filing.tier, is_busy=is_busy)
             return self._append(meta, stream, {"at_ms": meta.ts, **stored_fields(fact, actor, detail)})
@@ -323,13 +336,15 @@ class AuditTrail(MetadataPart):
         tally.recorded += 1
         self._context.rows.put(_row_kind(tally), tally.uid, tally)
 
-    def _extend_summary(self, meta: Meta, actor: Actor, detail: Detail, tally: Tally) -> None:
+    def _extend_summary(self, meta: ApplyContext, actor: Actor, detail: Detail, tally: Tally) -> None:
         tally.until_ms, tally.address = meta.ts, actor.address
         if detail.messages != NO_COUNT:
             tally.messages = min(tally.messages + detail.messages, NO_COUNT)
         self._context.rows.put(_row_kind(tally), tally.uid, tally)
 
-    def _tally_for(self, meta: Meta, actor: Actor, owner: Owner, change: tuple[str, str, bool]) -> Tally:
+    def _tally_for(
+        self, meta: ApplyContext, actor: Actor, owner: Owner, change: tuple[str, str, bool]
+    ) -> Tally:
         """`change`: its kind, its action, and whether the thing is temporary."""
         (user_class, user), (kind, action, is_minor) = owner, change
         is_by_broker = user != actor.user
@@ -346,19 +361,21 @@ class AuditTrail(MetadataPart):
     def _has_allowance(self, tally: Tally, fact: Fact) -> bool:
         """What was declared without a record goes without one. So a loop leaves the allowance for older things."""
         if fact.is_temporary:
-            return tally.recorded < TEMPORARY_MAX
+            return tally.recorded < TEMPORARY_RECORDS_MAX
         if fact.uid and fact.action in ("created", "purged"):
-            return tally.recorded < DECLARED_MAX
+            return tally.recorded < DECLARATION_RECORDS_MAX
         declared = self._tallies.get((tally.user, fact.kind, "created", False, tally.user_class, False))
         is_of_loop = declared is not None and _is_made_since(fact, declared.summary_id)
-        return tally.recorded < OTHERS_MAX and not is_of_loop
+        return tally.recorded < OTHER_RECORDS_MAX and not is_of_loop
 
     def _is_window_over(self, now_ms: int) -> bool:
         """It lasts while a mixed outbox is full: its summaries would add to that."""
         is_past = self._oldest_tally is not None and self._oldest_tally.window < now_ms // WINDOW_MS
-        return is_past and all(self.outboxes.sizes.get(each, 0) < MIXED_BYTES_MAX for each in MIXED_STREAMS)
+        return is_past and all(
+            self.outboxes.sizes.get(each, 0) < LEGACY_OUTBOX_BYTES_MAX for each in LEGACY_SHARED_STREAMS
+        )
 
-    def _end_window(self, meta: Meta) -> None:
+    def _end_window(self, meta: ApplyContext) -> None:
         if not self._is_window_over(meta.ts):
             return
         for tally in self._tallies.values():
@@ -371,13 +388,13 @@ class AuditTrail(MetadataPart):
         self._tally_counts.clear()
         self._oldest_tally = None
 
-    def _summary_stream(self, meta: Meta, tally: Tally) -> int:
-        if tally.user_class == MIXED:
-            return MIXED_ROUTINE if tally.is_temporary else MIXED_LASTING
+    def _summary_stream(self, meta: ApplyContext, tally: Tally) -> int:
+        if tally.user_class == LEGACY_USER_CLASS:
+            return LEGACY_ROUTINE_STREAM if tally.is_temporary else LEGACY_LASTING_STREAM
         tier = Tier.ROUTINE if tally.is_temporary else Tier.LASTING
         return self.outboxes.stream_for(meta, Owner(tally.user_class, tally.user), tier, is_busy=False)
 
-    def _append(self, meta: Meta, stream: int, fields: Record) -> Record:
+    def _append(self, meta: ApplyContext, stream: int, fields: Record) -> Record:
         record = fields | {"id": self._context.new_uid(meta)}
         self.outboxes.append(record["id"], UnarchivedRecord(stream, meta.ts, _ENCODE(record)))
         return record
@@ -395,7 +412,7 @@ class AuditTrail(MetadataPart):
             self.outboxes.put_record(uid, UnarchivedRecord(*fields))
         elif kind is RowKind.AUDIT_MAKER:
             first, last, left, user_class, user = fields
-            self._makers.restore(CreatedRange(uid, first, last, left, _owner(user_class, user)))
+            self._makers.restore(MakerUidRange(uid, first, last, left, _cached_owner(user_class, user)))
         else:
             self._add_tally(Tally(uid, *fields))
 
@@ -423,7 +440,7 @@ def _destination_of(owner: Owner, fact: Fact, detail: Detail, *, is_own: bool) -
 
 
 def _row_kind(tally: Tally) -> RowKind:
-    return RowKind.AUDIT_MIXED_TALLY if tally.user_class == MIXED else RowKind.AUDIT_TALLY
+    return RowKind.AUDIT_MIXED_TALLY if tally.user_class == LEGACY_USER_CLASS else RowKind.AUDIT_TALLY
 
 
 def _is_made_since(fact: Fact, uid: int) -> bool:

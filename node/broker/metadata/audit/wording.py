@@ -4,8 +4,8 @@ from typing import Final
 
 from node.broker.metadata.audit.trail import Record
 
-_ORIGIN: Final = {"protocol": "{}", "address": "from {}", "connection": "as {!r}"}
-_OWN_VERBS: Final = ("connection", "backup")
+_CLIENT_FIELD_FORMATS: Final = {"protocol": "{}", "address": "from {}", "connection": "as {!r}"}
+_KINDS_WITH_OWN_VERB: Final = ("connection", "backup")
 """The texts of these kinds go on after the name of the user."""
 
 
@@ -27,17 +27,19 @@ def sentence(record: Record) -> str:
         text = f"{count} of the kind {kind}{place}: {action}"
     else:
         text = f"{_subject(kind, record)}{place}: {action}"
-    return text + _outcome(record)
+    return text + _count_and_cause_text(record)
 
 
 def log_line(record: Record, request: str = "") -> str:
     """`request`: the words of the request, if it has any."""
-    text = request + _outcome(record) if request else sentence(record)
-    origin = " ".join([form.format(record[field]) for field, form in _ORIGIN.items() if field in record])
+    text = request + _count_and_cause_text(record) if request else sentence(record)
+    origin = " ".join(
+        [form.format(record[field]) for field, form in _CLIENT_FIELD_FORMATS.items() if field in record]
+    )
     where = f" [{origin}]" if origin else ""
     if "user" not in record:
         return f"the broker made a change: {text}"
-    verb = "" if "text" in record and record.get("kind") in _OWN_VERBS else "requested a change: "
+    verb = "" if "text" in record and record.get("kind") in _KINDS_WITH_OWN_VERB else "requested a change: "
     return f"user {record['user']!r} {verb}{text}{where}"
 
 
@@ -54,7 +56,7 @@ def _subject(kind: str, record: Record) -> str:
     return f"{component if component and component != record['kind'] else kind} {name!r}"
 
 
-def _outcome(record: Record) -> str:
+def _count_and_cause_text(record: Record) -> str:
     count = record.get("messages")
     messages = "" if count is None else f", with {count} message{'s' * (count != 1)}"
     return messages + (f" ({record['cause']})" if "cause" in record else "")

@@ -2,13 +2,18 @@
 
 # ruff: noqa: PLR0917 - every handler takes `meta` and the fields of its command, in order
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.declare_checks import are_plain, check_queue_arguments, describe_queue, locked_error
-from node.broker.metadata.effects import QueueEnd
+from node.broker.metadata.declare_checks import (
+    are_valid_as_given,
+    check_queue_arguments,
+    describe_queue,
+    locked_error,
+)
+from node.broker.metadata.effects import QueueEndReason
 from node.broker.metadata.mqtt.changes import decode_filters, decode_subscriptions
 from node.broker.metadata.mqtt.state import Subscribers
 from node.broker.metadata.records import QueueRecord, Scope
@@ -30,7 +35,7 @@ class MqttCommands(MetadataPart):
         self._context = context
         self._topology = topology
         self._limits = limits
-        self._mqtt = mqtt
+        self._subscribers = mqtt
 
     def handlers(self) -> Handlers:
         return {
@@ -39,22 +44,22 @@ class MqttCommands(MetadataPart):
             ChangeKind.DECLARE_SHARE: self.apply_declare_share,
         }
 
-    def apply_join(self, meta: Meta, shard_count: int) -> int:
+    def apply_join(self, meta: ApplyContext, shard_count: int) -> int:
         self._check_version()
         if not shard_count:
             raise PreconditionFailed("MQTT needs at least one shard")
-        if not self._mqtt.shard_count:
-            self._mqtt.put_shard_count(self._context.new_uid(meta), shard_count)
+        if not self._subscribers.shard_count:
+            self._subscribers.put_shard_count(self._context.new_uid(meta), shard_count)
         uid = self._context.new_uid(meta)
         if self._context.version >= Behaviour.RELEASE_1_0:
-            self._mqtt.drop_node(meta.origin)
-        if meta.origin not in self._mqtt.nodes:
-            self._mqtt.put_node(uid, meta.origin)
-        return self._mqtt.nodes[meta.origin]
+            self._subscribers.drop_node(meta.origin)
+        if meta.origin not in self._subscribers.nodes:
+            self._subscribers.put_node(uid, meta.origin)
+        return self._subscribers.nodes[meta.origin]
 
     def apply_subscribe(
         self,
-        meta: Meta,
+        meta: ApplyContext,
         vhost: str,
         client_id: str,
         session: int,
@@ -70,20 +75,22 @@ class MqttCommands(MetadataPart):
             raise PreconditionFailed("no session has the uid 0")
         subscriptions, name = decode_subscriptions(added, options), session_queue_name(client_id)
         record = self._topology.queue(vhost, name)
-        queue = self._mqtt.queue(record.uid) if record is not None else None
+        queue = self._subscribers.queue(record.uid) if record is not None else None
         if queue is not None and (queue.session, queue.generation) > (session, generation):
             raise ResourceLocked(f"{describe_queue(vhost, name)} belongs to a newer connection")
         if record is None or queue is None or queue.session < session:
             record = yield from self._declare(meta, vhost, name, group, arguments)
-            queue = self._mqtt.put_queue(self._context.new_uid(meta), record, client_id, session, generation)
+            queue = self._subscribers.put_queue(
+                self._context.new_uid(meta), record, client_id, session, generation
+            )
         else:
-            self._mqtt.put_generation(queue, generation)
-        self._mqtt.change_filters(meta, queue, subscriptions, decode_filters(removed))
+            self._subscribers.put_generation(queue, generation)
+        self._subscribers.change_filters(meta, queue, subscriptions, decode_filters(removed))
         self._context.new_uid(meta)
         return record
 
     def apply_declare_share(
-        self, meta: Meta, vhost: str, share_filter: str, group: int, arguments: bytes
+        self, meta: ApplyContext, vhost: str, share_filter: str, group: int, arguments: bytes
     ) -> Steps[QueueRecord]:
         """A queue that has the name already is used with its messages: it may stem from imported definitions."""
         self._check_version()
@@ -98,24 +105,26 @@ class MqttCommands(MetadataPart):
         if record.type == "stream":  # each member would get every message
             raise PreconditionFailed(f"{describe_queue(vhost, name)} is a stream")
         uid = self._context.new_uid(meta)
-        if self._mqtt.queue(record.uid) is None:
-            queue = self._mqtt.put_queue(uid, record, "", 0, 0)
-            self._mqtt.change_filters(meta, queue, {share_filter: Subscription(1)}, ())
+        if self._subscribers.queue(record.uid) is None:
+            queue = self._subscribers.put_queue(uid, record, "", 0, 0)
+            self._subscribers.change_filters(meta, queue, {share_filter: Subscription(1)}, ())
         return record
 
-    def _declare(self, meta: Meta, vhost: str, name: str, group: int, arguments: bytes) -> Steps[QueueRecord]:
+    def _declare(
+        self, meta: ApplyContext, vhost: str, name: str, group: int, arguments: bytes
+    ) -> Steps[QueueRecord]:
         """A new durable queue, in place of any that has the name."""
         host = self._context.require_vhost(vhost)
         old, limit = host.queues.get(name), self._limits.of(Scope.VHOST, vhost)
         if old is None and limit and is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
         version = self._context.version
-        if not are_plain(arguments, version, durable=True, exclusive=False):
+        if not are_valid_as_given(arguments, version, durable=True, exclusive=False):
             check_queue_arguments(
                 vhost, name, decode_table(arguments), durable=True, exclusive=False, version=version
             )
         if old is not None:
-            yield from self._topology.drop_queue(old.record.uid, QueueEnd.REPLACED)
+            yield from self._topology.drop_queue(old.record.uid, QueueEndReason.REPLACED)
         uid, is_old = self._context.new_uid(meta), version < Behaviour.RELEASE_1_1
         return self._topology.add_queue(
             uid, host, name, group, True, False, arguments, None, is_before_1_1=is_old

@@ -6,7 +6,7 @@ Filters are no bindings. They match by MQTT's levels, and changing them leaves t
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.compact import TUPLE_SIZE_MAX, intern_text
 from node.broker.metadata.records import QueueRecord
@@ -38,7 +38,7 @@ class Subscribers(MetadataPart):
         self.shard_count = self.subscription_count = 0
         self.nodes: dict[int, int] = {}
         self._queues: dict[int, SubscriberQueue] = {}
-        self._tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
+        self._filter_tries: dict[str, FilterTrie[int, Subscription]] = {}  # by vhost; none is empty
         self._members: dict[tuple[str, str], int] = {}  # by vhost and shared filter
         self.on_put: list[
             Callable[[QueueRecord], None]
@@ -58,10 +58,10 @@ class Subscribers(MetadataPart):
 
     def matching(self, vhost: str, topic: str) -> list[Mapping[int, Subscription]]:
         """For each filter that matches, its subscriptions by queue uid. They are valid until the next command."""
-        trie = self._tries.get(vhost)
+        trie = self._filter_tries.get(vhost)
         return trie.matching(topic) if trie is not None else []
 
-    def persistent_members(self, vhost: str, share_filter: str) -> int:
+    def share_member_count(self, vhost: str, share_filter: str) -> int:
         """How many persistent sessions have this `$share/...` filter."""
         return self._members.get((vhost, share_filter), 0)
 
@@ -94,7 +94,11 @@ class Subscribers(MetadataPart):
         self._context.rows.put(RowKind.SUBSCRIBER_QUEUE, queue.row_uid, queue)
 
     def change_filters(
-        self, meta: Meta, queue: SubscriberQueue, added: Mapping[str, Subscription], removed: Iterable[str]
+        self,
+        meta: ApplyContext,
+        queue: SubscriberQueue,
+        added: Mapping[str, Subscription],
+        removed: Iterable[str],
     ) -> None:
         """A filter that is both added and removed is added."""
         uids = _uids_by_filter(queue)
@@ -107,8 +111,8 @@ class Subscribers(MetadataPart):
             if queue.filters.get(topic_filter) != subscription:
                 uid = uids[topic_filter] = uids.get(topic_filter) or self._context.new_uid(meta)
                 changed.append(self._put_filter(uid, queue, topic_filter, subscription))
-        _keep_uids(queue, uids)
-        self._announce(queue, changed)
+        _set_filter_uids(queue, uids)
+        self._emit_filters_changed(queue, changed)
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         match kind:
@@ -117,7 +121,7 @@ class Subscribers(MetadataPart):
                 queue = self._queues[queue_uid]
                 uids = _uids_by_filter(queue)
                 uids[topic_filter] = uid
-                _keep_uids(queue, uids)
+                _set_filter_uids(queue, uids)
                 self._put_filter(uid, queue, topic_filter, Subscription.unpack(bits))
             case RowKind.SUBSCRIBER_QUEUE:
                 record = self._topology.queue_by_uid(fields[0])
@@ -131,7 +135,9 @@ class Subscribers(MetadataPart):
     def _drop_filters(self, uid: int) -> Steps[None]:
         if (queue := self._queues.get(uid)) is not None:
             for some in slices_of(_uids_by_filter(queue).items()):
-                self._announce(queue, [self._drop_filter(row_uid, queue, text) for text, row_uid in some])
+                self._emit_filters_changed(
+                    queue, [self._drop_filter(row_uid, queue, text) for text, row_uid in some]
+                )
                 if queue.filters:
                     yield
 
@@ -144,12 +150,12 @@ class Subscribers(MetadataPart):
     ) -> str:
         """Returns the filter as it is matched."""
         topic_filter = intern_text(topic_filter)
-        if matched := _as_matched(queue, topic_filter):
-            if queue.vhost not in self._tries:
-                self._tries[queue.vhost] = FilterTrie()
-            self._tries[queue.vhost].add(matched, queue.uid, subscription)
+        if matched := _routing_filter(queue, topic_filter):
+            if queue.vhost not in self._filter_tries:
+                self._filter_tries[queue.vhost] = FilterTrie()
+            self._filter_tries[queue.vhost].add(matched, queue.uid, subscription)
         elif topic_filter not in queue.filters:
-            self._count_member(queue.vhost, topic_filter, 1)
+            self._count_share_member(queue.vhost, topic_filter, 1)
         self.subscription_count += topic_filter not in queue.filters
         queue.filters[topic_filter] = subscription
         self._context.rows.put(_FILTER_ROW, uid, (queue.uid, topic_filter, subscription.pack()))
@@ -157,24 +163,24 @@ class Subscribers(MetadataPart):
 
     def _drop_filter(self, uid: int, queue: SubscriberQueue, topic_filter: str) -> str:
         """Returns the filter as it was matched."""
-        if matched := _as_matched(queue, topic_filter):
-            trie = self._tries[queue.vhost]
+        if matched := _routing_filter(queue, topic_filter):
+            trie = self._filter_tries[queue.vhost]
             trie.remove(matched, queue.uid)
             if not trie:
-                del self._tries[queue.vhost]
+                del self._filter_tries[queue.vhost]
         else:
-            self._count_member(queue.vhost, topic_filter, -1)
+            self._count_share_member(queue.vhost, topic_filter, -1)
         del queue.filters[topic_filter]
         self.subscription_count -= 1
         self._context.rows.drop(_FILTER_ROW, uid)
         return matched
 
-    def _count_member(self, vhost: str, share_filter: str, change: int) -> None:
+    def _count_share_member(self, vhost: str, share_filter: str, change: int) -> None:
         count = self._members.pop((vhost, share_filter), 0) + change
         if count:
             self._members[vhost, share_filter] = count
 
-    def _announce(self, queue: SubscriberQueue, matched: Iterable[str]) -> None:
+    def _emit_filters_changed(self, queue: SubscriberQueue, matched: Iterable[str]) -> None:
         if routing := tuple(filter(None, matched)):
             self._context.effects.append(SubscriptionsChanged(queue.vhost, routing))
 
@@ -184,11 +190,11 @@ def _uids_by_filter(queue: SubscriberQueue) -> dict[str, int]:
     return uids if isinstance(uids, dict) else dict(zip(queue.filters, uids, strict=True))
 
 
-def _keep_uids(queue: SubscriberQueue, uids: dict[str, int]) -> None:
+def _set_filter_uids(queue: SubscriberQueue, uids: dict[str, int]) -> None:
     queue.filter_uids = uids if len(uids) > TUPLE_SIZE_MAX else tuple(uids.values())
 
 
-def _as_matched(queue: SubscriberQueue, topic_filter: str) -> str:
+def _routing_filter(queue: SubscriberQueue, topic_filter: str) -> str:
     """The filter by which messages reach the queue. Empty for a session's share: that has a queue of its own."""
     share_name, matched = split_share(topic_filter)
     return "" if share_name and queue.session else matched

@@ -8,16 +8,23 @@ from functools import lru_cache
 from typing import Any
 
 from node.broker.argument_conflicts import find_conflicts
-from node.broker.argument_tables import CACHED_TABLES_MAX, EMPTY, Arguments, decode_table, encode_table, term
+from node.broker.argument_tables import (
+    CACHED_TABLES_MAX,
+    EMPTY,
+    Arguments,
+    decode_table,
+    encode_table,
+    erlang_term,
+)
 from node.broker.queue_arguments import (
     DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
     QueueArgument,
     age_ms,
-    argument_of,
+    argument_of_policy_key,
     declares_stream,
-    interval_ns,
-    version_to_set,
+    rate_interval_ns,
+    version_needed_for,
 )
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
@@ -27,15 +34,15 @@ def _number(value: Any) -> int | None:
     return value if isinstance(value, int) and value >= 0 else None
 
 
-def _age(value: Any) -> int | None:
+def _age_sort_key(value: Any) -> int | None:
     return (age_ms(value) or None) if isinstance(value, str) else None
 
 
 def _rate_sort_key(value: Any) -> int | None:
-    return (-interval_ns(value) or None) if isinstance(value, str) else None
+    return (-rate_interval_ns(value) or None) if isinstance(value, str) else None
 
 
-LIMITS: dict[str, Callable[[Any], int | None]] = {
+LIMIT_SORT_KEYS: dict[str, Callable[[Any], int | None]] = {
     "x-expires": _number,
     "x-message-ttl": _number,
     "x-max-length": _number,
@@ -46,17 +53,17 @@ LIMITS: dict[str, Callable[[Any], int | None]] = {
     "x-max-unacked": _number,
     "x-key-delivery-rate": _rate_sort_key,
     "x-key-max-unacked": _number,
-    "x-dedup-window": _age,
+    "x-dedup-window": _age_sort_key,
     "x-dedup-max": _number,
 }
 """For these the lowest value wins. Each function ranks a value, and gives None for one that is no limit."""
-RETENTION = "x-retain-acked"
+RETAIN_ACKED_ARGUMENT = "x-retain-acked"
 """An operator policy can shorten it, but does not switch it on."""
 
 RETRY_KEYS = frozenset({"delayed-retry-type", "delayed-retry-min", "delayed-retry-max"})
-FOR_OPERATORS = frozenset(
+OPERATOR_POLICY_KEYS = frozenset(
     {
-        *(name.removeprefix("x-") for name in LIMITS),
+        *(name.removeprefix("x-") for name in LIMIT_SORT_KEYS),
         *RETRY_KEYS,
         "fair-by",
         "max-in-memory-length",
@@ -71,7 +78,7 @@ FOR_OPERATORS = frozenset(
     }
 )
 
-WITHOUT_EFFECT = frozenset(
+IGNORED_KEYS = frozenset(
     {
         "ha-mode",
         "ha-params",
@@ -93,7 +100,7 @@ ALTERNATE = "alternate-exchange"
 FEDERATION_KEYS = ("federation-upstream", "federation-upstream-set", "federation-upstream-pattern")
 """node/links/federation/ checks and reads their values."""
 
-TITLES = {
+KEY_DISPLAY_NAMES = {
     ALTERNATE: "alternate exchange name",
     "dead-letter-exchange": "dead letter exchange name",
     "delivery-limit": "delivery limit",
@@ -112,20 +119,20 @@ def check_definition(definition: Arguments, *, is_operator: bool) -> None:
         raise PreconditionFailed("Validation failed\n\nno policy provided\n")
     unknown = [key for key in definition if not _is_known(key, is_operator=is_operator)]
     if unknown:
-        shown = ",".join(f"{{{term(key)},{term(definition[key])}}}" for key in unknown)
+        shown = ",".join(f"{{{erlang_term(key)},{erlang_term(definition[key])}}}" for key in unknown)
         raise PreconditionFailed(f"Validation failed\n\n[{shown}] are not recognised policy settings\n")
     for key, value in definition.items():
         error = validation_error(key, value, is_operator=is_operator)
         if error:
-            raise PreconditionFailed(f"Validation failed\n\n{term(value)} {error}\n")
-    for conflict in find_conflicts({argument_of(key): value for key, value in definition.items()}):
+            raise PreconditionFailed(f"Validation failed\n\n{erlang_term(value)} {error}\n")
+    for conflict in find_conflicts({argument_of_policy_key(key): value for key, value in definition.items()}):
         if conflict.winner:
             raise PreconditionFailed(f"Validation failed\n\n{conflict.advice}\n")
 
 
 def version_of_definition(definition: Arguments, *, is_operator: bool = False) -> Behaviour:
     """The version that all nodes need before a policy with this definition is set."""
-    version = version_to_set({argument_of(key): value for key, value in definition.items()})
+    version = version_needed_for({argument_of_policy_key(key): value for key, value in definition.items()})
     return max(version, Behaviour.RELEASE_1_0) if is_operator and "retain-acked" in definition else version
 
 
@@ -135,7 +142,7 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
         return "cannot be set: such a policy has no setting with this name"
     if _is_valid(key, value):
         return ""
-    error, name = f"is not a valid {TITLES.get(key, key)}", argument_of(key)
+    error, name = f"is not a valid {KEY_DISPLAY_NAMES.get(key, key)}", argument_of_policy_key(key)
     is_own = name in DORMANT_IN_OLD_QUEUES and QUEUE_ARGUMENTS[name].since
     advice = QUEUE_ARGUMENTS[name].check(value, {}) if is_own else None
     return f"{error}: " + advice.strip('"') if advice else error
@@ -143,12 +150,12 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
 
 def _is_known(key: str, *, is_operator: bool) -> bool:
     if is_operator:
-        return key in FOR_OPERATORS
-    return key in (ALTERNATE, *FEDERATION_KEYS) or key in WITHOUT_EFFECT or _policy_argument(key) is not None
+        return key in OPERATOR_POLICY_KEYS
+    return key in (ALTERNATE, *FEDERATION_KEYS) or key in IGNORED_KEYS or _policy_argument(key) is not None
 
 
 def _policy_argument(key: str) -> QueueArgument | None:
-    row = QUEUE_ARGUMENTS.get(argument_of(key))
+    row = QUEUE_ARGUMENTS.get(argument_of_policy_key(key))
     return row if row is not None and row.by_policy else None
 
 
@@ -167,7 +174,9 @@ def effective_table(table: bytes, policy: bytes, operator_policy: bytes) -> byte
     """The effective arguments of a queue, encoded, from its own `table` and two definitions (EMPTY for none)."""
     arguments = decode_table(table)
     is_stream = declares_stream(arguments)
-    by_operator, by_policy = [_settings(each, is_stream=is_stream) for each in (operator_policy, policy)]
+    by_operator, by_policy = [
+        _arguments_with_effect(each, is_stream=is_stream) for each in (operator_policy, policy)
+    ]
     return encode_table(_combine(arguments, by_operator=by_operator, by_policy=by_policy))
 
 
@@ -178,7 +187,7 @@ def effective_definition(policy: bytes, operator_policy: bytes) -> Arguments:
     return {name.removeprefix("x-"): value for name, value in both.items()}
 
 
-def explain(
+def settings_with_sources(
     declared: bytes, online: bytes, operator_policy: bytes, policy: bytes
 ) -> dict[str, tuple[Any, str]]:
     """Each setting of a queue by RabbitMQ's key: its effective value and the source of that value.
@@ -203,10 +212,10 @@ def explain(
 
 
 def _as_arguments(definition: bytes) -> dict[str, Any]:
-    return {argument_of(key): value for key, value in decode_table(definition or EMPTY).items()}
+    return {argument_of_policy_key(key): value for key, value in decode_table(definition or EMPTY).items()}
 
 
-def _settings(definition: bytes, *, is_stream: bool) -> dict[str, Any]:
+def _arguments_with_effect(definition: bytes, *, is_stream: bool) -> dict[str, Any]:
     """The keys of a definition that have an effect, as arguments."""
     return {
         name: value
@@ -224,21 +233,23 @@ def _combine(own: Arguments, *, by_operator: Arguments, by_policy: Arguments) ->
     """As in RabbitMQ, a policy overrides the arguments of a stream. So it can extend the retention, too."""
     if declares_stream(own):
         return _merge(by_operator, {**own, **by_policy})
-    uncapped = {name: value for name, value in by_operator.items() if name != RETENTION}
+    uncapped = {name: value for name, value in by_operator.items() if name != RETAIN_ACKED_ARGUMENT}
     return _with_retention_cap(_merge(own, _merge(uncapped, by_policy)), by_operator)
 
 
 def _with_retention_cap(arguments: dict[str, Any], by_operator: Arguments) -> dict[str, Any]:
-    age, cap = arguments.get(RETENTION), by_operator.get(RETENTION)
+    age, cap = arguments.get(RETAIN_ACKED_ARGUMENT), by_operator.get(RETAIN_ACKED_ARGUMENT)
     is_capped = isinstance(age, str) and isinstance(cap, str) and age_ms(cap) < age_ms(age)
-    return arguments | {RETENTION: cap} if is_capped else arguments
+    return arguments | {RETAIN_ACKED_ARGUMENT: cap} if is_capped else arguments
 
 
 def _merge(stronger: Arguments, weaker: Arguments) -> dict[str, Any]:
     """Of a limit the lower value, of everything else the value of the stronger side."""
     merged = {**weaker, **stronger}
-    for name in LIMITS.keys() & stronger.keys() & weaker.keys():
+    for name in LIMIT_SORT_KEYS.keys() & stronger.keys() & weaker.keys():
         values = [side[name] for side in (stronger, weaker)]
-        limits = {rank: value for value in reversed(values) if (rank := LIMITS[name](value)) is not None}
+        limits = {
+            rank: value for value in reversed(values) if (rank := LIMIT_SORT_KEYS[name](value)) is not None
+        }
         merged[name] = limits[min(limits)] if limits else values[0]
     return merged

@@ -12,7 +12,7 @@ from node.broker.metadata.policies.policy import Policy, by_rank, first_matching
 PolicyPair = tuple[Policy | None, Policy | None]
 """The policy and the operator policy that apply to a queue or exchange."""
 
-_NONE: PolicyPair = (None, None)
+_NO_POLICY_PAIR: PolicyPair = (None, None)
 _NO_POLICIES = ((), ())
 
 
@@ -59,7 +59,7 @@ class PolicyLookup:
         self._kind = kind
         self._name = name
         self._cached_for: object = _NO_POLICIES  # the value of `ranked` that `_cached` was computed from
-        self._cached = _NONE
+        self._cached = _NO_POLICY_PAIR
 
     @property
     def policies(self) -> PolicyPair:
@@ -70,5 +70,5 @@ class PolicyLookup:
                 first_matching(own, self._kind, self._name),
                 first_matching(operator, self._kind, self._name),
             )
-            self._cached_for, self._cached = ranked, _NONE if pair == _NONE else pair
+            self._cached_for, self._cached = ranked, _NO_POLICY_PAIR if pair == _NO_POLICY_PAIR else pair
         return self._cached

@@ -11,11 +11,11 @@ VALUE_SIZE_MAX = 64 * 1024
 """Characters of a value in JSON."""
 CLUSTER_NAME = "cluster_name"
 """The global parameter that holds the name, as in RabbitMQ, so definitions include it."""
-TRACE_RULE = "trace_rule"
+TRACE_RULE_COMPONENT = "trace_rule"
 """The component of the rules that choose messages to follow. Their vhost is in their value, not in their names, so no
 client lists or writes them, and definitions leave them out."""
 
-Names = tuple[str, str, str]
+ParameterKey = tuple[str, str, str]
 """The vhost, the component and the name of a parameter."""
 
 
@@ -36,13 +36,13 @@ class Parameter(NamedTuple):
 
     @property
     def value(self) -> Any:
-        return _read_value(self.text)
+        return _decode_json_value(self.text)
 
 
-def write_value(value: Any) -> str:
+def encode_json_value(value: Any) -> str:
     """The value in JSON. Raises 406 if it is too large, or nests too deep."""
     if isinstance(value, JsonText):
-        value = _read_value(value)
+        value = _decode_json_value(value)
     if is_deeper(value, PARAMETER_DEPTH_MAX):
         raise PreconditionFailed(f"invalid value: nested deeper than {PARAMETER_DEPTH_MAX}")
     try:
@@ -58,7 +58,7 @@ def write_value(value: Any) -> str:
     return text
 
 
-def _read_value(text: str) -> Any:
+def _decode_json_value(text: str) -> Any:
     try:
         value = json.loads(text)
     except (RecursionError, ValueError):

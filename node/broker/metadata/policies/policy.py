@@ -4,7 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 from node.broker.argument_tables import Arguments, decode_table
-from node.broker.queue_arguments import COLOCATE, REFUSED_BY_STREAMS, argument_of
+from node.broker.queue_arguments import COLOCATE, REFUSED_BY_STREAMS, argument_of_policy_key
 from node.broker.regex.automaton import decode_automaton
 from node.errors import PreconditionFailed
 
@@ -62,7 +62,9 @@ class Policy:
 
     def applies_to(self, kind: str, name: str) -> bool:
         """Args: kind: classic, quorum, stream or exchange."""
-        if kind == "stream" and any(argument_of(key) in REFUSED_BY_STREAMS for key in self.definition):
+        if kind == "stream" and any(
+            argument_of_policy_key(key) in REFUSED_BY_STREAMS for key in self.definition
+        ):
             return False  # as in RabbitMQ: it is meant for other queues, and its limit of bytes would cut a stream
         return kind in APPLY_TO.get(self.apply_to, ()) and decode_automaton(self.automaton).matches(name)
 

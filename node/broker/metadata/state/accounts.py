@@ -7,11 +7,11 @@ from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final, Self
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.accounts.passwords import OTHER_SLOW_ALGORITHMS, uses_algorithm
 from node.broker.metadata.accounts.permissions import (
     allows,
-    check_sizes,
+    check_pattern_sizes,
     resource_access_error,
     topic_access_error,
     vhost_access_error,
@@ -54,7 +54,7 @@ class Accounts(MetadataPart):
         self.change_count = 0
         self._changed_users: deque[str] = deque(maxlen=CHANGES_KEPT)  # the users of the last changes
 
-    def changed_since(self, change_count: int) -> list[str] | None:
+    def users_changed_since(self, change_count: int) -> list[str] | None:
         """The users whom the changes after that count concern. None: any user."""
         count = self.change_count - change_count
         if count > len(self._changed_users):
@@ -187,7 +187,9 @@ class Accounts(MetadataPart):
             ChangeKind.CLEAR_TOPIC_PERMISSIONS: self.apply_clear_topic_permissions,
         }
 
-    def apply_add_user(self, meta: Meta, name: str, salt: bytes, password_hash: bytes, tags: str) -> None:
+    def apply_add_user(
+        self, meta: ApplyContext, name: str, salt: bytes, password_hash: bytes, tags: str
+    ) -> None:
         check_name_size("user", name)
         current = self._users.get(name)
         uid = current.uid if current is not None else self._context.new_uid(meta)
@@ -199,35 +201,37 @@ class Accounts(MetadataPart):
             self._put_standby_tag(self._context.new_uid(meta), name)
         self._context.effects.append(UserChanged(name, deleted=False))
 
-    def apply_set_permissions(self, meta: Meta, user: str, vhost: str, *patterns: str) -> None:
+    def apply_set_permissions(self, meta: ApplyContext, user: str, vhost: str, *patterns: str) -> None:
         self.require_user(user)
         self._context.require_vhost(vhost)
         # The submitter has checked that they compile: releases may differ on that, and replicas must not.
-        check_sizes(*patterns, version=self._context.version)
+        check_pattern_sizes(*patterns, version=self._context.version)
         current = self._permissions[user].get(vhost)
         uid = current.uid if current is not None else self._context.new_uid(meta)
         self._put_permission(uid, user, vhost, *patterns)
         self._context.effects.append(UserChanged(user, deleted=False))
 
-    def apply_clear_permissions(self, meta: Meta, user: str, vhost: str) -> None:
+    def apply_clear_permissions(self, meta: ApplyContext, user: str, vhost: str) -> None:
         self.require_user(user)
         if self._drop_permission(user, vhost):
             self._context.effects.append(UserChanged(user, deleted=False))
 
     def apply_set_topic_permission(
-        self, meta: Meta, user: str, vhost: str, exchange: str, *patterns: str
+        self, meta: ApplyContext, user: str, vhost: str, exchange: str, *patterns: str
     ) -> None:
         self.require_user(user)
         self._context.require_vhost(vhost)
         version = self._context.version
         # Lists may be longer, and the submitter has checked how long.
         has_lists = version >= Behaviour.RELEASE_0_5
-        check_sizes(*[each for each in patterns if not (has_lists and is_filter_list(each))], version=version)
+        check_pattern_sizes(
+            *[each for each in patterns if not (has_lists and is_filter_list(each))], version=version
+        )
         current = self._topic_permissions.get((user, vhost), {}).get(exchange)
         uid = current.uid if current is not None else self._context.new_uid(meta)
         self._put_topic_permission(uid, user, vhost, exchange, *patterns)
 
-    def apply_clear_topic_permissions(self, meta: Meta, user: str, vhost: str, exchange: str) -> None:
+    def apply_clear_topic_permissions(self, meta: ApplyContext, user: str, vhost: str, exchange: str) -> None:
         self.require_user(user)
         self._context.require_vhost(vhost)
         self._drop_topic_permissions(user, vhost, exchange)

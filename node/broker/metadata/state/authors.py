@@ -5,9 +5,9 @@ Invariant: an author has set the present value. Administrators, and releases bef
 
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.policies.parameter import Names
+from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import POLICY_COMPONENT, AuthorRecord, LinkPermissions
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import Accounts
@@ -26,7 +26,7 @@ class Authors(MetadataPart):
         self._policies = policies
         self._parameters = parameters
         self._accounts = accounts
-        self._rows: dict[Names, tuple[int, AuthorRecord]] = {}  # each with its uid
+        self._rows: dict[ParameterKey, tuple[int, AuthorRecord]] = {}  # each with its uid
         policies.on_replaced.append(self._drop)
         parameters.on_replaced.append(self._drop)
 
@@ -42,17 +42,17 @@ class Authors(MetadataPart):
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:  # noqa: ARG002 - it has one kind
         self._put(uid, AuthorRecord(*fields))
 
-    def _set(self, meta: Meta, vhost: str, component: str, name: str, *fields: Any) -> None:
+    def _set(self, meta: ApplyContext, vhost: str, component: str, name: str, *fields: Any) -> None:
         author, permissions = fields
         names = (vhost, component, name)
         self._drop(names)
-        if permissions != LinkPermissions.ALL and self._exists(*names):
+        if permissions != LinkPermissions.ALL and self._subject_exists(*names):
             user = self._accounts.user(author) if permissions == LinkPermissions.OF_USER else None
             self._put(
                 self._context.new_uid(meta), AuthorRecord(*names, author, 0 if user is None else user.uid)
             )
 
-    def _exists(self, vhost: str, component: str, name: str) -> bool:
+    def _subject_exists(self, vhost: str, component: str, name: str) -> bool:
         if component == POLICY_COMPONENT:
             return self._policies.get(vhost, name, is_operator=False) is not None
         return self._parameters.get(vhost, component, name) is not None
@@ -61,6 +61,6 @@ class Authors(MetadataPart):
         self._rows[record[:3]] = (uid, record)
         self._context.rows.put(RowKind.AUTHOR, uid, record)
 
-    def _drop(self, names: Names) -> None:
+    def _drop(self, names: ParameterKey) -> None:
         if (row := self._rows.pop(names, None)) is not None:
             self._context.rows.drop(RowKind.AUTHOR, row[0])

@@ -32,20 +32,20 @@ class Colocation(MetadataPart):
     ) -> None:
         self._context = context
         self._topology = topology
-        self._is_bound = is_bound
-        self._places: dict[int, tuple[ColocationKey, int]] = {}
+        self._is_tied_to_shard = is_bound
+        self._key_and_shard_by_uid: dict[int, tuple[ColocationKey, int]] = {}
         self.groups: dict[ColocationKey, dict[int, list[int]]] = {}
         self.split: dict[ColocationKey, None] = {}
         topology.on_put.append(self.update)
         topology.on_drop.append(self._drop)
 
     def key_of(self, uid: int) -> ColocationKey | None:
-        return self._places[uid][0] if uid in self._places else None
+        return self._key_and_shard_by_uid[uid][0] if uid in self._key_and_shard_by_uid else None
 
     def by_shard(self, uid: int) -> Mapping[int, Sequence[int]]:
         """The group of a queue, or else the queue alone. Do not keep it."""
-        if uid in self._places:
-            return self.groups[self._places[uid][0]]
+        if uid in self._key_and_shard_by_uid:
+            return self.groups[self._key_and_shard_by_uid[uid][0]]
         record = self._topology.queue_by_uid(uid)
         return {} if record is None else {record.group: (uid,)}
 
@@ -56,17 +56,17 @@ class Colocation(MetadataPart):
 
     def update(self, record: QueueRecord) -> None:
         key = key_for(record)
-        if key is None or self._is_bound(record.uid):
+        if key is None or self._is_tied_to_shard(record.uid):
             self._drop(record.uid)
-        elif self._places.get(record.uid) != (key, record.group):
+        elif self._key_and_shard_by_uid.get(record.uid) != (key, record.group):
             self._drop(record.uid)
-            self._places[record.uid] = (key, record.group)
+            self._key_and_shard_by_uid[record.uid] = (key, record.group)
             shards = self.groups.setdefault(key, {})
             insort(shards.setdefault(record.group, []), record.uid)
             if len(shards) > 1:
                 self.split[key] = None
 
-    def follow_policies(self, changed: Sequence[Policy]) -> Steps[None]:
+    def on_policies_changed(self, changed: Sequence[Policy]) -> Steps[None]:
         """Takes a policy before and after a change. One without the key matters too, if it hides one with it."""
         host = self._context.vhosts[changed[0].vhost]
 
@@ -84,12 +84,12 @@ class Colocation(MetadataPart):
                 yield from each_in_steps(host.queues.values(), lambda node: self.update(node.record))
 
     def count_memory(self, sizes: Sizes) -> None:
-        sizes.measure(Holder.DEFINITIONS, self._places, self.groups, self.split)
+        sizes.measure(Holder.DEFINITIONS, self._key_and_shard_by_uid, self.groups, self.split)
 
     def _drop(self, uid: int) -> None:
-        if uid not in self._places:
+        if uid not in self._key_and_shard_by_uid:
             return
-        key, shard = self._places.pop(uid)
+        key, shard = self._key_and_shard_by_uid.pop(uid)
         shards = self.groups[key]
         del shards[shard][bisect_left(shards[shard], uid)]
         if not shards[shard]:

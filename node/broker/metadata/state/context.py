@@ -3,10 +3,10 @@
 from collections.abc import Callable
 from typing import Any, ClassVar, Self
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.records import NAME_SIZE_MAX, UID_INDEX_SHIFT
 from node.broker.metadata.rows import MetadataRows, RowKind
-from node.broker.metadata.vhost import Version, Vhost
+from node.broker.metadata.vhost import RoutesVersion, Vhost
 from node.broker.version import NEWEST
 from node.errors import NotFound, PreconditionFailed
 from node.sizes import Holder, SelfSizing, Sizes, shallow_bytes
@@ -20,14 +20,15 @@ class MetadataContext(SelfSizing):
     """The rows, the uid allocator and the vhosts. `version` and `effects` are those of the entry being applied.
 
     Attributes:
-        found_uid: the command being applied has changed nothing, because this entity is what it asks for; else 0.
+        existing_entity_uid: the command being applied has changed nothing, because this entity is what it asks for;
+            else 0.
     """
 
     def __init__(self) -> None:
         self.rows = MetadataRows()
-        self.routes_version = Version()
+        self.routes_version = RoutesVersion()
         self.restores = 0
-        self.found_uid = 0
+        self.existing_entity_uid = 0
         self.vhosts: dict[str, Vhost] = {}
         self.traced: dict[str, int] = {}  # the vhosts whose firehose is on, with the uid of that row
         self.version: int = NEWEST
@@ -36,7 +37,7 @@ class MetadataContext(SelfSizing):
     def succeed(self, former: "MetadataContext") -> None:
         """Go on with what readers keep or compare across a restore."""
         self.routes_version.value += former.routes_version.value + 1
-        self.routes_version.of_bindings += former.routes_version.of_bindings
+        self.routes_version.topology_change_count += former.routes_version.topology_change_count
         self.restores = former.restores + 1
         former.traced.clear()
         former.traced.update(self.traced)
@@ -44,7 +45,7 @@ class MetadataContext(SelfSizing):
         for host in former.vhosts.values():
             host.discard()
 
-    def new_uid(self, meta: Meta) -> int:
+    def new_uid(self, meta: ApplyContext) -> int:
         """Allocate `entry index << 16 | ordinal`. An entry that needs over 65,536 uids borrows from the next index."""
         rows, lowest = self.rows, meta.index << UID_INDEX_SHIFT
         uid = rows.last_uid = lowest if rows.last_uid < lowest else rows.last_uid + 1

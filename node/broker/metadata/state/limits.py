@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.argument_tables import decode_table
 from node.broker.metadata.accounts.limits import CONNECTIONS, STORED_BYTES, check_connection_limit
 from node.broker.metadata.changes import ChangeKind
@@ -38,7 +38,7 @@ class ResourceLimits(MetadataPart):
     def is_connection_counted(self, owner: Owner) -> bool:
         return owner.session in self._connections.get(owner.node, {})
 
-    def counts_connections(self, user: str, vhost: str) -> bool:
+    def has_connection_limit(self, user: str, vhost: str) -> bool:
         """Whether the user or the vhost has a connection limit, so that new connections must be counted."""
         return bool(self._limits) and (
             CONNECTIONS in self.of(Scope.USER, user) or CONNECTIONS in self.of(Scope.VHOST, vhost)
@@ -52,7 +52,7 @@ class ResourceLimits(MetadataPart):
             ChangeKind.COUNT_CONNECTION: self.apply_count_connection,
         }
 
-    def apply_set(self, meta: Meta, of_user: bool, name: str, table: bytes) -> None:
+    def apply_set(self, meta: ApplyContext, of_user: bool, name: str, table: bytes) -> None:
         context, scope = self._context, Scope.USER if of_user else Scope.VHOST
         _ = self._accounts.require_user(name) if of_user else context.require_vhost(name)
         current, revision = self._limits.get((scope, name)), context.new_uid(meta)
@@ -64,7 +64,9 @@ class ResourceLimits(MetadataPart):
             self.drop_limits(scope, name)
         context.effects.append(LimitsChanged(scope, name))
 
-    def apply_count_connection(self, meta: Meta, session: int, user: str, vhost: str, is_open: bool) -> None:
+    def apply_count_connection(
+        self, meta: ApplyContext, session: int, user: str, vhost: str, is_open: bool
+    ) -> None:
         owner = Owner(meta.origin, session)
         if self.is_connection_counted(owner):
             return
@@ -90,7 +92,7 @@ class ResourceLimits(MetadataPart):
         if row is not None:
             if not sessions:
                 del self._connections[owner.node]
-            self._count(row, -1)
+            self._adjust_connection_counts(row, -1)
             self._context.rows.drop(RowKind.CONNECTION, row.uid)
 
     def drop_node(self, node: int) -> None:
@@ -113,10 +115,10 @@ class ResourceLimits(MetadataPart):
 
     def _put_connection(self, row: ConnectionRow) -> None:
         self._connections.setdefault(row.owner.node, {})[row.owner.session] = row
-        self._count(row, 1)
+        self._adjust_connection_counts(row, 1)
         self._context.rows.put(RowKind.CONNECTION, row.uid, row)
 
-    def _count(self, row: ConnectionRow, delta: int) -> None:
+    def _adjust_connection_counts(self, row: ConnectionRow, delta: int) -> None:
         for key in ((Scope.USER, row.user), (Scope.VHOST, row.vhost)):
             count = self._connection_counts.get(key, 0) + delta
             if count:

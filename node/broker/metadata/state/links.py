@@ -11,9 +11,9 @@ from dataclasses import dataclass, field
 from operator import add
 from typing import Any, Final
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.changes import NO_COUNT, ChangeKind
-from node.broker.metadata.policies.parameter import Names
+from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.accounts import Accounts
@@ -40,7 +40,7 @@ class Links(MetadataPart):
         self._context = context
         self._parameters = parameters
         self._accounts = accounts
-        self._entries: dict[Names, _Entry] = {}
+        self._entries: dict[ParameterKey, _Entry] = {}
         parameters.on_replaced.append(self._drop)
 
     def __len__(self) -> int:
@@ -50,7 +50,7 @@ class Links(MetadataPart):
         entry = self._entries.get((vhost, component, name))
         return None if entry is None else entry.record
 
-    def progress(self, names: Names, link: str) -> LinkProgress:
+    def progress(self, names: ParameterKey, link: str) -> LinkProgress:
         entry = self._entries.get(names)
         return entry.progress[link][1] if entry is not None and link in entry.progress else LinkProgress()
 
@@ -59,9 +59,9 @@ class Links(MetadataPart):
     def handlers(self) -> Handlers:
         return {
             ChangeKind.SET_LINK: self._set,
-            ChangeKind.CONTROL_LINK: self._control,
-            ChangeKind.SAVE_LINK: self._save,
-            ChangeKind.FORGET_LINK: self._forget,
+            ChangeKind.CONTROL_LINK: self._apply_link_action,
+            ChangeKind.SAVE_LINK: self._save_progress,
+            ChangeKind.FORGET_LINK: self._forget_progress,
             ChangeKind.END_LINK: self._end,
         }
 
@@ -74,7 +74,7 @@ class Links(MetadataPart):
 
     # -- commands of operators
 
-    def _set(self, meta: Meta, vhost: str, component: str, name: str, *fields: Any) -> bool:
+    def _set(self, meta: ApplyContext, vhost: str, component: str, name: str, *fields: Any) -> bool:
         text, is_paused, key, creator, permissions = fields
         names = (vhost, component, name)
         record = self.get(*names) or self._new_record(names, key)
@@ -85,17 +85,19 @@ class Links(MetadataPart):
                 if progress.remaining is not None:
                     self._put_progress(entry, link, uid, *progress[:3], NO_COUNT, progress.checkpoint)
         record = record._replace(is_paused=is_paused or record.is_paused)
-        self._update(meta, self._created_by(record, creator, permissions))
+        self._update(meta, self._with_creator(record, creator, permissions))
         return old is None
 
-    def _control(self, meta: Meta, vhost: str, component: str, name: str, *fields: Any) -> None:
+    def _apply_link_action(
+        self, meta: ApplyContext, vhost: str, component: str, name: str, *fields: Any
+    ) -> None:
         action, key, creator, permissions = fields
         names = (vhost, component, name)
         if self._parameters.get(*names) is None:
             raise NotFound(f"no parameter '{name}' of component '{component}' in vhost '{vhost}'")
         record = self.get(*names)
         if action == LinkAction.RESUME:
-            record = record or self._created_by(self._new_record(names, key), creator, permissions)
+            record = record or self._with_creator(self._new_record(names, key), creator, permissions)
             self._update(meta, record._replace(is_paused=False, is_restored=False))
         elif record is not None and not record.is_paused:
             is_paused = action == LinkAction.PAUSE
@@ -103,12 +105,12 @@ class Links(MetadataPart):
         elif action == LinkAction.RESTART:
             raise PreconditionFailed(f"{component} '{name}' in vhost '{vhost}' is paused: resume it")
 
-    def _new_record(self, names: Names, key: int) -> LinkRecord:
+    def _new_record(self, names: ParameterKey, key: int) -> LinkRecord:
         if len(self._entries) >= LINK_PARAMETERS_MAX:
             raise PreconditionFailed(f"there are {LINK_PARAMETERS_MAX} parameters of links: delete one first")
         return LinkRecord(*names, key)
 
-    def _created_by(self, record: LinkRecord, creator: str, permissions: int) -> LinkRecord:
+    def _with_creator(self, record: LinkRecord, creator: str, permissions: int) -> LinkRecord:
         user = self._accounts.user(creator)
         return record._replace(
             creator=creator, creator_uid=0 if user is None else user.uid, permissions=permissions
@@ -116,7 +118,9 @@ class Links(MetadataPart):
 
     # -- commands of owners
 
-    def _save(self, meta: Meta, vhost: str, component: str, name: str, key: int, *fields: Any) -> None:
+    def _save_progress(
+        self, meta: ApplyContext, vhost: str, component: str, name: str, key: int, *fields: Any
+    ) -> None:
         revision, link, *counts, remaining, checkpoint = fields
         entry = self._entries.get((vhost, component, name))
         if entry is None or entry.record.key != key:
@@ -129,19 +133,23 @@ class Links(MetadataPart):
             left = min(left, remaining)
         self._put_progress(entry, link, uid, *map(add, old[:3], counts), left, checkpoint or old.checkpoint)
 
-    def _forget(self, meta: Meta, vhost: str, component: str, name: str, key: int, link: str) -> None:
+    def _forget_progress(
+        self, meta: ApplyContext, vhost: str, component: str, name: str, key: int, link: str
+    ) -> None:
         entry = self._entries.get((vhost, component, name))
         if entry is not None and entry.record.key == key and link in entry.progress:
             self._drop_progress(entry, link)
 
-    def _end(self, meta: Meta, vhost: str, component: str, name: str, key: int, revision: int) -> None:
+    def _end(
+        self, meta: ApplyContext, vhost: str, component: str, name: str, key: int, revision: int
+    ) -> None:
         record = self.get(vhost, component, name)
         if record is not None and (record.key, record.revision) == (key, revision):
             self._parameters.apply_clear(meta, vhost, component, name)
 
     # -- rows
 
-    def _update(self, meta: Meta, record: LinkRecord) -> None:
+    def _update(self, meta: ApplyContext, record: LinkRecord) -> None:
         entry = self._entries.get(record[:3])
         uid = self._context.new_uid(meta) if entry is None else entry.uid
         self._put(uid, record._replace(has_run=record.has_run or not record.is_paused))
@@ -163,7 +171,7 @@ class Links(MetadataPart):
     def _drop_progress(self, entry: _Entry, link: str) -> None:
         self._context.rows.drop(RowKind.LINK_PROGRESS, entry.progress.pop(link)[0])
 
-    def _drop(self, names: Names) -> None:
+    def _drop(self, names: ParameterKey) -> None:
         if (entry := self._entries.pop(names, None)) is not None:
             for link in list(entry.progress):
                 self._drop_progress(entry, link)

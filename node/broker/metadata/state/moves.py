@@ -5,18 +5,18 @@ from dataclasses import replace
 from itertools import filterfalse, islice
 from typing import Any, NamedTuple
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import (
+    COLOCATED_MOVES_MAX,
+    MOVE_PLANS_MAX,
     NO_MOVE,
-    PLANS_MAX,
-    TOGETHER_MAX,
     ColocationKey,
     Move,
+    MovePhase,
     MovePlan,
     MoveReason,
-    Phase,
     QueueRecord,
 )
 from node.broker.metadata.rows import RowKind
@@ -26,12 +26,12 @@ from node.broker.metadata.state.topology import Topology
 from node.broker.version import Behaviour
 
 
-class PlacedQueue(NamedTuple):
+class OperatorPlacement(NamedTuple):
     id: int
     since_ms: int
 
 
-_IS_UNSETTLED = 0x80
+_UNSETTLED_PHASE_BIT = 0x80
 """Added to the phase in a row."""
 
 
@@ -60,32 +60,32 @@ class Moves(MetadataPart):
         self._context = context
         self._topology = topology
         self._colocation = colocation
-        self._is_bound = is_bound
+        self._is_tied_to_shard = is_bound
         self._last_moves: dict[int, Move] = {}
         self.active: dict[int, Move] = {}
         self.unsettled: dict[int, Move] = {}
-        self.placed: dict[int, PlacedQueue] = {}
+        self.placed: dict[int, OperatorPlacement] = {}
         self.plans: dict[int, MovePlan] = {}
-        topology.on_drop += [self._drop, self._drop_plan, self._drop_placed]
+        topology.on_drop += [self._drop, self._drop_plan, self._drop_placement]
 
     def last(self, uid: int) -> Move:
         return self._last_moves.get(uid, NO_MOVE)
 
     def is_movable(self, uid: int) -> bool:
         record = self._topology.queue_by_uid(uid)
-        return record is not None and not (record.exclusive or self._is_bound(uid))
+        return record is not None and not (record.exclusive or self._is_tied_to_shard(uid))
 
     def companions(self, uid: int) -> list[int]:
         """The queues that share the cutover of a planned one, itself included. The oldest plan comes first."""
         plans, way = self.plans, self.plans[uid][1:3] if uid in self.plans else None
-        return [each for each in self.planned_with(uid) if plans[each][1:3] == way]
+        return [each for each in self.planned_group_members(uid) if plans[each][1:3] == way]
 
-    def planned_with(self, uid: int) -> list[int]:
+    def planned_group_members(self, uid: int) -> list[int]:
         """Those of a queue and its colocation group that have a plan."""
         key = self._colocation.key_of(uid)
-        return self._planned_in(key) if key is not None else [uid] * (uid in self.plans)
+        return self._planned_in_group(key) if key is not None else [uid] * (uid in self.plans)
 
-    def _planned_in(self, key: ColocationKey) -> list[int]:
+    def _planned_in_group(self, key: ColocationKey) -> list[int]:
         return [uid for uid in self.plans if self._colocation.key_of(uid) == key]
 
     # -- for the machine
@@ -95,7 +95,7 @@ class Moves(MetadataPart):
         key = key_for(new) if self._context.version >= Behaviour.RELEASE_1_1 else None
         if key is None or not (shards := self._colocation.groups.get(key)):
             return new.group
-        planned = self._planned_in(key)
+        planned = self._planned_in_group(key)
         if planned and (len(shards) > 1 or self._is_any_draining(planned)):
             return self.plans[planned[0]].target
         return max(sorted(shards), key=lambda shard: len(shards[shard]))
@@ -110,7 +110,7 @@ class Moves(MetadataPart):
             ChangeKind.SETTLE_MOVE: self.apply_settle,
         }
 
-    def apply_plan(self, meta: Meta, uid: int, source: int, target: int, reason: int) -> bool:
+    def apply_plan(self, meta: ApplyContext, uid: int, source: int, target: int, reason: int) -> bool:
         """Only an operator replaces a plan, and nobody does so against a cutover that may seal the queue."""
         record, plan = self._topology.queue_by_uid(uid), self.plans.get(uid)
         if self._context.version < Behaviour.RELEASE_1_1 or reason not in list(MoveReason):
@@ -126,7 +126,7 @@ class Moves(MetadataPart):
         ):
             return False  # each leader has chosen its targets without knowing of the other
         last = self.last(uid)
-        if last.target != target if last.phase is Phase.DRAINING else len(self.plans) >= PLANS_MAX:
+        if last.target != target if last.phase is MovePhase.DRAINING else len(self.plans) >= MOVE_PLANS_MAX:
             return False
         rivals = [each for each in self._conflicting_plans(uid, target) if each != uid]
         if rivals and (reason != MoveReason.OPERATOR or self._is_any_draining(rivals)):
@@ -135,10 +135,12 @@ class Moves(MetadataPart):
         self._put_plan(
             uid, MovePlan(self._context.new_uid(meta), source, target, MoveReason(reason), meta.ts)
         )
-        self._plan_followers(meta, uid, target, self.plans[uid])
+        self._plan_colocated_moves(meta, uid, target, self.plans[uid])
         return True
 
-    def _plan_followers(self, meta: Meta, uid: int, target: int, cause: MovePlan | None) -> bool:
+    def _plan_colocated_moves(
+        self, meta: ApplyContext, uid: int, target: int, cause: MovePlan | None
+    ) -> bool:
         """Send the rest of a queue's colocation group to `target`. Returns whether that has added a plan."""
         if self._context.version < Behaviour.RELEASE_1_1 or self._colocation.key_of(uid) is None:
             return False
@@ -146,9 +148,10 @@ class Moves(MetadataPart):
             if not self._is_any_draining([rival]):
                 self._drop_plan(rival)
         count = len(self.plans)
-        count_max = min(count - len(self.planned_with(uid)), PLANS_MAX) + TOGETHER_MAX
+        count_max = min(count - len(self.planned_group_members(uid)), MOVE_PLANS_MAX) + COLOCATED_MOVES_MAX
         shards = self._colocation.by_shard(uid)
-        has_waves = sum(map(len, shards.values())) > TOGETHER_MAX  # they outlast the plan that has the reason
+        # They outlast the plan that has the reason.
+        has_waves = sum(map(len, shards.values())) > COLOCATED_MOVES_MAX
         reason = cause.reason if cause is not None and has_waves else MoveReason.COLOCATION
         for source in sorted(shards.keys() - {target}):
             if (room := count_max - len(self.plans)) <= 0:
@@ -160,27 +163,27 @@ class Moves(MetadataPart):
         return len(self.plans) > count
 
     def _conflicting_plans(self, uid: int, target: int) -> list[int]:
-        return [each for each in self.planned_with(uid) if self.plans[each].target != target]
+        return [each for each in self.planned_group_members(uid) if self.plans[each].target != target]
 
     def _is_any_draining(self, uids: list[int]) -> bool:
-        return any(self.last(uid).phase is Phase.DRAINING for uid in uids)
+        return any(self.last(uid).phase is MovePhase.DRAINING for uid in uids)
 
-    def apply_cancel(self, _meta: Meta, uid: int, plan: int) -> bool:
-        planned = self.planned_with(uid)
+    def apply_cancel(self, _meta: ApplyContext, uid: int, plan: int) -> bool:
+        planned = self.planned_group_members(uid)
         if uid not in self.plans or self.plans[uid].id != plan or self._is_any_draining(planned):
             return False
         for each in planned:
             self._drop_plan(each)
         return True
 
-    def apply_begin(self, meta: Meta, uid: int, source: int, target: int) -> bool:
+    def apply_begin(self, meta: ApplyContext, uid: int, source: int, target: int) -> bool:
         record = self._topology.queue_by_uid(uid)
         if self._context.version < Behaviour.RELEASE_0_4 or record is None or not self.is_movable(uid):
             return False
         is_planned = uid in self.plans and self.plans[uid].target == target
         if self._context.version >= Behaviour.RELEASE_1_1 and not is_planned:
             return False
-        if self._plan_followers(meta, uid, target, self.plans.get(uid)):
+        if self._plan_colocated_moves(meta, uid, target, self.plans.get(uid)):
             return False  # they have joined the group since, and must be copied first
         uids = self.companions(uid) or [uid]
         # One source at a time: each has chosen its target without knowing of the others.
@@ -194,14 +197,14 @@ class Moves(MetadataPart):
         ):
             return False
         for each in uids:
-            self._put(each, Move(self._context.new_uid(meta), source, target, Phase.DRAINING))
+            self._put(each, Move(self._context.new_uid(meta), source, target, MovePhase.DRAINING))
         self._context.routes_version.increment()  # so that no cached route leads to the queue
         return True
 
-    def apply_switch(self, meta: Meta, uid: int, move: int, source: int, target: int) -> Steps[bool]:
+    def apply_switch(self, meta: ApplyContext, uid: int, move: int, source: int, target: int) -> Steps[bool]:
         """A move that is newer than the last known one was begun by an entry that a recovery has lost."""
         record, last = self._topology.queue_by_uid(uid), self.last(uid)
-        is_due = move > last.id or (move == last.id and last.phase is Phase.DRAINING)
+        is_due = move > last.id or (move == last.id and last.phase is MovePhase.DRAINING)
         if (
             self._context.version < Behaviour.RELEASE_0_4
             or record is None
@@ -211,33 +214,33 @@ class Moves(MetadataPart):
             return False
         self._put(
             uid,
-            Move(move, source, target, Phase.SWITCHED),
+            Move(move, source, target, MovePhase.SWITCHED),
             is_unsettled=self._context.version >= Behaviour.RELEASE_1_1,
         )
-        self._drop_placed(uid)
+        self._drop_placement(uid)
         if uid in self.plans and not self.plans[uid].is_automatic:
-            self._put_placed(uid, PlacedQueue(self._context.new_uid(meta), meta.ts))
+            self._put_placement(uid, OperatorPlacement(self._context.new_uid(meta), meta.ts))
         plan = self.plans.get(uid)
         self._drop_plan(uid)
         self._topology.replace_queue(replace(record, group=target))
         if move > last.id:
             yield from self._context.rows.sort()
-        if not self.planned_with(uid):
-            self._plan_followers(meta, uid, target, plan)
+        if not self.planned_group_members(uid):
+            self._plan_colocated_moves(meta, uid, target, plan)
         return True
 
-    def apply_end(self, _meta: Meta, uid: int, move: int) -> bool:
+    def apply_end(self, _meta: ApplyContext, uid: int, move: int) -> bool:
         active = self.active.get(uid)
         if active is None or active.id != move:
             return False
-        self._put(uid, active._replace(phase=Phase.ENDED), is_unsettled=uid in self.unsettled)
+        self._put(uid, active._replace(phase=MovePhase.ENDED), is_unsettled=uid in self.unsettled)
         return True
 
-    def apply_settle(self, _meta: Meta, uid: int, move: int, is_imported: bool) -> bool:
+    def apply_settle(self, _meta: ApplyContext, uid: int, move: int, is_imported: bool) -> bool:
         record, last = self._topology.queue_by_uid(uid), self.unsettled.get(uid)
         if record is None or last is None or last.id != move:
             return False
-        self._put(uid, last if is_imported else last._replace(phase=Phase.DRAINING))
+        self._put(uid, last if is_imported else last._replace(phase=MovePhase.DRAINING))
         if not is_imported:
             self._drop_plan(uid)
             self._topology.replace_queue(replace(record, group=last.source))
@@ -245,7 +248,7 @@ class Moves(MetadataPart):
 
     def restore_row(self, kind: RowKind, move: int, fields: list[Any]) -> None:
         if kind is RowKind.PLACED_QUEUE:
-            self._put_placed(fields[0], PlacedQueue(move, fields[1]))
+            self._put_placement(fields[0], OperatorPlacement(move, fields[1]))
             return
         if kind is RowKind.MOVE_PLAN:
             uid, source, target, reason, since_ms = fields
@@ -254,21 +257,23 @@ class Moves(MetadataPart):
         uid, source, target, phase = fields
         self._put(
             uid,
-            Move(move, source, target, Phase(phase & ~_IS_UNSETTLED)),
-            is_unsettled=phase >= _IS_UNSETTLED,
+            Move(move, source, target, MovePhase(phase & ~_UNSETTLED_PHASE_BIT)),
+            is_unsettled=phase >= _UNSETTLED_PHASE_BIT,
         )
 
     def _put(self, uid: int, move: Move, *, is_unsettled: bool = False) -> None:
         if self.last(uid).id != move.id:
             self._drop(uid)
         self._context.rows.put(
-            RowKind.MOVE, move.id, (uid, move.source, move.target, move.phase + _IS_UNSETTLED * is_unsettled)
+            RowKind.MOVE,
+            move.id,
+            (uid, move.source, move.target, move.phase + _UNSETTLED_PHASE_BIT * is_unsettled),
         )
         self.unsettled.pop(uid, None)
         if is_unsettled:
             self.unsettled[uid] = move
         self._last_moves[uid] = move
-        if move.phase is Phase.ENDED:
+        if move.phase is MovePhase.ENDED:
             self.active.pop(uid, None)
         else:
             self.active[uid] = move
@@ -287,10 +292,10 @@ class Moves(MetadataPart):
         if (plan := self.plans.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.MOVE_PLAN, plan.id)
 
-    def _put_placed(self, uid: int, placed: PlacedQueue) -> None:
+    def _put_placement(self, uid: int, placed: OperatorPlacement) -> None:
         self._context.rows.put(RowKind.PLACED_QUEUE, placed.id, (uid, placed.since_ms))
         self.placed[uid] = placed
 
-    def _drop_placed(self, uid: int) -> None:
+    def _drop_placement(self, uid: int) -> None:
         if (placed := self.placed.pop(uid, None)) is not None:
             self._context.rows.drop(RowKind.PLACED_QUEUE, placed.id)

@@ -5,9 +5,14 @@
 from collections.abc import Callable, Container
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.changes import ChangeKind
-from node.broker.metadata.policies.parameter import CLUSTER_NAME, TRACE_RULE, Names, Parameter
+from node.broker.metadata.policies.parameter import (
+    CLUSTER_NAME,
+    TRACE_RULE_COMPONENT,
+    Parameter,
+    ParameterKey,
+)
 from node.broker.metadata.rows import RowKind
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart, check_name_size
 from node.errors import NotFound, PreconditionFailed
@@ -20,8 +25,9 @@ class Parameters(MetadataPart):
 
     def __init__(self, context: MetadataContext) -> None:
         self._context = context
-        self._parameters: dict[Names, Parameter] = {}
-        self.on_replaced: list[Callable[[Names], None]] = []  # told when a value is overwritten or deleted
+        self._parameters: dict[ParameterKey, Parameter] = {}
+        # Told when a value is overwritten or deleted.
+        self.on_replaced: list[Callable[[ParameterKey], None]] = []
 
     def in_vhost(self, vhost: str) -> list[Parameter]:
         """Without the broker's own records, which have a component but no vhost."""
@@ -47,13 +53,13 @@ class Parameters(MetadataPart):
     def handlers(self) -> Handlers:
         return {ChangeKind.SET_PARAMETER: self.apply_set, ChangeKind.CLEAR_PARAMETER: self.apply_clear}
 
-    def apply_set(self, meta: Meta, vhost: str, component: str, name: str, text: str) -> bool:
+    def apply_set(self, meta: ApplyContext, vhost: str, component: str, name: str, text: str) -> bool:
         old = self.store(meta, vhost, component, name, text)
         if old is not None and old.text != text:
             self._report_replaced(old)
         return old is None
 
-    def store(self, meta: Meta, vhost: str, component: str, name: str, text: str) -> Parameter | None:
+    def store(self, meta: ApplyContext, vhost: str, component: str, name: str, text: str) -> Parameter | None:
         """Set a parameter without `on_replaced`. Returns the old one."""
         if vhost:
             self._context.require_vhost(vhost)
@@ -65,14 +71,14 @@ class Parameters(MetadataPart):
         self._put(Parameter(uid, vhost, component, name, text))
         return current
 
-    def apply_clear(self, meta: Meta, vhost: str, component: str, name: str) -> None:
+    def apply_clear(self, meta: ApplyContext, vhost: str, component: str, name: str) -> None:
         parameter = self.get(vhost, component, name)
         if parameter is None:
             raise NotFound(f"no parameter '{name}' of component '{component}' in vhost '{vhost}'")
         self._drop(parameter)
 
     def drop_all_in(self, vhost: str) -> None:
-        rules = [each for each in self.of_components((TRACE_RULE,)) if not each.vhost]
+        rules = [each for each in self.of_components((TRACE_RULE_COMPONENT,)) if not each.vhost]
         for parameter in self.in_vhost(vhost) + [each for each in rules if each.value["vhost"] == vhost]:
             self._drop(parameter)
 

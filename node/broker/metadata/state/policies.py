@@ -10,11 +10,11 @@ failing that from the reconciler of their leader. Only a vhost that colocates by
 from collections.abc import Callable
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import PRIORITY_BIAS, ChangeKind
 from node.broker.metadata.effects import PolicyChanged
-from node.broker.metadata.policies.parameter import Names
+from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import POLICY_COMPONENT
 from node.broker.metadata.rows import RowKind
@@ -34,7 +34,7 @@ class Policies(MetadataPart):
         self._colocation = colocation
         self._context = context
         self._policies: dict[str, dict[tuple[bool, str], Policy]] = {}  # by vhost, (is_operator, name)
-        self.on_replaced: list[Callable[[Names], None]] = []  # told when a policy is set or deleted
+        self.on_replaced: list[Callable[[ParameterKey], None]] = []  # told when a policy is set or deleted
 
     def in_vhost(self, vhost: str, *, is_operator: bool) -> list[Policy]:
         """The policies, or the operator policies, of a vhost in order of creation."""
@@ -51,7 +51,7 @@ class Policies(MetadataPart):
 
     def apply_set(
         self,
-        meta: Meta,
+        meta: ApplyContext,
         is_operator: bool,
         vhost: str,
         name: str,
@@ -74,17 +74,19 @@ class Policies(MetadataPart):
         )
         self._put(policy)
         changed = (policy,) if current is None else (current, policy)
-        yield from self._colocation.follow_policies(changed)
+        yield from self._colocation.on_policies_changed(changed)
         return PolicyChanged(current is None, changed)
 
-    def apply_clear(self, meta: Meta, is_operator: bool, vhost: str, name: str) -> Steps[PolicyChanged]:
+    def apply_clear(
+        self, meta: ApplyContext, is_operator: bool, vhost: str, name: str
+    ) -> Steps[PolicyChanged]:
         self._context.require_vhost(vhost)
         policy = self.get(vhost, name, is_operator=is_operator)
         if policy is None:
             raise NotFound(f"no policy '{name}' in vhost '{vhost}'")
         self._context.new_uid(meta)  # raises the revision
         self._drop(policy)
-        yield from self._colocation.follow_policies((policy,))
+        yield from self._colocation.on_policies_changed((policy,))
         return PolicyChanged(created=False, policies=(policy,))
 
     def drop_all_in(self, vhost: str) -> None:

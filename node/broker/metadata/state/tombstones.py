@@ -8,7 +8,7 @@ from collections.abc import Iterable, Iterator
 from itertools import takewhile
 from typing import Any, NamedTuple
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind, unpack_uids
 from node.broker.metadata.policies.lookup import PolicyLookup
@@ -19,7 +19,7 @@ from node.broker.metadata.stepping import each_in_steps
 from node.broker.queue_arguments import settings_of
 from node.broker.version import Behaviour
 
-_NO_ENTRY = Meta(0, 0, 0)
+_EMPTY_META = ApplyContext(0, 0, 0)
 
 
 class _Tombstone(NamedTuple):
@@ -67,9 +67,9 @@ class Tombstones(MetadataPart):
     def add(self, record: QueueRecord) -> None:
         if self._context.version >= Behaviour.RELEASE_1_0:
             self._drop(record.uid)  # a recovery has adopted the queue since
-            self._put(self._context.new_uid(_NO_ENTRY), record)
+            self._put(self._context.new_uid(_EMPTY_META), record)
 
-    def apply_drop(self, _meta: Meta, uids: bytes) -> Steps[None]:
+    def apply_drop(self, _meta: ApplyContext, uids: bytes) -> Steps[None]:
         return each_in_steps(unpack_uids(uids), self._drop)
 
     def drop_all_in(self, vhost: str) -> Steps[None]:

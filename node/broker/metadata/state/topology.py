@@ -15,11 +15,11 @@ from node.broker.exchanges.exchange_type import KeyIndex
 from node.broker.exchanges.routable import RoutableMessage
 from node.broker.exchanges.topic import Topic
 from node.broker.metadata.declare_checks import describe_exchange, describe_queue, locked_error
-from node.broker.metadata.effects import QueueDeleted, QueueEnd
+from node.broker.metadata.effects import QueueDeleted, QueueEndReason
 from node.broker.metadata.graph import IMPLICIT_UID, Binding, BindingKey, ExchangeNode, QueueNode
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import BindingRecord, ExchangeRecord, Owner, QueueRecord, RouteTrace
-from node.broker.metadata.rows import SINCE_1_1, OnlineRow, RowKind
+from node.broker.metadata.rows import DECLARED_SINCE_1_1_BIT, OnlineArgumentsRow, RowKind
 from node.broker.metadata.state.context import MetadataContext, MetadataPart
 from node.broker.metadata.state.tombstones import Tombstones
 from node.broker.metadata.vhost import Vhost
@@ -110,13 +110,13 @@ class Topology(MetadataPart):
 
     def explicit_bindings(self, vhost: str, limit: int | None = None) -> Iterator[BindingRecord]:
         """The declared bindings of a vhost. Args: limit: for each exchange."""
-        return map(_record, self._explicit_bindings(vhost, limit))
+        return map(_binding_record, self._explicit_bindings(vhost, limit))
 
     def bindings_at(
         self, vhost: str, name: str, limit: int | None = None, *, is_exchange: bool
     ) -> Iterator[BindingRecord]:
         """The declared bindings of one queue, or those from and to one exchange."""
-        return map(_record, self._attached_bindings(vhost, name, limit, is_exchange=is_exchange))
+        return map(_binding_record, self._attached_bindings(vhost, name, limit, is_exchange=is_exchange))
 
     def bindings_from(self, vhost: str, exchange: str) -> dict[BindingKey, Binding]:
         """The bindings that leave an exchange, by rising uid. Do not change them, or keep them."""
@@ -146,7 +146,7 @@ class Topology(MetadataPart):
         for binding in bindings:
             source, destination = binding.source.record.name, binding.destination.record.name
             names = f"{'' if source == name else source}\n{'' if destination == name else destination}"
-            yield _record(binding) if text in f"{names}\n{binding.routing_key}".lower() else None
+            yield _binding_record(binding) if text in f"{names}\n{binding.routing_key}".lower() else None
 
     def _explicit_bindings(self, vhost: str, limit: int | None = None) -> Iterator[Binding]:
         host = self._vhosts.get(vhost)
@@ -227,7 +227,7 @@ class Topology(MetadataPart):
         alternates = [binding for binding in followed if binding.uid == IMPLICIT_UID and binding.to_exchange]
         return RouteTrace(
             queues,
-            tuple([_record(binding) for binding in followed if binding not in alternates]),
+            tuple([_binding_record(binding) for binding in followed if binding not in alternates]),
             tuple([(binding.source.record.name, binding.destination.record.name) for binding in alternates]),
         )
 
@@ -240,7 +240,7 @@ class Topology(MetadataPart):
             return locked_error(record)
         return record
 
-    def proposed_queue(self, vhost: str, name: str, table: bytes) -> QueueRecord | None:
+    def preview_queue_record(self, vhost: str, name: str, table: bytes) -> QueueRecord | None:
         """A record with the policies that a new queue would have. None: the name is taken, or the vhost is gone."""
         host = self._vhosts.get(vhost)
         if host is None or name in host.queues:
@@ -282,16 +282,16 @@ class Topology(MetadataPart):
         self._report_put(record)
         return record
 
-    def put_online(self, node: QueueNode, record: QueueRecord) -> None:
-        self._drop_online(node.record)
-        self._context.rows.put(RowKind.ONLINE, record.changed, OnlineRow(record.uid, record.online))
+    def put_online_arguments(self, node: QueueNode, record: QueueRecord) -> None:
+        self._drop_online_arguments(node.record)
+        self._context.rows.put(RowKind.ONLINE, record.changed, OnlineArgumentsRow(record.uid, record.online))
         self._vhosts[record.vhost].change_queue(node, record)
         self._report_put(record)
 
     def replace_queue(self, record: QueueRecord) -> None:
         """Give a queue a record that names another group."""
         node = self._queues[record.uid]
-        self._leave_group(node.record)
+        self._remove_from_group_index(node.record)
         self._by_group.setdefault(record.group, {})[record.uid] = None
         self._context.rows.put(RowKind.QUEUE, record.uid, record)
         self._vhosts[record.vhost].change_queue(node, record)
@@ -301,32 +301,32 @@ class Topology(MetadataPart):
         for on_put in self.on_put:
             on_put(record)
 
-    def _leave_group(self, record: QueueRecord) -> None:
+    def _remove_from_group_index(self, record: QueueRecord) -> None:
         uids = self._by_group[record.group]
         del uids[record.uid]
         if not uids:
             del self._by_group[record.group]
 
-    def _drop_online(self, record: QueueRecord) -> None:
+    def _drop_online_arguments(self, record: QueueRecord) -> None:
         if record.changed:
             self._context.rows.drop(RowKind.ONLINE, record.changed)
 
-    def drop_queues(self, uids: list[int], reason: QueueEnd) -> Steps[None]:
+    def drop_queues(self, uids: list[int], reason: QueueEndReason) -> Steps[None]:
         for number, uid in enumerate(uids, 1):
             yield from self.drop_queue(uid, reason)
             if not number % STEP_QUEUES:
                 yield
 
-    def drop_queue(self, uid: int, reason: QueueEnd) -> Steps[None]:
+    def drop_queue(self, uid: int, reason: QueueEndReason) -> Steps[None]:
         """All that leads to the queue goes first, so no reader is led to a queue without a record."""
         node = self._queues[uid]
         record = node.record
-        self._drop_online(record)
+        self._drop_online_arguments(record)
         for on_dropping in self.on_dropping:
             yield from on_dropping(uid)
         yield from self._vhosts[record.vhost].remove_queue(node)
         del self._queues[record.uid]
-        self._leave_group(record)
+        self._remove_from_group_index(record)
         for on_drop in self.on_drop:
             on_drop(uid)
         if record.owner is not None:
@@ -336,7 +336,7 @@ class Topology(MetadataPart):
                 del sessions[record.owner.session]
             if not sessions:
                 del self._exclusive_by_owner[record.owner.node]
-        if reason is not QueueEnd.VHOST_DELETED:
+        if reason is not QueueEndReason.VHOST_DELETED:
             self._tombstones.add(record)
         self._context.effects.append(QueueDeleted(record, reason))
 
@@ -344,17 +344,17 @@ class Topology(MetadataPart):
         """Delete the exclusive queues of one session, or of all sessions of a node."""
         sessions = self._exclusive_by_owner.get(node, {})
         if session is None:
-            uids, reason = [uid for owned in sessions.values() for uid in owned], QueueEnd.ORIGIN_GONE
+            uids, reason = [uid for owned in sessions.values() for uid in owned], QueueEndReason.ORIGIN_GONE
         else:
-            uids, reason = list(sessions.get(session, ())), QueueEnd.SESSION_CLOSED
+            uids, reason = list(sessions.get(session, ())), QueueEndReason.SESSION_CLOSED
         return self.drop_queues(sorted(uids), reason)  # the order of the sessions differs after a restore
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         match kind:
             case RowKind.QUEUE:
                 vhost, name, group, durable, auto_delete, arguments, exclusive, node, session = fields
-                owner = Owner(node & ~SINCE_1_1, session) if exclusive else None
-                host, is_old = self._vhosts[vhost], not node & SINCE_1_1
+                owner = Owner(node & ~DECLARED_SINCE_1_1_BIT, session) if exclusive else None
+                host, is_old = self._vhosts[vhost], not node & DECLARED_SINCE_1_1_BIT
                 self.add_queue(
                     uid, host, name, group, durable, auto_delete, arguments, owner, is_before_1_1=is_old
                 )
@@ -374,10 +374,10 @@ class Topology(MetadataPart):
                 )
             case RowKind.ONLINE:
                 node = self._queues[fields[0]]
-                self.put_online(node, replace(node.record, online=fields[1], changed=uid))
+                self.put_online_arguments(node, replace(node.record, online=fields[1], changed=uid))
 
 
-def _record(binding: Binding) -> BindingRecord:
+def _binding_record(binding: Binding) -> BindingRecord:
     return BindingRecord(
         binding.source.record.vhost,
         binding.source.record.name,

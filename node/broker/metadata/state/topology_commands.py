@@ -4,28 +4,28 @@
 
 from dataclasses import replace
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from cluster.types import transient_group_of
 from node.broker.argument_tables import decode_table, encode_table
-from node.broker.events import EXCHANGES_SINCE, NO_DESTINATION, is_event_exchange
+from node.broker.events import EXCHANGE_VERSIONS_MIN, NOT_A_DESTINATION_TEXT, is_event_exchange
 from node.broker.exchanges.exchange_type import ExchangeType
 from node.broker.metadata.accounts.limits import QUEUES, is_reached, too_many_queues
-from node.broker.metadata.changes import SESSION_OF_1_0, ChangeKind
+from node.broker.metadata.changes import LEGACY_IMPORT_SESSION, ChangeKind
 from node.broker.metadata.declare_checks import (
-    are_plain,
-    changed_online,
+    are_valid_as_given,
     check_alternate,
     check_name_prefix,
     check_queue_arguments,
     check_same_exchange,
     check_same_queue,
-    check_stream_lifetime,
     describe_exchange,
     describe_queue,
     locked_error,
+    merge_online_arguments,
+    refuse_temporary_stream,
 )
-from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueEnd
+from node.broker.metadata.effects import ExchangeDeclared, QueueDeclared, QueueEndReason
 from node.broker.metadata.graph import ExchangeNode, QueueNode
 from node.broker.metadata.policies.lookup import PolicyLookup
 from node.broker.metadata.records import RESERVED_PREFIX, ExchangeRecord, Owner, QueueRecord, Scope
@@ -66,7 +66,7 @@ class TopologyCommands(MetadataPart):
 
     def _exchange(self, host: Vhost, name: str) -> ExchangeNode | None:
         """The exchange as commands see it. Older releases lack some of the built-in ones."""
-        if self._context.version < EXCHANGES_SINCE.get(name, 0):
+        if self._context.version < EXCHANGE_VERSIONS_MIN.get(name, 0):
             return None
         return host.exchanges.get(name)
 
@@ -78,7 +78,7 @@ class TopologyCommands(MetadataPart):
 
     def apply_declare_exchange(
         self,
-        meta: Meta,
+        meta: ApplyContext,
         vhost: str,
         name: str,
         exchange_type: str,
@@ -95,7 +95,7 @@ class TopologyCommands(MetadataPart):
         node = self._exchange(host, name)
         if node is not None:
             check_same_exchange(node.record, requested)
-            self._context.found_uid = node.record.uid
+            self._context.existing_entity_uid = node.record.uid
             return ExchangeDeclared(node.record, created=False)
         _check_not_reserved("exchange", name)
         check_alternate(vhost, name, table)
@@ -107,7 +107,9 @@ class TopologyCommands(MetadataPart):
         )
         return ExchangeDeclared(host.add_exchange(record).record, created=True)
 
-    def apply_delete_exchange(self, meta: Meta, vhost: str, name: str, if_unused: bool) -> Steps[None]:
+    def apply_delete_exchange(
+        self, meta: ApplyContext, vhost: str, name: str, if_unused: bool
+    ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
         _check_not_default(name)
         if name.startswith(RESERVED_PREFIX):
@@ -122,7 +124,14 @@ class TopologyCommands(MetadataPart):
     # bindings
 
     def apply_bind_queue(
-        self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
+        self,
+        meta: ApplyContext,
+        vhost: str,
+        queue: str,
+        exchange: str,
+        key: str,
+        arguments: bytes,
+        session: int,
     ) -> None:
         host = self._context.require_vhost(vhost)
         _check_not_default(exchange)
@@ -134,7 +143,7 @@ class TopologyCommands(MetadataPart):
         self._bind(meta, host, source, target, key, arguments)
 
     def apply_bind_exchange(
-        self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
+        self, meta: ApplyContext, vhost: str, destination: str, source: str, key: str, arguments: bytes
     ) -> None:
         host = self._context.require_vhost(vhost)
         _check_not_default(source)
@@ -142,12 +151,12 @@ class TopologyCommands(MetadataPart):
         node = self._require_exchange(host, source)
         target = self._require_exchange(host, destination)
         if is_event_exchange(vhost, destination):
-            raise AccessRefused(NO_DESTINATION.format(destination))
+            raise AccessRefused(NOT_A_DESTINATION_TEXT.format(destination))
         self._bind(meta, host, node, target, key, arguments)
 
     def _bind(
         self,
-        meta: Meta,
+        meta: ApplyContext,
         host: Vhost,
         source: ExchangeNode,
         target: QueueNode | ExchangeNode,
@@ -157,10 +166,17 @@ class TopologyCommands(MetadataPart):
         source.matcher.check_binding(key, decode_table(arguments))
         if not host.bind(self._context.new_uid(meta), source, target, key, arguments):
             found = source.outgoing[isinstance(target, ExchangeNode), target.record.name, key, arguments]
-            self._context.found_uid = found.uid
+            self._context.existing_entity_uid = found.uid
 
     def apply_unbind_queue(
-        self, meta: Meta, vhost: str, queue: str, exchange: str, key: str, arguments: bytes, session: int
+        self,
+        meta: ApplyContext,
+        vhost: str,
+        queue: str,
+        exchange: str,
+        key: str,
+        arguments: bytes,
+        session: int,
     ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
         _check_not_default(exchange)
@@ -172,7 +188,7 @@ class TopologyCommands(MetadataPart):
         return _unbind(host, exchange, binding)
 
     def apply_unbind_exchange(
-        self, meta: Meta, vhost: str, destination: str, source: str, key: str, arguments: bytes
+        self, meta: ApplyContext, vhost: str, destination: str, source: str, key: str, arguments: bytes
     ) -> Steps[None]:
         host = self._context.require_vhost(vhost)
         _check_not_default(source)
@@ -183,7 +199,7 @@ class TopologyCommands(MetadataPart):
 
     def apply_declare_queue(
         self,
-        meta: Meta,
+        meta: ApplyContext,
         vhost: str,
         name: str,
         durable: bool,
@@ -200,22 +216,24 @@ class TopologyCommands(MetadataPart):
         table = decode_table(arguments)
         owner = Owner(meta.origin, session) if exclusive else None
         version = self._context.version
-        if session == SESSION_OF_1_0:
+        if session == LEGACY_IMPORT_SESSION:
             version = min(version, Behaviour.RELEASE_1_0)
         node = host.queues.get(name)
         if node is not None:
             check_same_queue(
                 node.record, table, durable=durable, auto_delete=auto_delete, owner=owner, version=version
             )
-            self._context.found_uid = node.record.uid
+            self._context.existing_entity_uid = node.record.uid
             return QueueDeclared(node.record, created=False)
         limit = self._limits.of(Scope.VHOST, vhost)
         if limit and is_reached(limit, QUEUES, len(host.queues)):
             raise too_many_queues(vhost, name, limit[QUEUES])
-        if not are_plain(arguments, version, durable=durable, exclusive=exclusive):
+        if not are_valid_as_given(arguments, version, durable=durable, exclusive=exclusive):
             check_name_prefix(table)
             if version >= Behaviour.RELEASE_0_5:
-                check_stream_lifetime(vhost, name, table, auto_delete=auto_delete, server_named=server_named)
+                refuse_temporary_stream(
+                    vhost, name, table, auto_delete=auto_delete, server_named=server_named
+                )
             check_queue_arguments(vhost, name, table, durable=durable, exclusive=exclusive, version=version)
             if "x-name-prefix" in table:
                 arguments = encode_table({key: table[key] for key in table if key != "x-name-prefix"})
@@ -231,22 +249,24 @@ class TopologyCommands(MetadataPart):
         )
         return QueueDeclared(record, created=True)
 
-    def apply_change_queue(self, meta: Meta, vhost: str, name: str, arguments: bytes) -> QueueRecord:
+    def apply_change_queue(self, meta: ApplyContext, vhost: str, name: str, arguments: bytes) -> QueueRecord:
         node = self._context.require_vhost(vhost).queues.get(name)
         if node is None:
             raise NotFound(f"no {describe_queue(vhost, name)}")
         if node.record.exclusive:
             raise locked_error(node.record)
-        online = encode_table(changed_online(node.record, decode_table(arguments), self._context.version))
+        online = encode_table(
+            merge_online_arguments(node.record, decode_table(arguments), self._context.version)
+        )
         if online != node.record.online:
-            self._topology.put_online(
+            self._topology.put_online_arguments(
                 node, replace(node.record, online=online, changed=self._context.new_uid(meta))
             )
         return node.record
 
-    def apply_delete_queue(self, meta: Meta, uid: int) -> Steps[None]:
+    def apply_delete_queue(self, meta: ApplyContext, uid: int) -> Steps[None]:
         if self._topology.queue_by_uid(uid) is not None:
-            yield from self._topology.drop_queue(uid, QueueEnd.DELETED)
+            yield from self._topology.drop_queue(uid, QueueEndReason.DELETED)
 
 
 def _unbind(host: Vhost, source: str, key: tuple[bool, str, str, bytes]) -> Steps[None]:

@@ -7,7 +7,7 @@ adopted into a vhost of its own, since its name and its vhost are not known. Ado
 
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import RECOVERED_VHOST
@@ -49,12 +49,12 @@ class UidGaps(MetadataPart):
     def handlers(self) -> Handlers:
         return {ChangeKind.SKIP_UIDS: self.apply_skip, ChangeKind.ADOPT_QUEUE: self.apply_adopt_queue}
 
-    def apply_skip(self, meta: Meta) -> None:
+    def apply_skip(self, meta: ApplyContext) -> None:
         first = self._context.rows.last_uid + 1
         self._context.rows.last_uid += GAP_SIZE
         self._put(first, self._context.new_uid(meta) - 1)
 
-    def apply_adopt_queue(self, meta: Meta, uid: int, group: int, arguments: bytes) -> Steps[None]:
+    def apply_adopt_queue(self, meta: ApplyContext, uid: int, group: int, arguments: bytes) -> Steps[None]:
         first = self._gap_of(uid)
         if first is None:
             return
@@ -63,7 +63,7 @@ class UidGaps(MetadataPart):
         self._put(first, uid - 1)
         self._put(uid + 1, last)
         if RECOVERED_VHOST not in self._context.vhosts:
-            self._add_vhost(meta)
+            self._add_recovered_vhost(meta)
         host, name = self._context.vhosts[RECOVERED_VHOST], f"queue-{uid}"
         while name in host.queues:
             name += "+"
@@ -72,7 +72,7 @@ class UidGaps(MetadataPart):
         self._context.new_uid(meta)  # a new revision, so that the shard takes these arguments
         yield from rows.sort()
 
-    def _add_vhost(self, meta: Meta) -> None:
+    def _add_recovered_vhost(self, meta: ApplyContext) -> None:
         self._vhosts.apply_add(meta, RECOVERED_VHOST)
         for name in sorted([user.name for user in self._accounts.users() if "administrator" in user.tags]):
             self._accounts.apply_set_permissions(meta, name, RECOVERED_VHOST, ".*", ".*", ".*")

@@ -3,7 +3,7 @@
 from collections.abc import Container
 from typing import Any
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.changes import ChangeKind
 from node.broker.metadata.records import VhostMetadata
 from node.broker.metadata.rows import RowKind, VhostMetadataRow
@@ -57,18 +57,18 @@ class Vhosts(MetadataPart):
             ChangeKind.SET_TRACING: self.apply_set_tracing,
         }
 
-    def apply_add(self, meta: Meta, name: str) -> None:
+    def apply_add(self, meta: ApplyContext, name: str) -> None:
         check_name_size("vhost", name)
         if name not in self._context.vhosts:
             self._put(self._context.new_uid(meta), name)
 
-    def apply_set_metadata(self, meta: Meta, name: str, description: str, tags: str) -> None:
+    def apply_set_metadata(self, meta: ApplyContext, name: str, description: str, tags: str) -> None:
         self._context.require_vhost(name)
         current = self._metadata.get(name)
         uid = current.uid if current is not None else self._context.new_uid(meta)
         self._put_metadata(uid, name, description, tags)
 
-    def apply_set_tracing(self, meta: Meta, name: str, is_on: bool) -> None:
+    def apply_set_tracing(self, meta: ApplyContext, name: str, is_on: bool) -> None:
         self._context.require_vhost(name)
         if not is_on:
             self._drop_tracing(name)

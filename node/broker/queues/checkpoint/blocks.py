@@ -19,12 +19,12 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.kind import Blocks
 from node.broker.queues.state import columns, dead_letter_outbox, packed
-from node.broker.queues.state.delayed import DUE_COLUMN, Remainder
+from node.broker.queues.state.delayed import DUE_COLUMN, BlockRemainder
 from node.broker.queues.state.queue import Queue
 
 TAKEN_COUNT = struct.Struct(">I")
-SHARED_MAX = 64
-SHARED_BYTES_MAX = 1024
+INTERNED_BLOCKS_MAX = 64
+INTERNED_BLOCK_BYTES_MAX = 1024
 """After a fanout, many queues have the same one block. So many recent ones of this size share their tables."""
 
 
@@ -75,13 +75,13 @@ def _intern_blocks(values: Blocks) -> Blocks:
     """Return the same values. Other queues may have that object too, so it must not change."""
     if len(values) == 1 and len(values.get((READY_BLOCK, 0), ())) == 1:
         ((number, block),) = values[READY_BLOCK, 0].items()
-        if len(block) <= SHARED_BYTES_MAX:
-            return _only_block(number, block)
+        if len(block) <= INTERNED_BLOCK_BYTES_MAX:
+            return _interned_single_block(number, block)
     return values
 
 
-@lru_cache(SHARED_MAX)
-def _only_block(number: int, block: bytes) -> Blocks:
+@lru_cache(INTERNED_BLOCKS_MAX)
+def _interned_single_block(number: int, block: bytes) -> Blocks:
     return {(READY_BLOCK, 0): {number: block}}
 
 
@@ -95,25 +95,25 @@ def read_block(queue: Queue, key: bytes, value: bytes) -> None:
 def restore(queue: Queue) -> Steps[None]:
     """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
     saved = queue.saved_blocks = _intern_blocks(queue.saved_blocks)
-    if saved and not queue.is_in_blocks:
+    if saved and not queue.uses_block_format:
         raise ValueError(f"queue {queue.uid} has blocks, and is of a version without them")
     for (section, priority), values in saved.items():
         for number, block in values.items():
             if section == READY_BLOCK:
-                put_ready(queue, priority, number, checked(block, packed.FIELDS))
+                put_ready(queue, priority, number, validated_block(block, packed.RUN_COLUMN_COUNT))
             elif section == DELAYED_BLOCK:
                 taken = saved.get((DELAYED_TAKEN, 0), {}).get(number)
-                remainder = Remainder(
-                    checked(block, DUE_COLUMN + 1), TAKEN_COUNT.unpack(taken)[0] if taken else 0
+                remainder = BlockRemainder(
+                    validated_block(block, DUE_COLUMN + 1), TAKEN_COUNT.unpack(taken)[0] if taken else 0
                 )
                 if remainder.run_count <= 0:
                     raise ValueError(f"queue {queue.uid} has taken all of its delayed block {number}")
-                queue.own_delayed().restore(number, remainder)
+                queue.ensure_delayed().restore(number, remainder)
                 queue.stored_bytes += packed.size_of(remainder.as_block())
                 queue.is_timed = True
             elif section == DEAD_LETTER_BLOCK:
-                size_bytes = packed.size_of(checked(block, dead_letter_outbox.FIELDS))
-                queue.own_outbox().add_block(number, block, size_bytes)
+                size_bytes = packed.size_of(validated_block(block, dead_letter_outbox.COLUMN_COUNT))
+                queue.ensure_outbox().add_block(number, block, size_bytes)
                 queue.stored_bytes += size_bytes
             yield
     if queue.unique_ids is not None:
@@ -121,7 +121,7 @@ def restore(queue: Queue) -> Steps[None]:
     yield from queue.kind.restore_blocks(queue)
 
 
-def checked(block: bytes, fields: int) -> bytes:
+def validated_block(block: bytes, fields: int) -> bytes:
     if not columns.is_valid(block, fields):
         raise ValueError(f"a row of {len(block)} bytes is not a block of {fields} columns")
     return block
@@ -129,12 +129,12 @@ def checked(block: bytes, fields: int) -> bytes:
 
 def put_ready(queue: Queue, priority: int, number: int, block: bytes) -> None:
     queue.lane(priority).put_packed(number, block)
-    count_ready(queue, block)
+    add_to_ready_counts(queue, block)
 
 
-def count_ready(queue: Queue, block: bytes) -> None:
-    count, size_bytes = packed.weigh(block)
+def add_to_ready_counts(queue: Queue, block: bytes) -> None:
+    count, size_bytes = packed.count_and_bytes(block)
     queue.ready_count += count
     queue.ready_bytes += size_bytes
     queue.stored_bytes += size_bytes
-    queue.is_timed = queue.is_timed or packed.expiries(block)[1] > 0
+    queue.is_timed = queue.is_timed or packed.expiry_bounds(block)[1] > 0

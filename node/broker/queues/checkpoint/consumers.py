@@ -13,7 +13,7 @@ from node.broker.queues.checkpoint.layout import (
     Rows,
     RunDecoder,
     decode_records,
-    encode_keyed,
+    encode_keyed_run,
 )
 from node.broker.queues.commands.links import pack_sequences, unpack_sequences
 from node.broker.queues.state.consumer import ActivationState, Consumer, ConsumerKey, HeldRun, Member
@@ -22,20 +22,20 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import EXPIRES_AT, PRIORITY, PRIORITY_MASK, TRAITS, count_of, size_of
 
 CONSUMER_VALUE = struct.Struct(">QQBiQQQ")  # session, window, flags, priority, next id, timeout, number
-IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED, IS_DATED = (
+IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED, WANTS_TIMESTAMPS = (
     1 << bit for bit in range(8)
 )
 """Its flags. Three say which of the next parts follow it: a part whose values are all 0 is left out."""
-READ_AHEAD = struct.Struct(">QQQ")  # read-ahead, purged, request id
-LINK = struct.Struct(">QI")  # key, bytes of the sequences that follow
+READ_AHEAD_STRUCT = struct.Struct(">QQQ")  # read-ahead, purged, request id
+LINK_STRUCT = struct.Struct(">QI")  # key, bytes of the sequences that follow
 NAMED_READER_HEAD = struct.Struct(">BQB")  # flags, first returned id, bytes of the name that follows
 IS_STANDBY, IS_MEMBER = 1, 2
-MEMBER = struct.Struct(">iBQ")  # a `Member`, behind the name
-ASSIGNED_AT = struct.Struct(">QQ")  # first delivery id, time of assignment
+GROUP_MEMBER_STRUCT = struct.Struct(">iBQ")  # a `Member`, behind the name
+ASSIGNED_AT_STRUCT = struct.Struct(">QQ")  # first delivery id, time of assignment
 # A delivery id before these times. Only the size of the row tells of it.
 PREPARED_DELIVERY_ID = struct.Struct(">Q")
 HELD_VALUE = struct.Struct(">QQIIIHHBQI")
-PAUSED_SINCE = struct.Struct(">Q")  # before the name of the user who has paused the queue
+PAUSED_SINCE_STRUCT = struct.Struct(">Q")  # before the name of the user who has paused the queue
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
@@ -97,23 +97,23 @@ def _consumer_value(consumer: Consumer) -> bytes:
         | consumer.no_ack * NO_ACK
         | consumer.exclusive * IS_EXCLUSIVE
         | consumer.is_pinned * IS_PINNED
-        | consumer.is_dated * IS_DATED
+        | consumer.is_dated * WANTS_TIMESTAMPS
     )
     ahead = b""
     if consumer.read_ahead or consumer.purged or consumer.request_id:
         flags |= HAS_READ_AHEAD
-        ahead = READ_AHEAD.pack(consumer.read_ahead, consumer.purged, consumer.request_id)
+        ahead = READ_AHEAD_STRUCT.pack(consumer.read_ahead, consumer.purged, consumer.request_id)
     link = b""
     if consumer.link:
         flags |= HAS_LINK
         sequences = pack_sequences(consumer.sequences)
-        link = LINK.pack(consumer.link, len(sequences)) + sequences
+        link = LINK_STRUCT.pack(consumer.link, len(sequences)) + sequences
     named = b""
     if consumer.name:
         flags |= HAS_NAME
         role = consumer.is_standby * IS_STANDBY | (consumer.member is not None) * IS_MEMBER
-        named = NAMED_READER_HEAD.pack(role, consumer.returned_id, len(consumer.name)) + consumer.name
-        named += MEMBER.pack(*consumer.member) if consumer.member is not None else b""
+        named = NAMED_READER_HEAD.pack(role, consumer.first_returned_id, len(consumer.name)) + consumer.name
+        named += GROUP_MEMBER_STRUCT.pack(*consumer.member) if consumer.member is not None else b""
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
         consumer.window,
@@ -126,7 +126,7 @@ def _consumer_value(consumer: Consumer) -> bytes:
     times = b""
     if consumer.assigned_at:
         consumer.deadline()  # this also removes old times, so that equal states give equal rows
-        times = b"".join([ASSIGNED_AT.pack(*pair) for pair in consumer.assigned_at])
+        times = b"".join([ASSIGNED_AT_STRUCT.pack(*pair) for pair in consumer.assigned_at])
     prepared = PREPARED_DELIVERY_ID.pack(consumer.prepared_id) if consumer.prepared_id else b""
     return head + ahead + link + named + prepared + times
 
@@ -136,29 +136,32 @@ def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     session, window, flags, priority, next_id, timeout_ms, order = CONSUMER_VALUE.unpack_from(value)
     consumer = Consumer((origin, number), (origin, session), window, flags & IS_ATTACHED > 0)
     consumer.no_ack, consumer.exclusive = flags & NO_ACK > 0, flags & IS_EXCLUSIVE > 0
-    consumer.is_pinned, consumer.is_dated = flags & IS_PINNED > 0, flags & IS_DATED > 0
+    consumer.is_pinned, consumer.is_dated = flags & IS_PINNED > 0, flags & WANTS_TIMESTAMPS > 0
     consumer.priority, consumer.timeout_ms = priority, timeout_ms
     consumer.number, consumer.next_id = order, next_id
     at = CONSUMER_VALUE.size
     if flags & HAS_READ_AHEAD:
-        consumer.read_ahead, consumer.purged, consumer.request_id = READ_AHEAD.unpack_from(value, at)
-        at += READ_AHEAD.size
+        consumer.read_ahead, consumer.purged, consumer.request_id = READ_AHEAD_STRUCT.unpack_from(value, at)
+        at += READ_AHEAD_STRUCT.size
     if flags & HAS_LINK:
-        consumer.link, size_bytes = LINK.unpack_from(value, at)
-        at += LINK.size + size_bytes
+        consumer.link, size_bytes = LINK_STRUCT.unpack_from(value, at)
+        at += LINK_STRUCT.size + size_bytes
         consumer.sequences = unpack_sequences(value[at - size_bytes : at])
     if flags & HAS_NAME:
-        role, consumer.returned_id, size_bytes = NAMED_READER_HEAD.unpack_from(value, at)
+        role, consumer.first_returned_id, size_bytes = NAMED_READER_HEAD.unpack_from(value, at)
         at += NAMED_READER_HEAD.size + size_bytes
         consumer.name, consumer.is_standby = value[at - size_bytes : at], bool(role & IS_STANDBY)
         if role & IS_MEMBER:
-            partition, turn, due_ts = MEMBER.unpack_from(value, at)
-            consumer.member, at = Member(partition, ActivationState(turn), due_ts), at + MEMBER.size
-    if (len(value) - at) % ASSIGNED_AT.size:
+            partition, turn, due_ts = GROUP_MEMBER_STRUCT.unpack_from(value, at)
+            consumer.member, at = (
+                Member(partition, ActivationState(turn), due_ts),
+                at + GROUP_MEMBER_STRUCT.size,
+            )
+    if (len(value) - at) % ASSIGNED_AT_STRUCT.size:
         (consumer.prepared_id,) = PREPARED_DELIVERY_ID.unpack_from(value, at)
         at += PREPARED_DELIVERY_ID.size
     if at < len(value):
-        consumer.assigned_at += ASSIGNED_AT.iter_unpack(value[at:])
+        consumer.assigned_at += ASSIGNED_AT_STRUCT.iter_unpack(value[at:])
     queue.consumers.add(consumer)
     if consumer.request_id:
         queue.consumers.pending_gets |= {consumer.key: consumer}
@@ -173,7 +176,7 @@ def encode_held(chunk: list[HeldRun]) -> bytes:
         [
             pack_one(first_id, *run[:6], *run[TRAITS])
             if run[TRAITS][PRIORITY] <= PRIORITY_MASK
-            else encode_keyed(HELD_VALUE, run, first_id)
+            else encode_keyed_run(HELD_VALUE, run, first_id)
             for first_id, run in chunk
         ]
     )
@@ -196,8 +199,10 @@ def read_held(queue: Queue, key: bytes, value: bytes, decoder: RunDecoder) -> No
 
 
 def _pause_value(pause: Pause) -> bytes:
-    return PAUSED_SINCE.pack(pause.ts) + pause.by
+    return PAUSED_SINCE_STRUCT.pack(pause.ts) + pause.by
 
 
 def read_pause(queue: Queue, value: bytes) -> None:
-    queue.consumers.pause = Pause(PAUSED_SINCE.unpack_from(value)[0], value[PAUSED_SINCE.size :])
+    queue.consumers.pause = Pause(
+        PAUSED_SINCE_STRUCT.unpack_from(value)[0], value[PAUSED_SINCE_STRUCT.size :]
+    )

@@ -8,9 +8,9 @@ from node.broker.queues.checkpoint.layout import (
     DEDUP,
     DEDUP_LIMITS,
     DEDUP_STAMPS,
-    NUMBER_KEY,
+    NUMBERED_ROW_KEY,
     QUEUE_KEY,
-    SOURCE,
+    SOURCE_WINDOW,
     Rows,
 )
 from node.broker.queues.state.dedup import IdLimits
@@ -19,68 +19,76 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 
 RANGE = struct.Struct(">QQ")
-_LIMITS = struct.Struct(">10q")  # `DedupWindow.start`, and `IdLimits`
+_DEDUP_LIMITS_STRUCT = struct.Struct(">10q")  # `DedupWindow.start`, and `IdLimits`
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
     yield from _id_rows(queue, queue.dedup_window.chunks())
     for source_uid, source in queue.sources.items():
-        yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid), _source_value(source)
+        yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, SOURCE_WINDOW, source_uid), _encode_source_window(source)
 
 
 def add_changes(queue: Queue, rows: Rows) -> None:
     for source_uid in queue.dirty_sources:
         source = queue.sources.get(source_uid)
-        rows[NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)] = _source_value(source) if source else None
+        rows[NUMBERED_ROW_KEY.pack(b"Q", queue.uid, SOURCE_WINDOW, source_uid)] = (
+            _encode_source_window(source) if source else None
+        )
     window = queue.dedup_window
-    if window.log.end == window.saved_tail and window.limits is None:
+    if window.log.end == window.saved_end_position and window.limits is None:
         return
-    kept = window.saved_high if window.saved_tail < 0 else min(window.log.first, window.saved_high)
-    rows.update(dict.fromkeys(_chunk_keys(queue, range(window.saved_low, kept))))
-    is_saved = window.log.end == window.saved_tail
-    rows.update(_id_rows(queue, () if is_saved else window.chunks(window.saved_tail >> CHUNK_SHIFT)))
+    kept = (
+        window.saved_chunk_stop
+        if window.saved_end_position < 0
+        else min(window.log.first, window.saved_chunk_stop)
+    )
+    rows.update(dict.fromkeys(_chunk_keys(queue, range(window.saved_chunk_start, kept))))
+    is_saved = window.log.end == window.saved_end_position
+    rows.update(_id_rows(queue, () if is_saved else window.chunks(window.saved_end_position >> CHUNK_SHIFT)))
 
 
 def _id_rows(queue: Queue, chunks: Iterable[tuple[int, bytes]]) -> Iterator[tuple[bytes, bytes]]:
     window = queue.dedup_window
     for number, value in chunks:
-        yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP, number), value
+        yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, DEDUP, number), value
         if number in window.stamps:
-            yield NUMBER_KEY.pack(b"Q", queue.uid, DEDUP_STAMPS, number), window.stamps[number]
+            yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, DEDUP_STAMPS, number), window.stamps[number]
     if window.limits is not None:
         yield (
             QUEUE_KEY.pack(b"Q", queue.uid, DEDUP_LIMITS),
-            _LIMITS.pack(window.start, *astuple(window.limits)),
+            _DEDUP_LIMITS_STRUCT.pack(window.start, *astuple(window.limits)),
         )
 
 
 def _chunk_keys(queue: Queue, numbers: range) -> list[bytes]:
     sections = (DEDUP,) if queue.dedup_window.limits is None else (DEDUP, DEDUP_STAMPS)
-    return [NUMBER_KEY.pack(b"Q", queue.uid, section, number) for section in sections for number in numbers]
+    return [
+        NUMBERED_ROW_KEY.pack(b"Q", queue.uid, section, number) for section in sections for number in numbers
+    ]
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
     for source_uid in {**queue.sources, **queue.dirty_sources}:
-        yield NUMBER_KEY.pack(b"Q", queue.uid, SOURCE, source_uid)
+        yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, SOURCE_WINDOW, source_uid)
     window = queue.dedup_window
-    if window.saved_high:
-        yield from _chunk_keys(queue, range(window.saved_low, window.saved_high))
+    if window.saved_chunk_stop:
+        yield from _chunk_keys(queue, range(window.saved_chunk_start, window.saved_chunk_stop))
     if window.limits is not None:
         yield QUEUE_KEY.pack(b"Q", queue.uid, DEDUP_LIMITS)
 
 
 def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
-    window, section = queue.own_dedup_window(), QUEUE_KEY.unpack_from(key)[2]
+    window, section = queue.ensure_dedup_window(), QUEUE_KEY.unpack_from(key)[2]
     if section == DEDUP:
-        window.read_chunk(NUMBER_KEY.unpack(key)[3], value)
+        window.read_chunk(NUMBERED_ROW_KEY.unpack(key)[3], value)
     elif section == DEDUP_STAMPS:
-        window.add_stamps(NUMBER_KEY.unpack(key)[3], value)
+        window.add_arrival_stamps(NUMBERED_ROW_KEY.unpack(key)[3], value)
     else:
-        window.start, *limits = _LIMITS.unpack(value)
+        window.start, *limits = _DEDUP_LIMITS_STRUCT.unpack(value)
         window.limits = IdLimits(*limits)
 
 
-def _source_value(source: SequenceWindow) -> bytes:
+def _encode_source_window(source: SequenceWindow) -> bytes:
     """Only the window of a link has the second part."""
     pairs = [(source.low, len(source.taken)), *source.taken]
     if source.used_ts:
@@ -88,9 +96,9 @@ def _source_value(source: SequenceWindow) -> bytes:
     return b"".join([RANGE.pack(*pair) for pair in pairs])
 
 
-def read_source(queue: Queue, key: bytes, value: bytes) -> None:
+def read_source_window(queue: Queue, key: bytes, value: bytes) -> None:
     (low, count), *pairs = RANGE.iter_unpack(value)
     window = SequenceWindow(low, pairs[:count])
-    queue.sources |= {NUMBER_KEY.unpack(key)[3]: window}
+    queue.sources |= {NUMBERED_ROW_KEY.unpack(key)[3]: window}
     if pairs[count:]:
         (window.used_ts, _), *window.refused = pairs[count:]

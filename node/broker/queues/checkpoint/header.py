@@ -10,7 +10,7 @@ from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Kind
 from node.broker.queues.state.books import Books
 from node.broker.queues.state.consumer import ConsumerKey
-from node.broker.queues.state.consumer_set import RoundRobin
+from node.broker.queues.state.consumer_set import ConsumersByPriority
 from node.broker.queues.state.queue import Queue
 
 HEADER_VALUE = struct.Struct(">BQQQHQIBI")
@@ -22,9 +22,9 @@ HAS_MOVED = 0x40
 """Added to the version: `Queue.seal_count` follows the books (`Behaviour.RELEASE_1_1`)."""
 SEAL_COUNT = struct.Struct(">Q")
 LANE_HEAD = struct.Struct(">BQ")  # priority, head position
-ROTATION = struct.Struct(">iI")  # priority, consumers
-MEMBER = struct.Struct(">HQ")
-EXTENSION = struct.Struct(">QQQ")
+ROUND_ROBIN_HEAD = struct.Struct(">iI")  # priority, consumers
+CONSUMER_KEY_STRUCT = struct.Struct(">HQ")
+REVISION_BACKFILL_STRUCT = struct.Struct(">QQQ")
 """Revision, first and last entry to backfill; `with_read_ahead_credit` follows. A header has this part only if the
 queue's arguments were changed online, or if consumers have read-ahead credit."""
 
@@ -33,7 +33,10 @@ KindFor = Callable[[Settings], Kind[Queue, Any]]
 
 
 class ConsumerOrder(NamedTuple):
-    """The consumers that a header refers to. Their own rows come later, so `link` resolves the keys at the end."""
+    """The consumers that a header refers to.
+
+    Their own rows come later, so `restore_consumer_order` resolves the keys at the end.
+    """
 
     active: ConsumerKey | None
     with_credit: dict[int, list[ConsumerKey]]
@@ -68,7 +71,7 @@ def encode(queue: Queue) -> bytes:
     if consumers.with_credit:
         _add_rotations(consumers.with_credit, parts)
     if queue.revision or consumers.with_read_ahead_credit:
-        parts.append(EXTENSION.pack(queue.revision, *queue.backfill_pending))
+        parts.append(REVISION_BACKFILL_STRUCT.pack(queue.revision, *queue.backfill_pending))
         _add_rotations(consumers.with_read_ahead_credit, parts)
     return b"".join(parts)
 
@@ -88,7 +91,7 @@ def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tup
         (queue.seal_count,) = SEAL_COUNT.unpack_from(value, at)
         at += SEAL_COUNT.size
     if next_number != queue.outbox.next_number:
-        queue.own_outbox().next_number = next_number
+        queue.ensure_outbox().next_number = next_number
     for _ in range(lanes + 1):
         priority, head = LANE_HEAD.unpack_from(value, at)
         queue.lane(priority).head = head
@@ -99,15 +102,15 @@ def decode(uid: int, value: bytes, kind_for: KindFor, *, in_blocks: bool) -> tup
     for _ in range(rotations):
         at = _decode_rotation(value, at, order.with_credit)
     if at < len(value):
-        queue.revision, first, last = EXTENSION.unpack_from(value, at)
+        queue.revision, first, last = REVISION_BACKFILL_STRUCT.unpack_from(value, at)
         queue.backfill_pending = (first, last)
-        at += EXTENSION.size
+        at += REVISION_BACKFILL_STRUCT.size
     while at < len(value):
         at = _decode_rotation(value, at, order.with_read_ahead_credit)
     return queue, order
 
 
-def link(queue: Queue, order: ConsumerOrder) -> None:
+def restore_consumer_order(queue: Queue, order: ConsumerOrder) -> None:
     """Put the restored consumers of a queue in their order."""
     consumers, by_key = queue.consumers, queue.consumers.by_key
     for priority, keys in order.with_credit.items():
@@ -123,17 +126,17 @@ def link(queue: Queue, order: ConsumerOrder) -> None:
     consumers.index()
 
 
-def _add_rotations(rotations: RoundRobin, parts: list[bytes]) -> None:
+def _add_rotations(rotations: ConsumersByPriority, parts: list[bytes]) -> None:
     for priority in sorted(rotations, reverse=True) if len(rotations) > 1 else rotations:
-        parts.append(ROTATION.pack(priority, len(rotations[priority])))
+        parts.append(ROUND_ROBIN_HEAD.pack(priority, len(rotations[priority])))
         for consumer in rotations[priority]:
-            parts += (MEMBER.pack(*consumer.key),)
+            parts += (CONSUMER_KEY_STRUCT.pack(*consumer.key),)
 
 
 def _decode_rotation(value: bytes, at: int, rotations: dict[int, list[ConsumerKey]]) -> int:
     """Add the consumers of one priority to `rotations`. Returns the offset after them."""
-    priority, size = ROTATION.unpack_from(value, at)
-    start = at + ROTATION.size
-    stop: int = start + size * MEMBER.size
-    rotations[priority] = list(MEMBER.iter_unpack(value[start:stop]))
+    priority, size = ROUND_ROBIN_HEAD.unpack_from(value, at)
+    start = at + ROUND_ROBIN_HEAD.size
+    stop: int = start + size * CONSUMER_KEY_STRUCT.size
+    rotations[priority] = list(CONSUMER_KEY_STRUCT.iter_unpack(value[start:stop]))
     return stop

@@ -47,7 +47,7 @@ from node.broker.queues.state.runs import (
     EXPIRES_AT,
     KEY_SHIFT,
     LOG_INDEX,
-    PLAIN,
+    PLAIN_TRAITS,
     PRIORITY,
     PRIORITY_MASK,
     TRAITS,
@@ -61,10 +61,10 @@ CHUNK_SHIFT = 8
 """A chunk has 2 ** CHUNK_SHIFT runs (10 KiB). Chunks are small, because each checkpoint of a busy queue writes some."""
 
 VERSION_KEY = b"0"  # it comes before all other keys
-HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE, PAUSE = range(10)
+HEADER, READY, RETURNED, CONSUMER, HELD, DELAYED, DEAD_LETTER, DEDUP, SOURCE_WINDOW, PAUSE = range(10)
 READY_BLOCK, DELAYED_BLOCK, DELAYED_TAKEN, DEAD_LETTER_BLOCK = range(10, 14)
 HISTORY, HISTORY_BLOCK, STORED_OFFSET, PUBLISHER = range(14, 18)
-ORDER = 20
+KEY_ORDER = 20
 UNIQUE_IDS = 25
 ENDED, SEALED = 30, 31
 DEDUP_LIMITS, DEDUP_STAMPS = 32, 33
@@ -72,7 +72,7 @@ EXPIRED_KEY = struct.Struct(">cQ")
 OVERFLOW_KEY = struct.Struct(">cH")
 QUEUE_KEY = struct.Struct(">cQB")
 LANE_KEY = struct.Struct(">cQBBQ")  # also the key of a block
-NUMBER_KEY = struct.Struct(">cQBQ")  # key of a dead letter, a chunk of deduplication ids, or a source
+NUMBERED_ROW_KEY = struct.Struct(">cQBQ")  # key of a dead letter, a chunk of deduplication ids, or a source
 CONSUMER_KEY = struct.Struct(">cQBHQ")
 HELD_KEY = struct.Struct(">cQBHQQ")
 RUN = struct.Struct(">QIIIHHBQI")
@@ -95,16 +95,16 @@ def encode_runs(runs: Iterable[Run]) -> bytes:
         [
             pack_one(*run[:6], *run[TRAITS])
             if run[TRAITS][PRIORITY] <= PRIORITY_MASK
-            else encode_keyed(RUN, run)
+            else encode_keyed_run(RUN, run)
             for run in runs
         ]
     )
 
 
-def encode_keyed(record: struct.Struct, run: Run, *before: int) -> bytes:
+def encode_keyed_run(record: struct.Struct, run: Run, *before: int) -> bytes:
     """Make the two records of a run with a key. `before` are their fields ahead of those of `RUN`."""
     priority, expires_at, size = run[TRAITS]
-    key = record.pack(*before, key_of(run), 0, 0, 0, 0, 0, *PLAIN)
+    key = record.pack(*before, key_of(run), 0, 0, 0, 0, 0, *PLAIN_TRAITS)
     return key + record.pack(*before, *run[:6], priority & PRIORITY_MASK, expires_at, size)
 
 
@@ -131,7 +131,7 @@ class RunDecoder:
 
     def __init__(self, decoded: Mapping[bytes, list[Any]] | None = None) -> None:
         self.decoded = decoded or {}
-        self._traits: dict[Traits, Traits] = {PLAIN: PLAIN}
+        self._traits: dict[Traits, Traits] = {PLAIN_TRAITS: PLAIN_TRAITS}
 
     def decode(self, fields: tuple[int, ...]) -> Run:
         traits = (fields[6], fields[7], fields[8])

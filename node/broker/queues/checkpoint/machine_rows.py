@@ -19,7 +19,7 @@ from node.broker.queues.commands.fields import pack_blob
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
-GONE_ROWS_MAX = 4096
+DELETED_ROWS_BATCH_MAX = 4096
 STEP_QUEUES_MAX = 16
 """The changed queues whose rows are one step of a checkpoint."""
 
@@ -30,11 +30,12 @@ class DirtyQueues:
     Attributes:
         is_save_due: the keys of many deleted rows wait in memory. During an alarm, no traffic brings a checkpoint.
         orphans: the uid of each deleted stream, and the keys of its names that the store may still have. They can be
-            millions, so each checkpoint deletes some (`Behaviour.RELEASE_1_1`), and `take_orphans` finds the others.
+            millions, so each checkpoint deletes some (`Behaviour.RELEASE_1_1`), and `take_orphan_rows` finds the
+            others.
     """
 
     def __init__(self, *, is_started: bool = False) -> None:
-        self._is_started = is_started  # the store has the row of the version
+        self._has_version_row = is_started  # the store has the row of the version
         self.touched: dict[int, None] = {}
         self._expired_uids: dict[int, None] = {}
         self._pending_rows: Rows = {}  # of the queues that were dropped or imported
@@ -52,18 +53,18 @@ class DirtyQueues:
         """Delete the rows of a queue at the next checkpoint, but for `orphans`."""
         self._pending_rows.update(dict.fromkeys(queue_rows.saved_keys(queue)))
         names = iter(queue.kind.saved_keys(queue.uid))
-        self._pending_rows.update(dict.fromkeys(first := list(islice(names, GONE_ROWS_MAX))))
-        if len(first) == GONE_ROWS_MAX:
+        self._pending_rows.update(dict.fromkeys(first := list(islice(names, DELETED_ROWS_BATCH_MAX))))
+        if len(first) == DELETED_ROWS_BATCH_MAX:
             self.orphans.append((queue.uid, names))
         self.touched.pop(queue.uid, None)
-        self.is_save_due |= len(self._pending_rows) >= GONE_ROWS_MAX or bool(self.orphans)
+        self.is_save_due |= len(self._pending_rows) >= DELETED_ROWS_BATCH_MAX or bool(self.orphans)
 
     def add_rows(self, uid: int, rows: Mapping[bytes, bytes]) -> None:
         """Write these with the next checkpoint. A queue was restored from them, and takes them for saved."""
         self._pending_rows.update({key: None for owner, rest in self.orphans if owner == uid for key in rest})
         self._pending_rows.update(rows)
 
-    def take_orphans(self, rows: list[tuple[bytes, bytes]]) -> None:
+    def take_orphan_rows(self, rows: list[tuple[bytes, bytes]]) -> None:
         """Before `restore`: remove the rows of names whose stream is deleted, and go on deleting them."""
         heads = {key[: QUEUE_KEY.size] for key, _ in rows if key[:1] == b"Q"}
         keys: dict[bytes, list[bytes]] = {}
@@ -96,8 +97,8 @@ class DirtyQueues:
         """Return the rows that differ from the store, in the layout of a version. The caller must write them."""
         # If a uid was dropped and created again, its new rows replace the deletions: each key is there once.
         rows: Rows = dict(self._pending_rows)
-        rows.update(dict.fromkeys(self._next_orphans(queues, version)))
-        if not self._is_started:
+        rows.update(dict.fromkeys(self._next_orphan_keys(queues, version)))
+        if not self._has_version_row:
             rows[VERSION_KEY] = bytes((ROW_VERSION,))
         for uid in self._expired_uids:
             rows[EXPIRED_KEY.pack(b"X", uid)] = b"" if uid in expired else None
@@ -106,13 +107,13 @@ class DirtyQueues:
         self._reset()
         return list(rows.items())
 
-    def _next_orphans(self, queues: Mapping[int, Queue], version: int) -> list[bytes]:
+    def _next_orphan_keys(self, queues: Mapping[int, Queue], version: int) -> list[bytes]:
         """A stream that is created again must inherit none, and an older release cannot start with any."""
         keys: list[bytes] = []
         for uid, rest in self.orphans:
             is_whole = uid in queues or version < Behaviour.RELEASE_1_1
-            keys += rest if is_whole else islice(rest, max(GONE_ROWS_MAX - len(keys), 0))
-        if len(keys) < GONE_ROWS_MAX:
+            keys += rest if is_whole else islice(rest, max(DELETED_ROWS_BATCH_MAX - len(keys), 0))
+        if len(keys) < DELETED_ROWS_BATCH_MAX:
             self.orphans = []
         return keys
 
@@ -122,18 +123,18 @@ class DirtyQueues:
         """Return all rows in the order of their keys. The caller must replace the rows in the store by them."""
         in_blocks = version >= Behaviour.RELEASE_0_4
         for queue in queues.values():
-            queue_rows.save_whole(queue, version)
+            queue_rows.prepare_full_checkpoint(queue, version)
         rows = _all_rows(queues, expired, in_blocks=in_blocks)
         self.orphans = []
         self._reset()
         return rows
 
     def _reset(self) -> None:
-        self._is_started, self.is_save_due = True, bool(self.orphans)
+        self._has_version_row, self.is_save_due = True, bool(self.orphans)
         self.touched, self._expired_uids, self._pending_rows = {}, {}, {}
 
 
-def state_bytes(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> bytes:
+def serialize_state(queues: Mapping[int, Queue], expired: Mapping[int, object]) -> bytes:
     """Return all rows as one string of bytes. Each key and each value has its length before it."""
     return b"".join([pack_blob(part) for row in _all_rows(queues, expired, in_blocks=False) for part in row])
 
@@ -172,9 +173,9 @@ def restore(
             else:
                 queue_rows.read(queues[uid], section, key, value, decoder)
         else:
-            raise queue_rows.foreign_row(key)
+            raise queue_rows.unknown_row_error(key)
     for uid, queue in queues.items():
-        yield from queue_rows.finish(queue, orders[uid])
+        yield from queue_rows.finish_restore(queue, orders[uid])
         yield
     return queues, expired
 

@@ -13,17 +13,17 @@ from node.broker.queues.checkpoint.layout import (
 )
 from node.broker.queues.kind import Blocks
 from node.broker.queues.legacy import unpacked
-from node.broker.queues.state.dedup import NO_IDS
+from node.broker.queues.state.dedup import NO_DEDUP_WINDOW
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.unused import EMPTY_DICT
 
 
 def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     """In no order. `packed` is the result of `blocks.pack`. None: the rows are in the layout without blocks."""
-    rows = compact_rows(queue, packed)
+    rows = cheap_rows(queue, packed)
     if queue.consumers.by_key:
         rows += [(key, consumers.encode_held(chunk)) for key, chunk in consumers.held_chunks(queue)]
-    if not queue.is_bare:
+    if not queue.has_no_message_state:
         rows += [(key, layout.encode_runs(runs)) for key, runs in returned.chunks(queue)]
         rows += queue.kind.all_rows(queue.uid).items()
     if packed is None and queue.unique_ids is not None and queue.unique_ids.count:
@@ -31,51 +31,51 @@ def all_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     return rows
 
 
-def compact_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
+def cheap_rows(queue: Queue, packed: Blocks | None) -> list[tuple[bytes, bytes]]:
     """Without those that take long to encode: held runs, returned runs and the names of a stream."""
     rows = [(QUEUE_KEY.pack(b"Q", queue.uid, HEADER), header.encode(queue))]
     if queue.has_ended or queue.is_sealed:
-        rows.append((_closed_key(queue), b""))
+        rows.append((_ended_or_sealed_key(queue), b""))
     if queue.consumers.by_key or queue.consumers.pause is not None:
         rows += consumers.all_rows(queue)
-    if queue.sources or queue.dedup_window is not NO_IDS:
+    if queue.sources or queue.dedup_window is not NO_DEDUP_WINDOW:
         rows += duplicates.all_rows(queue)
-    if not queue.is_bare:
+    if not queue.has_no_message_state:
         rows += unpacked.all_rows(queue) if packed is None else blocks.all_rows(queue, packed)
         rows += histories.all_rows(queue)
     return rows
 
 
-def _closed_key(queue: Queue) -> bytes:
+def _ended_or_sealed_key(queue: Queue) -> bytes:
     return QUEUE_KEY.pack(b"Q", queue.uid, layout.ENDED if queue.has_ended else layout.SEALED)
 
 
-def save_whole(queue: Queue, version: int) -> None:
+def prepare_full_checkpoint(queue: Queue, version: int) -> None:
     """Prepare a queue for a checkpoint that replaces all rows."""
-    queue.is_in_blocks = version >= RELEASE_0_4
+    queue.uses_block_format = version >= RELEASE_0_4
     queue.saved_blocks = (
-        blocks.pack(queue, version) if queue.is_in_blocks and _has_blocks(queue) else EMPTY_DICT
+        blocks.pack(queue, version) if queue.uses_block_format and _has_blocks(queue) else EMPTY_DICT
     )
     _mark_saved(queue)
 
 
 def add_changes(queue: Queue, rows: Rows, version: int) -> None:
     """Add the rows that differ from the store. The caller must write them."""
-    if version >= RELEASE_0_4 and not queue.is_in_blocks:
+    if version >= RELEASE_0_4 and not queue.uses_block_format:
         rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
-        queue.is_in_blocks = True
+        queue.uses_block_format = True
     rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
     if queue.has_ended or queue.is_sealed:
-        rows[_closed_key(queue)] = b""
-    if queue.base.returned or queue.base.returned_saved or queue.by_priority:
+        rows[_ended_or_sealed_key(queue)] = b""
+    if queue.base.returned or queue.base.returned_saved_count or queue.by_priority:
         returned.add_changes(queue, rows)
-    if not queue.is_in_blocks:
+    if not queue.uses_block_format:
         unpacked.add_changes(queue, rows)
     elif queue.saved_blocks or _has_blocks(queue):
         blocks.add_changes(queue, rows, version)
     if queue.consumers.dirty or queue.consumers.pause is not queue.saved_pause:
         consumers.add_changes(queue, rows)
-    if queue.dirty_sources or queue.dedup_window is not NO_IDS:
+    if queue.dirty_sources or queue.dedup_window is not NO_DEDUP_WINDOW:
         duplicates.add_changes(queue, rows)
     if queue.kind.history is not None:
         histories.add_changes(queue, rows)
@@ -96,8 +96,8 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
     """Yield the keys of all rows that the store may have of a queue, but for those of `Kind.saved_keys`."""
     yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
     if queue.has_ended or queue.is_sealed:
-        yield _closed_key(queue)
-    for part in (returned, blocks if queue.is_in_blocks else unpacked, consumers, duplicates, histories):
+        yield _ended_or_sealed_key(queue)
+    for part in (returned, blocks if queue.uses_block_format else unpacked, consumers, duplicates, histories):
         yield from part.saved_keys(queue)
 
 
@@ -108,7 +108,7 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
             | layout.DELAYED_BLOCK
             | layout.DELAYED_TAKEN
             | layout.DEAD_LETTER_BLOCK
-            | layout.ORDER
+            | layout.KEY_ORDER
             | layout.UNIQUE_IDS
         ):
             blocks.read_block(queue, key, value)
@@ -128,23 +128,23 @@ def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecod
             queue.is_sealed = True
         case layout.DEDUP | layout.DEDUP_LIMITS | layout.DEDUP_STAMPS:
             duplicates.read_dedup(queue, key, value)
-        case layout.SOURCE:
-            duplicates.read_source(queue, key, value)
+        case layout.SOURCE_WINDOW:
+            duplicates.read_source_window(queue, key, value)
         case layout.HISTORY | layout.HISTORY_BLOCK | layout.STORED_OFFSET | layout.PUBLISHER:
             histories.read(queue, section, key, value)
         case _:
-            raise foreign_row(key)
+            raise unknown_row_error(key)
 
 
-def foreign_row(key: bytes) -> ValueError:
+def unknown_row_error(key: bytes) -> ValueError:
     return ValueError(f"row {key!r} is not of a queue machine")
 
 
-def finish(queue: Queue, order: header.ConsumerOrder) -> Steps[None]:
+def finish_restore(queue: Queue, order: header.ConsumerOrder) -> Steps[None]:
     """Call this when a queue has read all its rows."""
     if queue.consumers.by_key:
-        header.link(queue, order)
-    if queue.is_bare and queue.dedup_window is NO_IDS:
+        header.restore_consumer_order(queue, order)
+    if queue.has_no_message_state and queue.dedup_window is NO_DEDUP_WINDOW:
         queue.saved_pause = queue.consumers.pause
         for consumer in queue.consumers.by_key.values():
             consumer.saved_chunks = ()
@@ -164,10 +164,10 @@ def _mark_saved(queue: Queue) -> None:
 
 def _mark_changes_saved(queue: Queue) -> None:
     for lane in queue.in_order:
-        lane.returned_saved = lane.returned_kept = len(lane.returned)
-        if not queue.is_in_blocks:
+        lane.returned_saved_count = lane.returned_unchanged_count = len(lane.returned)
+        if not queue.uses_block_format:
             unpacked.mark_saved(lane)
-    if queue.dedup_window is not NO_IDS:
+    if queue.dedup_window is not NO_DEDUP_WINDOW:
         queue.dedup_window.mark_saved()
     queue.saved_pause = queue.consumers.pause
     queue.dirty_dead_letters = queue.dirty_delayed = queue.dirty_sources = EMPTY_DICT

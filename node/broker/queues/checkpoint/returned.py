@@ -25,16 +25,16 @@ def chunks(queue: Queue) -> Iterator[tuple[bytes, list[Run]]]:
 
 def add_changes(queue: Queue, rows: Rows) -> None:
     for lane in queue.in_order:
-        for number in range(chunk_count(len(lane.returned)), chunk_count(lane.returned_saved)):
+        for number in range(chunk_count(len(lane.returned)), chunk_count(lane.returned_saved_count)):
             rows[LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)] = None
-        if lane.returned_kept < max(lane.returned_saved, len(lane.returned)):
-            for key, runs in _chunks(queue.uid, lane, lane.returned_kept >> layout.CHUNK_SHIFT):
+        if lane.returned_unchanged_count < max(lane.returned_saved_count, len(lane.returned)):
+            for key, runs in _chunks(queue.uid, lane, lane.returned_unchanged_count >> layout.CHUNK_SHIFT):
                 rows[key] = encode_runs(runs)
 
 
 def saved_keys(queue: Queue) -> Iterator[bytes]:
     for lane in queue.in_order:
-        for number in range(chunk_count(lane.returned_saved)):
+        for number in range(chunk_count(lane.returned_saved_count)):
             yield LANE_KEY.pack(b"Q", queue.uid, RETURNED, lane.priority, number)
 
 

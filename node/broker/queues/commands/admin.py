@@ -36,23 +36,23 @@ ARGUMENTS_VERSIONS: tuple[int, ...] = (
     Behaviour.RELEASE_1_1,
 )
 """The versions that have brought new arguments. A configuration stores the position of its own."""
-_CONFIG_FLAGS = 3
+_CONFIG_FLAG_BITS = 3
 """The number of flags in a configuration. That position is in the bits above them."""
-USER_BYTES_MAX = 255
+USER_NAME_BYTES_MAX = 255
 """A longer user name is truncated."""
 
 DELETE = struct.Struct(">QQB")
-CHANGE = struct.Struct(">QQQ")
-BACKFILL = struct.Struct(">QQQ")
+CHANGE_STRUCT = struct.Struct(">QQQ")
+BACKFILL_STRUCT = struct.Struct(">QQQ")
 ENTRY_TRAITS = struct.Struct(">QIQqI")
 HAS_TIMES = 1 << 31
 """In the number of sizes: `EntryTraits.times` follows them. Only an `ENQUEUE_COLUMNS` in the log leads to that."""
 HAS_KEYS = 1 << 30
 HAS_UNIQUE_IDS = 1 << 29
 """Likewise for `EntryTraits.keys`, and then for `EntryTraits.unique_ids`."""
-MESSAGE_OP = struct.Struct(">QQBQ")
+MESSAGE_OP_STRUCT = struct.Struct(">QQBQ")
 MESSAGE_RANGE = struct.Struct(">QIIIQ")
-PAUSE = struct.Struct(">QQB")
+PAUSE_STRUCT = struct.Struct(">QQB")
 
 
 class QueueConfig(NamedTuple):
@@ -83,12 +83,12 @@ class QueueConfig(NamedTuple):
 
     def with_arguments(self, arguments: bytes, version: int) -> "QueueConfig":
         """The configuration that a group at `version` gives the queue."""
-        configure = _shared_config if len(arguments) <= CACHED_BYTES_MAX else _config
+        configure = _build_config_cached if len(arguments) <= CACHED_BYTES_MAX else _build_config
         return configure(self[:3], arguments, version)
 
     def encode(self) -> bytes:
         flags = self.durable | self.exclusive << 1 | self.auto_delete << 2
-        flags |= ARGUMENTS_VERSIONS.index(self.arguments_version) << _CONFIG_FLAGS
+        flags |= ARGUMENTS_VERSIONS.index(self.arguments_version) << _CONFIG_FLAG_BITS
         return bytes((CONFIG_VERSION, flags)) + self.arguments
 
     @staticmethod
@@ -97,23 +97,23 @@ class QueueConfig(NamedTuple):
         return (_decode_config_cached if len(data) <= CACHED_BYTES_MAX else _decode_config)(data)
 
 
-def _config(flags: tuple[bool, bool, bool], arguments: bytes, version: int) -> QueueConfig:
+def _build_config(flags: tuple[bool, bool, bool], arguments: bytes, version: int) -> QueueConfig:
     settings = settings_of(arguments, version)
     oldest = next(each for each in ARGUMENTS_VERSIONS if settings_of(arguments, each) == settings)
     return QueueConfig(*flags, arguments, oldest)
 
 
 def _decode_config(data: bytes) -> QueueConfig:
-    if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> _CONFIG_FLAGS >= len(ARGUMENTS_VERSIONS):
+    if len(data) < 2 or data[0] != CONFIG_VERSION or data[1] >> _CONFIG_FLAG_BITS >= len(ARGUMENTS_VERSIONS):
         raise MalformedCommand("not a queue configuration")
-    durable, exclusive, auto_delete = unpack_flags(data[1], _CONFIG_FLAGS)
+    durable, exclusive, auto_delete = unpack_flags(data[1], _CONFIG_FLAG_BITS)
     return QueueConfig(
-        durable, exclusive, auto_delete, data[2:], ARGUMENTS_VERSIONS[data[1] >> _CONFIG_FLAGS]
+        durable, exclusive, auto_delete, data[2:], ARGUMENTS_VERSIONS[data[1] >> _CONFIG_FLAG_BITS]
     )
 
 
 # Queues that are declared alike share one object.
-_shared_config = lru_cache(CACHED_TABLES_MAX)(_config)
+_build_config_cached = lru_cache(CACHED_TABLES_MAX)(_build_config)
 _decode_config_cached = lru_cache(CACHED_TABLES_MAX)(_decode_config)
 
 
@@ -160,7 +160,7 @@ def change_queue(request_id: int, uid: int, revision: int, arguments: bytes) -> 
         revision: of the arguments. The command changes nothing if the queue has this revision or a newer one.
         arguments: all arguments that are then in force, as an encoded field table.
     """
-    return frame(CommandKind.CHANGE_QUEUE, CHANGE.pack(request_id, uid, revision) + arguments)
+    return frame(CommandKind.CHANGE_QUEUE, CHANGE_STRUCT.pack(request_id, uid, revision) + arguments)
 
 
 def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTraits]) -> Parts:
@@ -171,7 +171,7 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
         last: log index. With this command, all messages up to this entry are backfilled.
         entry_traits: what the leader has read in the entries.
     """
-    parts = [BACKFILL.pack(uid, revision, last)]
+    parts = [BACKFILL_STRUCT.pack(uid, revision, last)]
     for one in entry_traits:
         flags = (HAS_TIMES if one.times else 0) | (HAS_KEYS if one.keys else 0)
         flags |= HAS_UNIQUE_IDS if one.unique_ids else 0
@@ -188,7 +188,7 @@ def backfill(uid: int, revision: int, last: int, entry_traits: Sequence[EntryTra
 
 def decode_backfill(data: bytes, body: int, end: int) -> tuple[int, int, int, list[EntryTraits]]:
     reader, entry_traits = FieldReader(data, body, end), []
-    uid, revision, last = reader.fixed(BACKFILL)
+    uid, revision, last = reader.fixed(BACKFILL_STRUCT)
     while reader.has_more:
         *fixed, count = reader.fixed(ENTRY_TRAITS)
         sizes = reader.array("I", count % HAS_UNIQUE_IDS)
@@ -222,13 +222,13 @@ def pause_queue(request_id: int, uid: int, *, is_paused: bool, by: str) -> Parts
 
     `by` names the user. If the queue is paused already, the first user stays recorded.
     """
-    body = PAUSE.pack(request_id, uid, is_paused) + by.encode(errors="replace")[:USER_BYTES_MAX]
+    body = PAUSE_STRUCT.pack(request_id, uid, is_paused) + by.encode(errors="replace")[:USER_NAME_BYTES_MAX]
     return frame(CommandKind.PAUSE, body)
 
 
 def decode_pause(data: bytes, body: int, end: int) -> tuple[int, int, bool, bytes]:
-    request_id, uid, is_paused, by = decode_head(PAUSE, data, body, end)
-    if len(by) > USER_BYTES_MAX:
+    request_id, uid, is_paused, by = decode_head(PAUSE_STRUCT, data, body, end)
+    if len(by) > USER_NAME_BYTES_MAX:
         raise MalformedCommand
     return request_id, uid, bool(is_paused), by
 
@@ -245,13 +245,13 @@ def message_op(
         selection: the messages. Only DELETE and DELAY find delayed ones.
     """
     encoded = b"".join([MESSAGE_RANGE.pack(*each) for each in selection])
-    return frame(CommandKind.MESSAGE_OP, MESSAGE_OP.pack(request_id, uid, action, value) + encoded)
+    return frame(CommandKind.MESSAGE_OP, MESSAGE_OP_STRUCT.pack(request_id, uid, action, value) + encoded)
 
 
 def decode_message_op(
     data: bytes, body: int, end: int
 ) -> tuple[int, int, MessageAction, int, list[MessageRange]]:
-    request_id, uid, action, value, ranges = decode_head(MESSAGE_OP, data, body, end)
+    request_id, uid, action, value, ranges = decode_head(MESSAGE_OP_STRUCT, data, body, end)
     if len(ranges) % MESSAGE_RANGE.size or not MessageAction.DELETE <= action <= MessageAction.DELAY:
         raise MalformedCommand
     selection = list(map(MessageRange._make, MESSAGE_RANGE.iter_unpack(ranges)))

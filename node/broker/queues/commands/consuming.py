@@ -15,13 +15,13 @@ from node.broker.queues.commands.framing import (
     frame,
 )
 
-ATTACH = struct.Struct(">QQQQIBiQ")
-GET = struct.Struct(">QQQQ")
-GET_SOME = struct.Struct(">QQQQI")
-SETTLE = struct.Struct(">QI")
-SETTLE_ONE = struct.Struct(">QIQQ")  # with a single range, as most have
-ACK = struct.Struct(">QQQ")  # one of those in `settle_many`
-REQUEUE = struct.Struct(">QBI")
+ATTACH_STRUCT = struct.Struct(">QQQQIBiQ")
+GET_STRUCT = struct.Struct(">QQQQ")
+GET_SOME_STRUCT = struct.Struct(">QQQQI")
+SETTLE_STRUCT = struct.Struct(">QI")
+SETTLE_ONE_STRUCT = struct.Struct(">QIQQ")  # with a single range, as most have
+ACK_STRUCT = struct.Struct(">QQQ")  # one of those in `settle_many`
+REQUEUE_STRUCT = struct.Struct(">QBI")
 _REQUEUE_DUE_TIME = struct.Struct(">q")  # may follow the ranges of a REQUEUE
 _PREFETCH_MAX = 0xFFFFFFFF
 
@@ -65,11 +65,11 @@ def attach(
         in_turn: if it has a predecessor, refuse it and challenge that one's node (`Behaviour.RELEASE_0_5`).
         is_pinned: a stream replies with its incarnations, packed, and cancels the reader before it begins another
             (`Behaviour.RELEASE_1_0`).
-        is_closed: it gets nothing until a `resize` (`Behaviour.RELEASE_1_1`).
+        is_closed: it gets nothing until a `resize_window` (`Behaviour.RELEASE_1_1`).
     """
     flags = pack_flags(no_ack, exclusive, in_turn, is_pinned, is_closed)
     prefetch, priority = min(prefetch, _PREFETCH_MAX), clamped_priority(priority)
-    body = ATTACH.pack(request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms)
+    body = ATTACH_STRUCT.pack(request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms)
     return frame(CommandKind.ATTACH, body)
 
 
@@ -78,7 +78,7 @@ def clamped_priority(priority: int) -> int:
     return max(-(1 << 31), min(priority, (1 << 31) - 1))
 
 
-def vouch(origin: int, newcomer: int) -> Parts:
+def confirm_liveness(origin: int, newcomer: int) -> Parts:
     """Answer the effect `LivenessChallenge` (`Behaviour.RELEASE_0_5`)."""
     return frame(CommandKind.VOUCH, U64_PAIR.pack(origin, newcomer))
 
@@ -88,7 +88,7 @@ def detach(request_id: int, consumer: int) -> Parts:
     return frame(CommandKind.DETACH, U64_PAIR.pack(request_id, consumer))
 
 
-def resize(consumer: int, window: int) -> Parts:
+def resize_window(consumer: int, window: int) -> Parts:
     """Change how many messages a consumer may hold. If it holds more, it keeps them. With 0 it gets no new ones."""
     return frame(CommandKind.RESIZE, U64_PAIR.pack(consumer, window))
 
@@ -105,7 +105,7 @@ def close_session(request_id: int, session: int) -> Parts:
 
 def settle(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Settle deliveries of a consumer. Ids that the consumer does not hold are ignored."""
-    return _with_ranges(CommandKind.SETTLE, SETTLE.pack(consumer, len(ranges)), ranges)
+    return _frame_with_ranges(CommandKind.SETTLE, SETTLE_STRUCT.pack(consumer, len(ranges)), ranges)
 
 
 def settle_many(acks: Sequence[int]) -> Parts:
@@ -115,7 +115,7 @@ def settle_many(acks: Sequence[int]) -> Parts:
 
 def discard(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Reject deliveries for good (basic.reject or basic.nack without requeue)."""
-    return _with_ranges(CommandKind.DISCARD, SETTLE.pack(consumer, len(ranges)), ranges)
+    return _frame_with_ranges(CommandKind.DISCARD, SETTLE_STRUCT.pack(consumer, len(ranges)), ranges)
 
 
 def drop(consumer: int, ranges: Sequence[Range], *, is_expired: bool) -> Parts:
@@ -123,19 +123,21 @@ def drop(consumer: int, ranges: Sequence[Range], *, is_expired: bool) -> Parts:
 
     It has the fields of `requeue` (`Behaviour.RELEASE_1_0`).
     """
-    return _with_ranges(CommandKind.DROP, REQUEUE.pack(consumer, is_expired, len(ranges)), ranges)
+    return _frame_with_ranges(
+        CommandKind.DROP, REQUEUE_STRUCT.pack(consumer, is_expired, len(ranges)), ranges
+    )
 
 
 def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...]]:
     """Return (consumer, ranges) of settle and discard. `ranges` is flat: first id, last id, first id, ..."""
-    if end - body == SETTLE_ONE.size:
-        consumer, count, first, last = SETTLE_ONE.unpack_from(data, body)
+    if end - body == SETTLE_ONE_STRUCT.size:
+        consumer, count, first, last = SETTLE_ONE_STRUCT.unpack_from(data, body)
         if count == 1:
             return consumer, (first, last)
-    if end - body < SETTLE.size:
+    if end - body < SETTLE_STRUCT.size:
         raise MalformedCommand
-    consumer, count = SETTLE.unpack_from(data, body)
-    return consumer, _unpack_ranges(data, body + SETTLE.size, end, count)
+    consumer, count = SETTLE_STRUCT.unpack_from(data, body)
+    return consumer, _unpack_ranges(data, body + SETTLE_STRUCT.size, end, count)
 
 
 def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool, due_ms: int = 0) -> Parts:
@@ -145,42 +147,44 @@ def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool, due_ms: int
     1970, is in the future, they wait until then, whatever the queue's retries are (`Behaviour.RELEASE_1_1`).
     """
     due = _REQUEUE_DUE_TIME.pack(due_ms) if due_ms else b""
-    return _with_ranges(CommandKind.REQUEUE, REQUEUE.pack(consumer, failed, len(ranges)), ranges, due)
+    return _frame_with_ranges(
+        CommandKind.REQUEUE, REQUEUE_STRUCT.pack(consumer, failed, len(ranges)), ranges, due
+    )
 
 
 def nack(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Like `requeue`. The deliveries have failed, unless their queue has x-unlimited-returns."""
-    return _with_ranges(CommandKind.REQUEUE, REQUEUE.pack(consumer, NACKED, len(ranges)), ranges)
+    return _frame_with_ranges(CommandKind.REQUEUE, REQUEUE_STRUCT.pack(consumer, NACKED, len(ranges)), ranges)
 
 
-def unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
+def requeue_unsent(consumer: int, ranges: Sequence[Range]) -> Parts:
     """Make deliveries ready again that were never sent to the client. They do not count as attempts.
 
     The consumer gets no more read-ahead, until its acks have shown again how fast it is.
     """
-    return _with_ranges(CommandKind.REQUEUE, REQUEUE.pack(consumer, UNSENT, len(ranges)), ranges)
+    return _frame_with_ranges(CommandKind.REQUEUE, REQUEUE_STRUCT.pack(consumer, UNSENT, len(ranges)), ranges)
 
 
 def rewind(consumer: int, first_id: int) -> Parts:
-    """Like `unsent`, for all deliveries from `first_id` on, also those that the node has not applied yet."""
-    return unsent(consumer, [(first_id, ALL_IDS)])
+    """Like `requeue_unsent`, for all deliveries from `first_id` on, also those that the node has not applied yet."""
+    return requeue_unsent(consumer, [(first_id, ALL_IDS)])
 
 
 def decode_requeue(
     data: bytes, body: int, end: int, *, may_be_timed: bool = False
 ) -> tuple[int, int, tuple[int, ...], int]:
     """Return (consumer, failed, ranges, due_ms). `ranges` is flat: first id, last id, first id, ..."""
-    if end - body < REQUEUE.size:
+    if end - body < REQUEUE_STRUCT.size:
         raise MalformedCommand
-    consumer, failed, count = REQUEUE.unpack_from(data, body)
-    start, due_ms = body + REQUEUE.size, 0
+    consumer, failed, count = REQUEUE_STRUCT.unpack_from(data, body)
+    start, due_ms = body + REQUEUE_STRUCT.size, 0
     if may_be_timed and end - start == U64_PAIR.size * count + _REQUEUE_DUE_TIME.size:
         end -= _REQUEUE_DUE_TIME.size
         (due_ms,) = _REQUEUE_DUE_TIME.unpack_from(data, end)
     return consumer, failed, _unpack_ranges(data, start, end, count), due_ms
 
 
-def _with_ranges(kind: CommandKind, fields: bytes, ranges: Sequence[Range], tail: bytes = b"") -> Parts:
+def _frame_with_ranges(kind: CommandKind, fields: bytes, ranges: Sequence[Range], tail: bytes = b"") -> Parts:
     body = b"".join((fields, *starmap(U64_PAIR.pack, ranges), tail))
     return (HEAD.pack(kind, len(body)) + body,)
 
@@ -191,7 +195,7 @@ def _unpack_ranges(data: bytes, offset: int, end: int, count: int) -> tuple[int,
     return struct.unpack_from(f">{2 * count}Q", data, offset)
 
 
-def pairs(ranges: tuple[int, ...]) -> Iterable[Range]:
+def range_pairs(ranges: tuple[int, ...]) -> Iterable[Range]:
     """First and last id of each range."""
     return zip(ranges[::2], ranges[1::2], strict=True)
 
@@ -204,9 +208,9 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
         consumer: an id that holds the message until it is settled. It must not be the id of an attached consumer. When
             it holds nothing any more, the machine removes it, and its delivery ids start from 1 again.
     """
-    return frame(CommandKind.GET, GET.pack(request_id, session, consumer, uid))
+    return frame(CommandKind.GET, GET_STRUCT.pack(request_id, session, consumer, uid))
 
 
 def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
     """Like `get_one`, with up to `more` messages as read-ahead for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
-    return frame(CommandKind.GET_SOME, GET_SOME.pack(request_id, session, consumer, uid, more))
+    return frame(CommandKind.GET_SOME, GET_SOME_STRUCT.pack(request_id, session, consumer, uid, more))

@@ -5,12 +5,12 @@ from typing import Final
 
 from node.broker.queues.commands.fields import U32
 from node.broker.queues.commands.publishing import (
-    ENQUEUE,
+    ENQUEUE_HEAD,
     KIND_ENQUEUE,
     KIND_ENQUEUE_COPIED,
     KIND_ENQUEUE_WITH,
-    OPTIONS,
     OPTIONS_LENGTH,
+    OPTIONS_STRUCT,
     UID_BYTES,
     arrival_ms,
     has_options,
@@ -31,11 +31,11 @@ def due_ms(data: bytes, command_offset: int, record: int, ts: int) -> int:
         ts = arrival_ms(data, command_offset, ts)
         if not has_options(data, command_offset):
             return ts
-    at = command_offset + ENQUEUE.size + UID_BYTES * ENQUEUE.unpack_from(data, command_offset)[-1]
+    at = command_offset + ENQUEUE_HEAD.size + UID_BYTES * ENQUEUE_HEAD.unpack_from(data, command_offset)[-1]
     at += OPTIONS_LENGTH.size
-    _, *times, _, _, _, dedup_ids = OPTIONS.unpack_from(data, at)
+    _, *times, _, _, _, dedup_ids = OPTIONS_STRUCT.unpack_from(data, at)
     if kind != KIND_ENQUEUE_WITH and not dedup_ids:
-        at += OPTIONS.size
+        at += OPTIONS_STRUCT.size
         for column in range(len(times)):
             (count,) = U32.unpack_from(data, at)
             if count:

@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 from node.broker.queues.commands.framing import CommandKind, MalformedCommand, Parts, decode_head, frame
 
-_FORGET: Final = struct.Struct(">QQBQ")
+_FORGET_STRUCT: Final = struct.Struct(">QQBQ")
 
 
 class RememberedState(IntEnum):
@@ -17,7 +17,7 @@ class RememberedState(IntEnum):
     PUBLISHER_NAMES = 3
 
 
-class Scan(NamedTuple):
+class ForgetProgress(NamedTuple):
     """How far a stream has come: it goes on behind the name `after`."""
 
     forgotten: int = 0
@@ -27,24 +27,25 @@ class Scan(NamedTuple):
         return min(self.forgotten, 0xFFFF_FFFF).to_bytes(4) + self.after
 
     @classmethod
-    def unpack(cls, packed: bytes) -> "Scan":
+    def unpack(cls, packed: bytes) -> "ForgetProgress":
         return cls(int.from_bytes(packed[:4]), packed[4:])
 
 
 def forget(
     request_id: int, uid: int, what: RememberedState, before_ms: int = 0, resume: bytes = b""
 ) -> Parts:
-    """The reply is how many the queue has forgotten, a `Rejection`, or a packed `Scan` if there are more names.
+    """The reply is how many the queue has forgotten, a `Rejection`, or a packed `ForgetProgress` if there are
+    more names.
 
     Args:
         before_ms: a stream keeps the names that were used since, and those of attached readers. Ids have no time.
-        resume: the `Scan` to go on with.
+        resume: the `ForgetProgress` to go on with.
     """
-    return frame(CommandKind.FORGET, _FORGET.pack(request_id, uid, what, before_ms) + resume)
+    return frame(CommandKind.FORGET, _FORGET_STRUCT.pack(request_id, uid, what, before_ms) + resume)
 
 
-def decode_forget(data: bytes, body: int, end: int) -> tuple[int, int, RememberedState, int, Scan]:
-    request_id, uid, what, before_ms, resume = decode_head(_FORGET, data, body, end)
+def decode_forget(data: bytes, body: int, end: int) -> tuple[int, int, RememberedState, int, ForgetProgress]:
+    request_id, uid, what, before_ms, resume = decode_head(_FORGET_STRUCT, data, body, end)
     if not min(RememberedState) <= what <= max(RememberedState):
         raise MalformedCommand
-    return request_id, uid, RememberedState(what), before_ms, Scan.unpack(resume)
+    return request_id, uid, RememberedState(what), before_ms, ForgetProgress.unpack(resume)

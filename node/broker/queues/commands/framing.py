@@ -218,7 +218,7 @@ def decode_head(layout: struct.Struct, data: bytes, body: int, end: int) -> tupl
     return *layout.unpack_from(data, body), data[body + layout.size : end]
 
 
-def decode_one(data: bytes, body: int, end: int) -> int:
+def decode_u64(data: bytes, body: int, end: int) -> int:
     """Return the number that is the body of some commands: a request id, a uid or the number of a will."""
     if end - body != U64.size:
         raise MalformedCommand
@@ -226,7 +226,7 @@ def decode_one(data: bytes, body: int, end: int) -> int:
     return int(value)
 
 
-def decode_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
+def decode_u64_pair(data: bytes, body: int, end: int) -> tuple[int, int]:
     """Return the two numbers that are the body of some commands.
 
     - purge, probe: (request_id, uid); detach: (request_id, consumer); close_session: (request_id, session)

@@ -18,19 +18,19 @@ from typing import NamedTuple, cast
 from cluster.replication import hollow
 from node.broker.queues.commands import publishing
 from node.broker.queues.commands.framing import HEAD, MalformedCommand, frames
-from node.broker.queues.commands.provenance import NOWHERE, Provenance
+from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.commands.publishing import EntryTraits, TimeColumns
 from node.message import codec
 
 Span = tuple[int, int, int]
 """Command offset, first record, count."""
 
-_COUNT = struct.Struct(">I")
-_ROW = struct.Struct(">IIII")
-_ROWS_AT = hollow.HEAD.size + _COUNT.size
+_SPAN_COUNT = struct.Struct(">I")
+_SPAN_ROW = struct.Struct(">IIII")
+_SPAN_TABLE_OFFSET = hollow.HEAD.size + _SPAN_COUNT.size
 
 
-class Found(NamedTuple):
+class FoundSpan(NamedTuple):
     """`messages` records of the enqueue command at `command_offset` in `data`. Without data, they are gone."""
 
     data: bytes
@@ -56,7 +56,7 @@ class Found(NamedTuple):
         return self.data[start : codec.skip(self.data, start, self.messages)]
 
 
-def find(data: bytes, command_offset: int, first: int, count: int) -> Found:
+def find(data: bytes, command_offset: int, first: int, count: int) -> FoundSpan:
     """Find a span in the data of an entry, whole or hollow.
 
     If only some of its messages were taken out, the answer covers those at its beginning that have the same fate. That
@@ -64,19 +64,19 @@ def find(data: bytes, command_offset: int, first: int, count: int) -> Found:
     """
     if data[:3] != hollow.MAGIC:
         if publishing.is_placeholder(data, command_offset):
-            return Found(b"", 0, 0, count)
-        return Found(data, command_offset, first, count)
-    numbers = _row_numbers(data)
-    following = _rows_before(data, command_offset, first + 1)
+            return FoundSpan(b"", 0, 0, count)
+        return FoundSpan(data, command_offset, first, count)
+    numbers = _span_numbers(data)
+    following = _span_count_before(data, command_offset, first + 1)
     if following:
-        offset, start, kept, position = _row(data, following - 1)
+        offset, start, kept, position = _span_row(data, following - 1)
         if offset == command_offset and first < start + kept:
-            return Found(_command_at(data, position), 0, first - start, min(count, start + kept - first))
+            return FoundSpan(_command_at(data, position), 0, first - start, min(count, start + kept - first))
     if following in numbers:
-        offset, start, _, _ = _row(data, following)
+        offset, start, _, _ = _span_row(data, following)
         if offset == command_offset:
             count = min(count, start - first)
-    return Found(b"", 0, 0, count)
+    return FoundSpan(b"", 0, 0, count)
 
 
 def has_gaps(data: bytes, command_offset: int) -> bool:
@@ -84,7 +84,7 @@ def has_gaps(data: bytes, command_offset: int) -> bool:
     return data[:3] == hollow.MAGIC or publishing.is_placeholder(data, command_offset)
 
 
-def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterator[tuple[int, Found]]:
+def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterator[tuple[int, FoundSpan]]:
     """Repeat `find` until the span is covered. Each part comes with the number of its first record in the batch."""
     while count > 0:
         found = find(data, command_offset, first, count)
@@ -92,7 +92,7 @@ def find_all(data: bytes, command_offset: int, first: int, count: int) -> Iterat
         first, count = first + found.messages, count - found.messages
 
 
-def kept_parts(data: bytes, command_offset: int) -> Iterator[tuple[int, Found]]:
+def kept_parts(data: bytes, command_offset: int) -> Iterator[tuple[int, FoundSpan]]:
     """What an entry still has of an enqueue command, in the form of `find_all`."""
     count = 1 << 32 if has_gaps(data, command_offset) else publishing.enqueue_layout(data, command_offset)[1]
     return (part for part in find_all(data, command_offset, 0, count) if part[1].data)
@@ -104,8 +104,8 @@ def stored_commands(data: bytes, start: int) -> Iterator[tuple[int, int, int, by
     Each comes after its command offset and first record in the batch, and its position in `data`.
     """
     if data[:3] == hollow.MAGIC:
-        for number in _row_numbers(data):
-            offset, first, _, position = _row(data, number)
+        for number in _span_numbers(data):
+            offset, first, _, position = _span_row(data, number)
             yield offset, first, position, _command_at(data, position)
         return
     for kind, offset, _, end in frames(data, start):
@@ -121,9 +121,9 @@ def read_traits(data: bytes, index: int, command_offset: int, ts: int, *, has_si
     if data[:3] != hollow.MAGIC:
         return traits
     columns: tuple[list[int], ...] = ([], [], [])
-    numbers = _row_numbers(data)
-    for number in numbers[_rows_before(data, command_offset, 0) :]:
-        offset, first, _, position = _row(data, number)
+    numbers = _span_numbers(data)
+    for number in numbers[_span_count_before(data, command_offset, 0) :]:
+        offset, first, _, position = _span_row(data, number)
         if offset != command_offset:
             break
         traits = publishing.command_traits(_command_at(data, position), index, 0, ts, has_sizes=has_sizes)
@@ -138,8 +138,8 @@ def read_traits(data: bytes, index: int, command_offset: int, ts: int, *, has_si
 def is_valid(data: bytes) -> bool:
     """Whether `find` can read these data of a peer."""
     try:
-        rows = [_row(data, number) for number in _row_numbers(data)]
-        end = _ROWS_AT + _ROW.size * len(rows)
+        rows = [_span_row(data, number) for number in _span_numbers(data)]
+        end = _SPAN_TABLE_OFFSET + _SPAN_ROW.size * len(rows)
         for _, _, count, position in rows:
             command = _command_at(data, position)
             start, total = publishing.enqueue_layout(command, 0)
@@ -158,53 +158,55 @@ def hollowed(data: bytes, live: Iterable[Span], *, as_of: int, bytes_max: int = 
 
     None: `data` lacks some of them, or the result would exceed `bytes_max`. Then nothing was copied.
     """
-    spans = _union(live)
+    spans = _merge_spans(live)
     commands: list[tuple[bytes, ...]] = []
     if data[:3] == hollow.MAGIC:
         for span in spans:
             found = find(data, *span)
             if not found.data or found.messages < span[2]:
                 return None
-            commands += _excerpts(found.data, 0, [found[1:]])
+            commands += _span_commands(found.data, 0, [found[1:]])
     else:
         for command_offset, of_command in groupby(spans, itemgetter(0)):
             if publishing.is_placeholder(data, command_offset):
                 return None
-            commands += _excerpts(data, command_offset, of_command)
+            commands += _span_commands(data, command_offset, of_command)
     sizes = [sum(map(len, parts)) for parts in commands]
-    positions = list(accumulate(sizes, initial=_ROWS_AT + _ROW.size * len(spans)))
+    positions = list(accumulate(sizes, initial=_SPAN_TABLE_OFFSET + _SPAN_ROW.size * len(spans)))
     if positions[-1] > bytes_max:
         return None
-    rows = [_ROW.pack(*span, position) for span, position in zip(spans, positions, strict=False)]
+    rows = [_SPAN_ROW.pack(*span, position) for span, position in zip(spans, positions, strict=False)]
     return b"".join(
-        [hollow.HEAD.pack(hollow.MAGIC, as_of), _COUNT.pack(len(spans)), *rows, *chain(*commands)]
+        [hollow.HEAD.pack(hollow.MAGIC, as_of), _SPAN_COUNT.pack(len(spans)), *rows, *chain(*commands)]
     )
 
 
-def copies(
+def copy_commands(
     data: bytes, wanted: Iterable[Span], ts: int, *, generation: int, index: int
 ) -> Iterator[tuple[Span, tuple[bytes, ...]]]:
     """A command `enqueue_copied` for each span that an entry of the time `ts` still has. Spans that touch are one."""
-    for command_offset, of_command in groupby(_union(wanted), itemgetter(0)):
+    for command_offset, of_command in groupby(_merge_spans(wanted), itemgetter(0)):
         spans, here = list(of_command), Provenance(generation, index, command_offset, 0)
         if not has_gaps(data, command_offset):
-            yield from zip(spans, _excerpts(data, command_offset, spans, ts, here), strict=True)
+            yield from zip(spans, _span_commands(data, command_offset, spans, ts, here), strict=True)
             continue
         if data[:3] != hollow.MAGIC:
-            yield from placeholders(spans)
+            yield from lost_span_placeholders(spans)
             continue
         for first, found in chain.from_iterable([find_all(data, *span) for span in spans]):
             if found.data:
-                (copy,) = _excerpts(found.data, 0, [found[1:]], ts, here.after(first - found.first_record))
+                (copy,) = _span_commands(
+                    found.data, 0, [found[1:]], ts, here.after(first - found.first_record)
+                )
                 yield (command_offset, first, found.messages), copy
 
 
-def placeholders(wanted: Iterable[Span]) -> list[tuple[Span, tuple[bytes, ...]]]:
-    """Like `copies`, for an entry that is lost."""
-    return [(span, publishing.placeholder(span[2])) for span in _union(wanted)]
+def lost_span_placeholders(wanted: Iterable[Span]) -> list[tuple[Span, tuple[bytes, ...]]]:
+    """Like `copy_commands`, for an entry that is lost."""
+    return [(span, publishing.lost_messages_placeholder(span[2])) for span in _merge_spans(wanted)]
 
 
-def _union(spans: Iterable[Span]) -> list[Span]:
+def _merge_spans(spans: Iterable[Span]) -> list[Span]:
     union: list[Span] = []
     for span in sorted(spans):
         offset, start, count = union[-1] if union else (-1, 0, 0)
@@ -215,8 +217,8 @@ def _union(spans: Iterable[Span]) -> list[Span]:
     return union
 
 
-def _excerpts(
-    data: bytes, command_offset: int, spans: Iterable[Span], ts: int = -1, here: Provenance = NOWHERE
+def _span_commands(
+    data: bytes, command_offset: int, spans: Iterable[Span], ts: int = -1, here: Provenance = NO_PROVENANCE
 ) -> Iterator[tuple[bytes, ...]]:
     """An enqueue command for each of the ascending spans, without what only `apply` reads: queues and ids.
 
@@ -244,17 +246,17 @@ def _excerpts(
             yield publishing.enqueue_with(0, b"", count, records, own)
 
 
-def _row_numbers(data: bytes) -> range:
-    return range(_COUNT.unpack_from(data, hollow.HEAD.size)[0])
+def _span_numbers(data: bytes) -> range:
+    return range(_SPAN_COUNT.unpack_from(data, hollow.HEAD.size)[0])
 
 
-def _rows_before(data: bytes, *place: int) -> int:
+def _span_count_before(data: bytes, *place: int) -> int:
     """How many spans begin before a command offset and record."""
-    return bisect_left(_row_numbers(data), place, key=partial(_row, data))
+    return bisect_left(_span_numbers(data), place, key=partial(_span_row, data))
 
 
-def _row(data: bytes, number: int) -> tuple[int, ...]:
-    return _ROW.unpack_from(data, _ROWS_AT + number * _ROW.size)
+def _span_row(data: bytes, number: int) -> tuple[int, ...]:
+    return _SPAN_ROW.unpack_from(data, _SPAN_TABLE_OFFSET + number * _SPAN_ROW.size)
 
 
 def _command_at(data: bytes, position: int) -> bytes:

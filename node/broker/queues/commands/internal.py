@@ -19,17 +19,17 @@ def sync_point(request_id: int) -> Parts:
     return frame(CommandKind.SYNC_POINT, U64.pack(request_id))
 
 
-def query_pending(request_id: int, consumer: int) -> Parts:
+def query_pending_supply(request_id: int, consumer: int) -> Parts:
     """A `sync_point` whose reply is the number of a `PendingSupply` (`Behaviour.RELEASE_1_0`)."""
     return frame(CommandKind.SYNC_POINT, U64_PAIR.pack(request_id, consumer))
 
 
 def probe(request_id: int, uid: int) -> Parts:
-    """Query whether a transient group has a queue. Its owner replies by the command `answer`."""
+    """Query whether a transient group has a queue. Its owner replies by the command `answer_probe`."""
     return frame(CommandKind.PROBE, U64_PAIR.pack(request_id, uid))
 
 
-def answer(request_id: int, value: int) -> Parts:
+def answer_probe(request_id: int, value: int) -> Parts:
     """Answer `probe` with 1 or 0. This command goes into the transient group of the probing node."""
     return frame(CommandKind.ANSWER, U64_PAIR.pack(request_id, value))
 

@@ -7,17 +7,17 @@ from typing import Final
 
 from node.broker.queues.commands.consuming import clamped_priority
 from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, frame
-from node.broker.queues.commands.special_ids import LINKED, SEQUENCE_END
+from node.broker.queues.commands.special_ids import LINK_SEQUENCE_LIMIT, LINKED
 
-FIRST_ID_MAX: Final = 1 << 60
-ATTACH_LINK: Final = struct.Struct(">QQQQIiQQQ")
+FIRST_DELIVERY_ID_MAX: Final = 1 << 60
+ATTACH_LINK_STRUCT: Final = struct.Struct(">QQQQIiQQQ")
 
 Sequences = tuple[tuple[int, int], ...]
 """Pairs of a delivery id and the sequence of the deliveries from there on, ascending."""
 
 
 def sequence_of(random_bits: int) -> int:
-    return LINKED | random_bits % SEQUENCE_END
+    return LINKED | random_bits % LINK_SEQUENCE_LIMIT
 
 
 def attach_link(
@@ -38,7 +38,9 @@ def attach_link(
     The reply is a `Rejection`, or the consumer's sequences for `unpack_sequences`. Inherited deliveries follow it.
     """
     priority = clamped_priority(priority)
-    body = ATTACH_LINK.pack(request_id, session, consumer, uid, prefetch, priority, link, sequence, first_id)
+    body = ATTACH_LINK_STRUCT.pack(
+        request_id, session, consumer, uid, prefetch, priority, link, sequence, first_id
+    )
     return frame(CommandKind.ATTACH_LINK, body)
 
 

@@ -27,5 +27,5 @@ class Provenance(NamedTuple):
         return Provenance(self.generation, self.log_index, self.command_offset, self.record + count)
 
 
-NOWHERE: Final = Provenance(0, 0, 0, 0)
+NO_PROVENANCE: Final = Provenance(0, 0, 0, 0)
 """It lies before every message."""

@@ -8,20 +8,24 @@ from typing import Final, NamedTuple
 from cluster.replication.hollow import MAGIC
 from node.broker.queues.commands.fields import U32, FieldReader, pack_blob, pack_numbers, pack_text
 from node.broker.queues.commands.framing import HEAD, U64, CommandKind, MalformedCommand, Parts
-from node.broker.queues.commands.provenance import NOWHERE, PROVENANCE, Provenance
-from node.broker.queues.commands.special_ids import IF_CONSUMED, NUMBER_END, NUMBERED
+from node.broker.queues.commands.provenance import NO_PROVENANCE, PROVENANCE, Provenance
+from node.broker.queues.commands.special_ids import (
+    IF_HAS_CONSUMER_BIT,
+    NUMBERED_SOURCE_BIT,
+    SOURCE_NUMBER_LIMIT,
+)
 from node.message import codec
 from node.message.content_header import STATED_ZERO
 
-ENQUEUE = struct.Struct(">BIQIH")
+ENQUEUE_HEAD = struct.Struct(">BIQIH")
 ENQUEUE_BODY = struct.Struct(">QIH")
-OPTIONS = struct.Struct(">BqqqQQQH")
+OPTIONS_STRUCT = struct.Struct(">BqqqQQQH")
 OPTIONS_LENGTH = struct.Struct(">I")
 UID_BYTES = 8
 TARGETS_BYTES_MAX = 0xFFFF * UID_BYTES
 """A command counts its queues in 16 bits."""
-RECORD = struct.Struct(">II")  # bytes of head and body of a packed record
-RECORD_BYTES_MIN = RECORD.size
+RECORD_HEAD = struct.Struct(">II")  # bytes of head and body of a packed record
+RECORD_BYTES_MIN = RECORD_HEAD.size
 KIND_ENQUEUE = int(CommandKind.ENQUEUE)
 KIND_ENQUEUE_WITH = int(CommandKind.ENQUEUE_WITH)
 KIND_ENQUEUE_COLUMNS = int(CommandKind.ENQUEUE_COLUMNS)
@@ -34,14 +38,14 @@ ENQUEUE_KINDS = (
     KIND_ENQUEUE_NAMED,
     KIND_ENQUEUE_COPIED,
 )
-ID_BYTES = 8  # of a publishing id
+PUBLISHING_ID_BYTES = 8  # of a publishing id
 COLUMN_MS_MAX = 1 << 60
 """The highest time in a column. The sum of a few still fits into a row."""
 
-_IS_STATED_ZERO: Final = 1 << 63
+_ZERO_PRIORITY_BIT: Final = 1 << 63
 """Set in the encoded `source_seq`, because the byte of the priority has no value to spare."""
 _NO_COLUMNS: Final = pack_numbers("q", ()) * 3
-_new: Final = tuple.__new__  # makes a named tuple in a third of the time
+_new_tuple: Final = tuple.__new__  # makes a named tuple in a third of the time
 _PLACEHOLDER_HEAD = HEAD.pack(KIND_ENQUEUE_COPIED, ENQUEUE_BODY.size + PROVENANCE.size + OPTIONS_LENGTH.size)
 
 RecordFinder = Callable[[bytes, int, int], list[bytes]]
@@ -78,11 +82,11 @@ class MessageOptions(NamedTuple):
         delay_ms: how long the message is delayed, 0: not at all.
         deliver_at_ms: when it may be delivered, in ms since 1970, 0: at once. If `delay_ms` is later, that counts.
         source_uid: the queue that sends the message as a dead letter; 0: the message is no dead letter. See also
-            `NUMBERED`.
+            `NUMBERED_SOURCE_BIT`.
         source_low: all dead letters of that queue with a number below this one are settled.
         source_seq: number of the first message among the dead letters of that queue. The others follow without gaps.
         dedup_ids: x-dedup-id of each message, at most 255 bytes each. Empty if no message has one.
-        bcc: the keys of the header BCC, encoded by `pack_keys` (`Behaviour.RELEASE_0_4`). Consumers must not see
+        bcc: the keys of the header BCC, encoded by `pack_bcc_keys` (`Behaviour.RELEASE_0_4`). Consumers must not see
             them, so the messages are stored without them. Dead letters are routed by them.
         columns: None: all messages have the same times.
         named: only a stream acts on it; see streams/publishers.py.
@@ -137,14 +141,16 @@ class EntryTraits(NamedTuple):
     unique_ids: Sequence[bytes] = ()
 
 
-def targets(uids: Sequence[int]) -> bytes:
+def pack_targets(uids: Sequence[int]) -> bytes:
     """Encode the queues of an enqueue command. Each is named once, and all are in the same group."""
     return struct.pack(f">{len(uids)}Q", *uids)
 
 
 def marked_if_consumed(encoded: bytes, is_marked: Callable[[int], bool]) -> bytes:
-    """The result of `targets`, with `IF_CONSUMED` on some of its uids."""
-    return targets([uid | IF_CONSUMED if is_marked(uid) else uid for (uid,) in U64.iter_unpack(encoded)])
+    """The result of `pack_targets`, with `IF_HAS_CONSUMER_BIT` on some of its uids."""
+    return pack_targets(
+        [uid | IF_HAS_CONSUMER_BIT if is_marked(uid) else uid for (uid,) in U64.iter_unpack(encoded)]
+    )
 
 
 def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -> Parts:
@@ -154,14 +160,14 @@ def enqueue(request_id: int, uids: bytes, count: int, packed: Iterable[bytes]) -
 
     Args:
         request_id: names the reply. The publisher's confirm follows from it.
-        uids: the queues, encoded by `targets`.
+        uids: the queues, encoded by `pack_targets`.
         count: messages in the run, at least 1.
         packed: the messages as records (`node.message.records`), in pieces.
     """
     size_bytes = ENQUEUE_BODY.size + len(uids)
     for piece in packed:
         size_bytes += len(piece)
-    head = ENQUEUE.pack(KIND_ENQUEUE, size_bytes, request_id, count, len(uids) // UID_BYTES)
+    head = ENQUEUE_HEAD.pack(KIND_ENQUEUE, size_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids, *packed
 
 
@@ -197,12 +203,12 @@ def enqueue_with(
             columns + pack_blob(options.named.name) + pack_blob(options.named.ids),
         )
     if options.priority == STATED_ZERO:
-        options = options._replace(priority=0, source_seq=options.source_seq | _IS_STATED_ZERO)
-    extra = OPTIONS.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
+        options = options._replace(priority=0, source_seq=options.source_seq | _ZERO_PRIORITY_BIT)
+    extra = OPTIONS_STRUCT.pack(*options[:7], len(options.dedup_ids)) + dedup + columns + options.bcc
     size_bytes = ENQUEUE_BODY.size + len(uids) + OPTIONS_LENGTH.size + len(extra)
     for piece in packed:
         size_bytes += len(piece)
-    head = ENQUEUE.pack(kind, size_bytes, request_id, count, len(uids) // UID_BYTES)
+    head = ENQUEUE_HEAD.pack(kind, size_bytes, request_id, count, len(uids) // UID_BYTES)
     return head + uids + OPTIONS_LENGTH.pack(len(extra)) + extra, *packed
 
 
@@ -218,15 +224,15 @@ def enqueue_copied(
     if options is not None:
         extra = enqueue_with(0, b"", count, (), options._replace(columns=options.columns or TimeColumns()))[
             0
-        ][ENQUEUE.size :]
+        ][ENQUEUE_HEAD.size :]
     size_bytes = ENQUEUE_BODY.size + PROVENANCE.size + len(extra) + len(records)
-    head = ENQUEUE.pack(KIND_ENQUEUE_COPIED, size_bytes, arrived_ms, count, PROVENANCE.size // UID_BYTES)
+    head = ENQUEUE_HEAD.pack(KIND_ENQUEUE_COPIED, size_bytes, arrived_ms, count, PROVENANCE.size // UID_BYTES)
     return head + PROVENANCE.pack(*provenance) + extra, records
 
 
-def placeholder(count: int) -> Parts:
+def lost_messages_placeholder(count: int) -> Parts:
     """Stands for messages that no replica could read when their queue moved. Readers skip them, as in a lost entry."""
-    return enqueue_copied(NOWHERE, 0, count, b"", None)
+    return enqueue_copied(NO_PROVENANCE, 0, count, b"", None)
 
 
 def is_placeholder(data: bytes, command_offset: int) -> bool:
@@ -237,14 +243,14 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
     request_id, count, uids = decode_enqueue(data, body, end)
     at = body + ENQUEUE_BODY.size + UID_BYTES * len(uids)
     start = at + OPTIONS_LENGTH.size
-    if start + OPTIONS.size > end:
+    if start + OPTIONS_STRUCT.size > end:
         raise MalformedCommand
     stop = start + OPTIONS_LENGTH.unpack_from(data, at)[0]
-    fixed = OPTIONS.unpack_from(data, start)
+    fixed = OPTIONS_STRUCT.unpack_from(data, start)
     names = fixed[7]
-    if fixed[6] >= _IS_STATED_ZERO and not fixed[0]:
-        fixed = (STATED_ZERO, *fixed[1:6], fixed[6] - _IS_STATED_ZERO)
-    at = start + OPTIONS.size
+    if fixed[6] >= _ZERO_PRIORITY_BIT and not fixed[0]:
+        fixed = (STATED_ZERO, *fixed[1:6], fixed[6] - _ZERO_PRIORITY_BIT)
+    at = start + OPTIONS_STRUCT.size
     dedup_ids = []
     if names not in (0, count) or stop + count * RECORD_BYTES_MIN > end:
         raise MalformedCommand
@@ -252,17 +258,19 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         first = at + 1
         at = first + data[at] if at < stop else end
         dedup_ids.append(data[first:at])
-    if at > stop or not fixed[6] + count < NUMBER_END:
+    if at > stop or not fixed[6] + count < SOURCE_NUMBER_LIMIT:
         raise MalformedCommand
     kind, columns, named = data[body - HEAD.size], None, None
     if kind != KIND_ENQUEUE_WITH:
         reader = FieldReader(data, at, stop)
         columns = TimeColumns(
-            _read_column(reader, count), _read_column(reader, count), _read_column(reader, count)
+            _read_time_column(reader, count),
+            _read_time_column(reader, count),
+            _read_time_column(reader, count),
         )
         if kind == KIND_ENQUEUE_NAMED:
             columns, named = columns if any(columns) else None, PublishingIds(reader.blob(), reader.blob())
-            if len(named.ids) != ID_BYTES * count:
+            if len(named.ids) != PUBLISHING_ID_BYTES * count:
                 raise MalformedCommand
         elif kind == KIND_ENQUEUE_COPIED and not any(columns):
             columns = None
@@ -271,11 +279,11 @@ def decode_enqueue_with(data: bytes, body: int, end: int) -> tuple[int, int, tup
         request_id,
         count,
         uids,
-        _new(MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named)),
+        _new_tuple(MessageOptions, (*fixed[:7], tuple(dedup_ids), data[at:stop], columns, named)),
     )
 
 
-def _read_column(reader: FieldReader, count: int) -> tuple[int, ...]:
+def _read_time_column(reader: FieldReader, count: int) -> tuple[int, ...]:
     """Read the times of `count` messages, or none."""
     times_ms = reader.numbers("q")
     if times_ms and (len(times_ms) != count or max(times_ms) > COLUMN_MS_MAX):
@@ -283,13 +291,13 @@ def _read_column(reader: FieldReader, count: int) -> tuple[int, ...]:
     return times_ms
 
 
-def pack_keys(keys: Iterable[str]) -> bytes:
+def pack_bcc_keys(keys: Iterable[str]) -> bytes:
     """Encode routing keys for `MessageOptions.bcc`."""
     return b"".join(map(pack_text, keys))
 
 
-def unpack_keys(packed: bytes) -> list[str]:
-    """Decode what `pack_keys` wrote. `apply` does not check these bytes, so nothing is raised for wrong ones."""
+def unpack_bcc_keys(packed: bytes) -> list[str]:
+    """Decode what `pack_bcc_keys` wrote. `apply` does not check these bytes, so nothing is raised for wrong ones."""
     keys, at = [], 0
     while at + U32.size <= len(packed):
         start = at + U32.size
@@ -307,11 +315,11 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
     Raises:
         MalformedCommand: there is no enqueue command at that offset, or the entry is hollow: see `hollow.find`.
     """
-    kind = data[command_offset] if len(data) - command_offset >= ENQUEUE.size else 0
+    kind = data[command_offset] if len(data) - command_offset >= ENQUEUE_HEAD.size else 0
     if kind not in ENQUEUE_KINDS or data[:3] == MAGIC:
         raise MalformedCommand(f"no enqueue command at offset {command_offset}")
-    _, length, _, count, queues = ENQUEUE.unpack_from(data, command_offset)
-    records = command_offset + ENQUEUE.size + UID_BYTES * queues
+    _, length, _, count, queues = ENQUEUE_HEAD.unpack_from(data, command_offset)
+    records = command_offset + ENQUEUE_HEAD.size + UID_BYTES * queues
     if kind != KIND_ENQUEUE:
         if records + OPTIONS_LENGTH.size > len(data):
             raise MalformedCommand(f"enqueue command at offset {command_offset} is cut off")
@@ -323,8 +331,8 @@ def enqueue_layout(data: bytes, command_offset: int) -> tuple[int, int]:
 
 def records_bytes(data: bytes, command_offset: int) -> int:
     """The bytes of all messages of an enqueue command that was decoded."""
-    kind, length, _, _, queues = ENQUEUE.unpack_from(data, command_offset)
-    before = ENQUEUE.size + UID_BYTES * queues
+    kind, length, _, _, queues = ENQUEUE_HEAD.unpack_from(data, command_offset)
+    before = ENQUEUE_HEAD.size + UID_BYTES * queues
     if kind != KIND_ENQUEUE:
         before += OPTIONS_LENGTH.size + OPTIONS_LENGTH.unpack_from(data, command_offset + before)[0]
     return int(HEAD.size + length - before)
@@ -332,30 +340,34 @@ def records_bytes(data: bytes, command_offset: int) -> int:
 
 def has_options(data: bytes, command_offset: int) -> bool:
     if data[command_offset] == KIND_ENQUEUE_COPIED:
-        return bool(OPTIONS_LENGTH.unpack_from(data, command_offset + ENQUEUE.size + PROVENANCE.size)[0])
+        return bool(OPTIONS_LENGTH.unpack_from(data, command_offset + ENQUEUE_HEAD.size + PROVENANCE.size)[0])
     return data[command_offset] != KIND_ENQUEUE
 
 
 def arrival_ms(data: bytes, command_offset: int, ts: int) -> int:
     """When the messages of an enqueue command came into their queues. `ts` is the time of the entry."""
-    return ENQUEUE.unpack_from(data, command_offset)[2] if data[command_offset] == KIND_ENQUEUE_COPIED else ts
+    return (
+        ENQUEUE_HEAD.unpack_from(data, command_offset)[2]
+        if data[command_offset] == KIND_ENQUEUE_COPIED
+        else ts
+    )
 
 
 def copied_provenance(data: bytes, command_offset: int) -> Provenance | None:
     """Of the first message of an enqueue command. None: it has not moved here with its queue."""
     if data[command_offset] != KIND_ENQUEUE_COPIED:
         return None
-    return Provenance._make(PROVENANCE.unpack_from(data, command_offset + ENQUEUE.size))
+    return Provenance._make(PROVENANCE.unpack_from(data, command_offset + ENQUEUE_HEAD.size))
 
 
 def is_dead_letter(data: bytes, command_offset: int) -> bool:
     """Whether the messages of an enqueue command are dead letters of another queue."""
     if not has_options(data, command_offset):
         return False
-    *_, queues = ENQUEUE.unpack_from(data, command_offset)
-    at = command_offset + ENQUEUE.size + UID_BYTES * queues + OPTIONS_LENGTH.size
-    source_uid = OPTIONS.unpack_from(data, at)[4]
-    return bool(source_uid) and not source_uid & NUMBERED
+    *_, queues = ENQUEUE_HEAD.unpack_from(data, command_offset)
+    at = command_offset + ENQUEUE_HEAD.size + UID_BYTES * queues + OPTIONS_LENGTH.size
+    source_uid = OPTIONS_STRUCT.unpack_from(data, at)[4]
+    return bool(source_uid) and not source_uid & NUMBERED_SOURCE_BIT
 
 
 def options_of(data: bytes, command_offset: int) -> MessageOptions:

@@ -9,7 +9,7 @@ from node.broker.queues.commands.framing import CommandKind, Parts, frame
 from node.message.ids import MessageIds
 
 _TRACE_FLAG: Final = struct.Struct(">qIq?")
-_PLACE: Final = struct.Struct(">QII")
+_LOG_POSITION_STRUCT: Final = struct.Struct(">QII")
 
 
 class TraceFlag(NamedTuple):
@@ -35,7 +35,7 @@ class TraceFlag(NamedTuple):
         return (self.token, self.hop, uid, *(self.first_place or place), step)
 
     def pack(self) -> bytes:
-        place = _PLACE.pack(*self.first_place) if self.first_place else b""
+        place = _LOG_POSITION_STRUCT.pack(*self.first_place) if self.first_place else b""
         return _TRACE_FLAG.pack(*self[:4]) + b"".join(map(pack_text, self.ids)) + place
 
     @classmethod
@@ -45,7 +45,12 @@ class TraceFlag(NamedTuple):
         token, hop, sent_ms, is_sampled = reader.fixed(_TRACE_FLAG)
         ids = MessageIds(*[reader.text() for _ in MessageIds._fields])
         return cls(
-            token, hop, sent_ms, bool(is_sampled), ids, reader.fixed(_PLACE) if reader.has_more else ()
+            token,
+            hop,
+            sent_ms,
+            bool(is_sampled),
+            ids,
+            reader.fixed(_LOG_POSITION_STRUCT) if reader.has_more else (),
         )
 
 

@@ -8,20 +8,20 @@ from collections.abc import Iterator
 from itertools import filterfalse
 from typing import Any, Final
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.queues.commands import MalformedCommand, MessageOptions
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
-    ENQUEUE,
+    ENQUEUE_HEAD,
     body_sizes,
     enqueue_layout,
 )
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout import loops
 from node.broker.queues.fanout.shares import Command, Shares, are_shareable
-from node.broker.queues.handlers.arrival import answer, offer
-from node.broker.queues.handlers.numbered import are_all_new, note_taken
+from node.broker.queues.handlers.arrival import offer_to_queues, reply_to_enqueue
+from node.broker.queues.handlers.numbered import are_all_new, record_accepted_numbers
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import LOG_INDEX, OFFSET
@@ -30,57 +30,70 @@ QUEUES_MIN = 8
 """A command for so many queues is a fanout."""
 COMMANDS_MAX = 64
 """Most commands that are applied together."""
-SPREAD_MAX = 256
+SPREAD_STEP_QUEUES_MAX = 256
 """Most queues that get their share in one step, and so most consumers of one effect."""
-OFFERED_MAX: Final = 32
+ADMIT_STEP_QUEUES_MAX: Final = 32
 """Most queues that admit a command themselves in one step."""
 
-_MAXLEN: Final = Exit.MAXLEN  # enum attribute access is slow
+_EXIT_MAXLEN: Final = Exit.MAXLEN  # enum attribute access is slow
 _NO_OPTIONS: Final = MessageOptions()
-_TARGETS_AT: Final = ENQUEUE.size - 2
+_TARGETS_OFFSET: Final = ENQUEUE_HEAD.size - 2
 """From here to its records, a command has the number of its queues, their uids, and its options."""
 
 
 class Fanout:
     """Raises `MalformedCommand` only when it is made."""
 
-    __slots__ = ("_commands", "_data", "_engine", "_equal", "_is_shared", "_meta", "_options", "_shares")
+    __slots__ = (
+        "_can_share_runs",
+        "_commands",
+        "_data",
+        "_engine",
+        "_interned",
+        "_meta",
+        "_options",
+        "_shares",
+    )
 
     def __init__(
-        self, engine: Engine, meta: Meta, data: bytes, offset: int, options: MessageOptions | None
+        self, engine: Engine, meta: ApplyContext, data: bytes, offset: int, options: MessageOptions | None
     ) -> None:
         self._engine, self._meta, self._data, self._options = engine, meta, data, options
         is_traced = engine.observer.flagged is not None and engine.observer.flagged[0] == offset
-        self._is_shared = not is_traced and (options is None or are_shareable(options))
+        self._can_share_runs = not is_traced and (options is None or are_shareable(options))
         is_numbered = options is not None and (options.source_uid or options.source_seq)
         self._commands = list(
-            _read_alike(data, offset, COMMANDS_MAX if self._is_shared and not is_numbered else 1)
+            _read_same_target_commands(
+                data, offset, COMMANDS_MAX if self._can_share_runs and not is_numbered else 1
+            )
         )
         self._shares: dict[tuple[int, int], Shares] = {}
-        self._equal: dict[Any, Any] = {}
+        self._interned: dict[Any, Any] = {}
 
     def apply(self, uids: tuple[int, ...]) -> Steps[None]:
         engine, commands = self._engine, self._commands
-        engine.fanout_offset, missing = commands[-1].offset, len(uids)
-        for start in range(0, len(uids), SPREAD_MAX):
-            queues = list(filter(None, map(engine.queues.get, uids[start : start + SPREAD_MAX])))
+        engine.fanout_applied_offset, missing = commands[-1].offset, len(uids)
+        for start in range(0, len(uids), SPREAD_STEP_QUEUES_MAX):
+            queues = list(filter(None, map(engine.queues.get, uids[start : start + SPREAD_STEP_QUEUES_MAX])))
             missing -= len(queues)
             yield from self._enqueue(queues, 0, len(commands))
         for each in commands:
             head = (each.request_id, each.offset, len(each.sizes), self._options)
-            answer(engine, self._meta, self._data, head, uids, missing=missing, rejected=each.rejected)
+            reply_to_enqueue(
+                engine, self._meta, self._data, head, uids, missing=missing, rejected=each.rejected
+            )
 
     def _enqueue(self, queues: list[Queue], start: int, stop: int) -> Steps[None]:
         """Apply the commands [start, stop). Queues that cannot take them at once get each half by itself."""
-        if self._is_shared:
+        if self._can_share_runs:
             queues = self._spread(queues, start, stop)
             yield
         if queues and stop - start > 1:
             yield from self._enqueue(queues, start, (start + stop) // 2)
             yield from self._enqueue(queues, (start + stop) // 2, stop)
             return
-        for at in range(0, len(queues), OFFERED_MAX):
-            self._offer(queues[at : at + OFFERED_MAX], self._commands[start])
+        for at in range(0, len(queues), ADMIT_STEP_QUEUES_MAX):
+            self._admit_individually(queues[at : at + ADMIT_STEP_QUEUES_MAX], self._commands[start])
             yield
 
     def _spread(self, queues: list[Queue], start: int, stop: int) -> list[Queue]:
@@ -97,7 +110,7 @@ class Fanout:
             engine.enqueued += count
             engine.refcounts.recent[index] = engine.refcounts.recent.get(index, 0) + count
         if options.source_uid:
-            note_taken(engine, taken := _without(asked, left), options, shares.count)
+            record_accepted_numbers(engine, taken := _without(asked, left), options, shares.count)
             left = _without(queues, taken)
         for node, consumers in served.items():
             engine.effects.deliver_many(node, consumers, shares.slices, shares.count)
@@ -106,26 +119,26 @@ class Fanout:
         shares.overfull.clear()
         return left
 
-    def _offer(self, queues: list[Queue], command: Command) -> None:
+    def _admit_individually(self, queues: list[Queue], command: Command) -> None:
         head = (command.request_id, command.offset, len(command.sizes), self._options)
-        command.rejected += offer(
+        command.rejected += offer_to_queues(
             self._engine, self._meta, self._data, head, queues, command.sizes, sum(command.sizes)
         )
         for queue in queues:
-            self._share_newest(queue, command.offset)
+            self._intern_newest_runs(queue, command.offset)
 
-    def _share_newest(self, queue: Queue, offset: int) -> None:
+    def _intern_newest_runs(self, queue: Queue, offset: int) -> None:
         """Replace what a queue has made of a command by the equal objects of other queues. That only saves memory."""
-        index, first_equal = self._meta.index, self._equal.setdefault
+        index, first_equal = self._meta.index, self._interned.setdefault
         for lane in queue.in_order:
             tail, at = lane.tail, len(lane.tail) - 1
             while at >= 0 and (run := tail[at])[OFFSET] == offset and run[LOG_INDEX] == index:
                 tail[at] = first_equal(run, run)
                 at -= 1
         if queue.delayed.count:
-            queue.delayed.share_newest(index, offset, self._equal)
+            queue.delayed.share_newest(index, offset, self._interned)
         if queue.kind.history is not None:
-            queue.kind.history.share_newest(self._equal)
+            queue.kind.history.share_newest(self._interned)
             if not queue.consumers.attached_count:
                 queue.kind.history.keep_packed()
 
@@ -142,21 +155,21 @@ def _drop_oldest(engine: Engine, queue: Queue) -> None:
         engine.follow_up(queue)
     else:
         runs = [queue.take_from(queue.base, 1)]
-        queue.count_exit(_MAXLEN, 1, runs)
+        queue.count_exit(_EXIT_MAXLEN, 1, runs)
         engine.refcounts.release(queue, runs)
 
 
-def _read_alike(data: bytes, offset: int, count_max: int) -> Iterator[Command]:
+def _read_same_target_commands(data: bytes, offset: int, count_max: int) -> Iterator[Command]:
     """Yield an enqueue command, and those right behind it that have the same queues and options."""
-    kind, length, request_id, count, _ = ENQUEUE.unpack_from(data, offset)
+    kind, length, request_id, count, _ = ENQUEUE_HEAD.unpack_from(data, offset)
     head_bytes = enqueue_layout(data, offset)[0] - offset
-    targets = data[offset + _TARGETS_AT : offset + head_bytes]
+    targets = data[offset + _TARGETS_OFFSET : offset + head_bytes]
     yield Command(request_id, offset, body_sizes(data, offset + head_bytes, count))
     for _ in range(count_max - 1):
         offset += HEAD.size + length
-        if not data.startswith(targets, offset + _TARGETS_AT) or data[offset] != kind:
+        if not data.startswith(targets, offset + _TARGETS_OFFSET) or data[offset] != kind:
             return
-        _, length, request_id, count, _ = ENQUEUE.unpack_from(data, offset)
+        _, length, request_id, count, _ = ENQUEUE_HEAD.unpack_from(data, offset)
         if offset + HEAD.size + length > len(data):
             return
         try:

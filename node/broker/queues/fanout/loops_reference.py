@@ -6,7 +6,7 @@ Replicas may differ in whether they run these or `_loops.pyx`, so both must choo
 from collections.abc import Callable
 from typing import Final
 
-from node.broker.queues.commands.consuming import ACK
+from node.broker.queues.commands.consuming import ACK_STRUCT
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout.shares import Share, Shares
 from node.broker.queues.fifo.kind import FifoKind
@@ -46,7 +46,7 @@ def spread(
             continue
         lane = queue.lane(share.priority) if share.priority else queue.base
         if consumers.with_credit:
-            consumer = _hand_over(queue, share, count)
+            consumer = _assign_to_consumer(queue, share, count)
             lane.head += len(share.runs)
             lane.is_head_taken = True
             served.setdefault(consumer.key[0], []).append(consumer)
@@ -92,7 +92,7 @@ def _is_plain(queue: Queue) -> bool:
     )
 
 
-def _hand_over(queue: Queue, share: Share, count: int) -> Consumer:
+def _assign_to_consumer(queue: Queue, share: Share, count: int) -> Consumer:
     consumers = queue.consumers
     rotation = consumers.with_credit[max(consumers.with_credit)]
     consumer = rotation[0]
@@ -118,7 +118,7 @@ def pass_turn(with_credit: dict[int, list[Consumer]], consumer: Consumer) -> Non
 
 def settle_each(engine: Engine, origin: int, acks: bytes, settle: Settle) -> None:
     """Apply acks in their order. Those that may need a follow-up are left to `settle`."""
-    for number, first, last in ACK.iter_unpack(acks):
+    for number, first, last in ACK_STRUCT.iter_unpack(acks):
         if (found := engine.consumers.by_key.get((origin, number))) is None:
             continue
         consumer, queue = found

@@ -8,7 +8,7 @@ from node.broker.effects import Refusal, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import PLAIN, PRIORITY_MASK, Run, size_of
+from node.broker.queues.state.runs import PLAIN_TRAITS, PRIORITY_MASK, Run, size_of
 
 
 @dataclass(slots=True)
@@ -59,11 +59,20 @@ class Shares:
         overfull: queues that their share has just brought over a limit.
     """
 
-    __slots__ = ("_by_rules", "_commands", "_index", "_now", "_options", "count", "overfull", "slices")
+    __slots__ = (
+        "_commands",
+        "_log_index",
+        "_now",
+        "_options",
+        "_share_by_settings",
+        "count",
+        "overfull",
+        "slices",
+    )
 
     def __init__(self, index: int, commands: Sequence[Command], options: MessageOptions, now: int) -> None:
-        self._index, self._commands, self._options, self._now = index, commands, options, now
-        self._by_rules: dict[tuple[int, ...], Share | None] = {}
+        self._log_index, self._commands, self._options, self._now = index, commands, options, now
+        self._share_by_settings: dict[tuple[int, ...], Share | None] = {}
         self.count = 0
         self.overfull: list[Queue] = []
         self.slices: list[Slice] = []
@@ -75,9 +84,9 @@ class Shares:
         """For a queue that carries `odd_bytes` over. None: it must admit the messages itself."""
         limits = settings.length_max, settings.bytes_max, settings.counts_bytes, settings.rejects_publish
         rules = (odd_bytes, settings.ttl_ms, settings.priority_max, settings.has_quorum_priorities, *limits)
-        if rules not in self._by_rules:
-            self._by_rules[rules] = self._make(settings, odd_bytes)
-        return self._by_rules[rules]
+        if rules not in self._share_by_settings:
+            self._share_by_settings[rules] = self._make(settings, odd_bytes)
+        return self._share_by_settings[rules]
 
     def _make(self, settings: Settings, odd_bytes: int) -> Share | None:
         ttl_ms = min([each for each in (self._options.ttl_ms, settings.ttl_ms) if each >= 0], default=-1)
@@ -97,7 +106,9 @@ class Shares:
             elif command.sizes.count(size) < count:  # the run is cut
                 return None
             traits = (priority, expires_at, size)
-            runs.append((self._index, command.offset, 0, count, 0, 0, traits if any(traits) else PLAIN))
+            runs.append(
+                (self._log_index, command.offset, 0, count, 0, 0, traits if any(traits) else PLAIN_TRAITS)
+            )
         size_bytes = size_of(runs)
         ready_max, bytes_max = _room(settings.length_max, self.count), _room(settings.bytes_max, size_bytes)
         may_overfill = len(runs) == 1 and not settings.rejects_publish

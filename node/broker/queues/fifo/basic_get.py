@@ -35,7 +35,7 @@ def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
     )
 
 
-def wait(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:
+def defer_reply(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:
     """Leave the answer to a follow-up."""
     holder.request_id = request_id
     queue.consumers.pending_gets |= {holder.key: holder}

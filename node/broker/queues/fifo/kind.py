@@ -4,10 +4,10 @@ from functools import partial
 from itertools import chain
 from typing import Final
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import GetResult, QueueFlow
 from node.broker.queues import read_ahead
-from node.broker.queues.commands.consuming import ALL_IDS, UNSENT, pairs
+from node.broker.queues.commands.consuming import ALL_IDS, UNSENT, range_pairs
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
 from node.broker.queues.fifo.assignment import assign
@@ -32,7 +32,7 @@ from node.broker.version import Behaviour
 
 _ACKED: Final = Exit.ACKED  # enum attribute access is slow
 _AUTO_ACKED: Final = Exit.AUTO_ACKED
-_new: Final = tuple.__new__  # makes a named tuple in a third of the time
+_new_tuple: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class FifoKind(ReplayableKind):
@@ -116,13 +116,20 @@ class FifoKind(ReplayableKind):
         return bool(queue.ready_count or self.replay.remaining) or any(other != key for other in holders)
 
     def get(
-        self, queue: Queue, engine: Engine, holder: Consumer, meta: Meta, *, request_id: int, more: int
+        self,
+        queue: Queue,
+        engine: Engine,
+        holder: Consumer,
+        meta: ApplyContext,
+        *,
+        request_id: int,
+        more: int,
     ) -> None:
         if self.replay.remaining:
-            more = feeding.feed_get(queue, self.replay, more)
+            more = feeding.feed_for_basic_get(queue, self.replay, more)
         # The queue is empty only if the read-ahead of all others was sent, so recall it.
         if not queue.ready_count:
-            basic_get.wait(queue, holder, request_id, engine)
+            basic_get.defer_reply(queue, holder, request_id, engine)
             return
         first, ahead = basic_get.take(queue, holder, more, meta.ts)
         engine.follow_up(queue)  # expired messages behind this one are next now. They go, and are not counted
@@ -135,7 +142,7 @@ class FifoKind(ReplayableKind):
         consumers = queue.consumers
         for key, holder in sorted(consumers.pending_gets.items()):
             if self.replay.remaining:
-                feeding.feed_get(queue, self.replay, 0)
+                feeding.feed_for_basic_get(queue, self.replay, 0)
             if consumers.pause is not None:
                 result = None
             elif queue.ready_count:
@@ -150,14 +157,14 @@ class FifoKind(ReplayableKind):
 
     def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
         has_backlog, consumers = queue.ready_count or self.replay.remaining, queue.consumers
-        if has_backlog and queue.is_plain_fifo and read_ahead.needs_more(consumer):
+        if has_backlog and queue.is_plain_fifo and read_ahead.needs_more_read_ahead(consumer):
             engine.effects.late = consumer
         held = consumer.unacked
         runs = engine.release(consumer, queue, ranges)
         count = held - consumer.unacked
         queue.count_exit(_AUTO_ACKED if consumer.no_ack else _ACKED, count, runs)
         engine.settled[queue.uid] += count
-        if runs and (queue.keeps_acked or self.kept_ms):
+        if runs and (queue.keeps_acked or self.former_retention_ms):
             self.keep(queue, runs, engine.now)
             return True
         engine.refcounts.release(queue, runs)
@@ -177,7 +184,7 @@ class FifoKind(ReplayableKind):
             )
             return
         if consumer.purged:
-            purged = [(first, min(last, consumer.purged)) for first, last in pairs(ranges)]
+            purged = [(first, min(last, consumer.purged)) for first, last in range_pairs(ranges)]
             queue.drop(engine.release(consumer, queue, tuple(chain(*purged))), Exit.PURGED)
         queue.consumers.drop_read_ahead(consumer)
         engine.dirty.touch(queue.uid)
@@ -214,7 +221,7 @@ class FifoKind(ReplayableKind):
         """
         if self.replay.remaining or not queue.is_plain_fifo:
             return None
-        return _new(QueueFlow, (settled, self.counts(queue)[0], bool(queue.consumers.with_credit)))
+        return _new_tuple(QueueFlow, (settled, self.counts(queue)[0], bool(queue.consumers.with_credit)))
 
 
 def _requeue(queue: Queue, engine: Engine, runs: list[Run], *, failed: bool, due_ms: int = 0) -> None:

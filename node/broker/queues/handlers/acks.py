@@ -1,8 +1,15 @@
 """Applies the commands by which a consumer acks, rejects or returns deliveries."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
-from node.broker.queues.commands.consuming import ACK, NACKED, UNSENT, decode_requeue, decode_settle, pairs
+from node.broker.queues.commands.consuming import (
+    ACK_STRUCT,
+    NACKED,
+    UNSENT,
+    decode_requeue,
+    decode_settle,
+    range_pairs,
+)
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout import loops
 from node.broker.queues.handlers.consuming import serve_or_remove
@@ -11,16 +18,16 @@ from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.version import Behaviour
 
-_STEP_BYTES = 128 * ACK.size
+_STEP_BYTES = 128 * ACK_STRUCT.size
 
 
-def settle(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def settle(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     number, ranges = decode_settle(data, body, end)
     _settle(engine, (meta.origin, number), ranges)
 
 
-def settle_many(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
-    if (end - body) % ACK.size or engine.version < Behaviour.RELEASE_1_1:
+def settle_many(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+    if (end - body) % ACK_STRUCT.size or engine.version < Behaviour.RELEASE_1_1:
         return
     for start in range(body, end, _STEP_BYTES):
         loops.settle_each(engine, meta.origin, data[start : min(start + _STEP_BYTES, end)], _settle)
@@ -38,7 +45,7 @@ def _settle(engine: Engine, key: ConsumerKey, ranges: Ranges) -> None:
         engine.effects.late = None
 
 
-def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def discard(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     number, ranges = decode_settle(data, body, end)
     if (key := (meta.origin, number)) in engine.consumers.by_key:
         consumer, queue = engine.consumers.by_key[key]
@@ -47,7 +54,7 @@ def discard(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
         engine.follow_up(queue)
 
 
-def drop(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def drop(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     """A stream ignores it, because it keeps what its readers settle."""
     number, is_expired, ranges, _ = decode_requeue(data, body, end)
     if engine.version >= Behaviour.RELEASE_1_0 and (key := (meta.origin, number)) in engine.consumers.by_key:
@@ -58,13 +65,13 @@ def drop(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
             engine.follow_up(queue)
 
 
-def requeue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def requeue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     may_be_timed = engine.version >= Behaviour.RELEASE_1_1
     number, failed, ranges, due_ms = decode_requeue(data, body, end, may_be_timed=may_be_timed)
     if (key := (meta.origin, number)) in engine.consumers.by_key:
         consumer, queue = engine.consumers.by_key[key]
         if consumer.link:  # it returns only what has not arrived, which it cannot know of inherited messages
-            own = [(max(first, consumer.sequences[-1][0]), last) for first, last in pairs(ranges)]
+            own = [(max(first, consumer.sequences[-1][0]), last) for first, last in range_pairs(ranges)]
             failed, ranges = UNSENT, tuple([each for pair in own if pair[0] <= pair[1] for each in pair])
         elif failed == NACKED:
             failed = not queue.settings.has_unlimited_returns

@@ -1,19 +1,19 @@
 """Applies the commands that create, change, pause, purge and delete a queue, or act on single messages in it."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import QueueState, Rejection
 from node.broker.queue_arguments import without_dormant
 from node.broker.queues.commands.admin import (
-    CHANGE,
+    CHANGE_STRUCT,
     decode_backfill,
     decode_create_queue,
     decode_delete_queue,
     decode_message_op,
     decode_pause,
 )
-from node.broker.queues.commands.forgetting import RememberedState, Scan, decode_forget
-from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_pair
+from node.broker.queues.commands.forgetting import ForgetProgress, RememberedState, decode_forget
+from node.broker.queues.commands.framing import MalformedCommand, decode_head, decode_u64_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import message_ops, numbered, reconfigure
 from node.broker.queues.kinds import kind_for
@@ -26,7 +26,7 @@ from node.broker.version import Behaviour
 STEP_QUEUES_MAX = 64
 
 
-def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def create_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, uid, config = decode_create_queue(data, body, end)
     # An expired queue is not created again: it is on its way out of the metadata. Nor is one that has moved.
     if uid not in engine.queues and uid not in engine.expired and uid not in engine.moved_away_uids:
@@ -44,25 +44,25 @@ def create_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
     engine.effects.reply(meta, request_id)
 
 
-def change_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, uid, revision, arguments = decode_head(CHANGE, data, body, end)
+def change_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    request_id, uid, revision, arguments = decode_head(CHANGE_STRUCT, data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision > queue.revision:
-        _change(engine, queue, revision, arguments, meta)
+        _change_arguments(engine, queue, revision, arguments, meta)
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
-def upgrade_queues(engine: Engine, meta: Meta) -> Steps[None]:
+def upgrade_queues(engine: Engine, meta: ApplyContext) -> Steps[None]:
     """Put the arguments into effect that were stored before the group knew them, as if a policy set them now.
 
     Also open the books of the queues that are older than these, and pack their deduplication ids.
     """
-    engine.upgraded_to = engine.version
+    engine.upgraded_version = engine.version
     current = None  # the last configuration that needed nothing. Most queues share it
     for number, uid in enumerate(sorted(engine.queues), 1):
         queue = engine.queues[uid]
         engine.open_books(queue)
-        engine.pack_ids(queue)
+        engine.pack_dedup_ids(queue)
         if queue.config is current or not queue.config.awaits_upgrade(engine.version):
             current = queue.config
         else:
@@ -71,16 +71,18 @@ def upgrade_queues(engine: Engine, meta: Meta) -> Steps[None]:
             yield
 
 
-def _upgrade(engine: Engine, queue: Queue, meta: Meta) -> None:
+def _upgrade(engine: Engine, queue: Queue, meta: ApplyContext) -> None:
     """Only the metadata knows whether arguments are dormant. If they are not, the reconciler sends them again."""
     stored = queue.config.arguments
     arguments = without_dormant(stored) if engine.version >= Behaviour.RELEASE_1_1 else stored
     revision = queue.revision if arguments == stored else queue.revision - 1
     # Only the header of a revised queue stores a pending backfill.
-    _change(engine, queue, max(revision, 1), arguments, meta)
+    _change_arguments(engine, queue, max(revision, 1), arguments, meta)
 
 
-def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: Meta) -> None:
+def _change_arguments(
+    engine: Engine, queue: Queue, revision: int, arguments: bytes, meta: ApplyContext
+) -> None:
     before = queue.settings
     engine.queue_changes += 1
     reconfigure.change(
@@ -92,14 +94,14 @@ def _change(engine: Engine, queue: Queue, revision: int, arguments: bytes, meta:
         queue.dedup_window.follow(queue.settings, engine.now)
         engine.id_timers.rearm(queue)
     # What was not sent must follow the new rules.
-    if queue.settings.is_scheduled and queue.settings.schedule != before.schedule:
+    if queue.settings.has_keys_or_throttles and queue.settings.schedule != before.schedule:
         engine.effects.recall(queue.consumers.by_key, needs_reply=False, is_all=True)
     elif queue.settings.is_unique:  # a purge could not free the ids of read-ahead at once
         engine.effects.recall(queue.consumers.reading_ahead, needs_reply=False)
     _on_reconfigured(engine, queue)
 
 
-def backfill(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def backfill(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     uid, revision, last, entry_traits = decode_backfill(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and revision == queue.revision:
@@ -119,7 +121,7 @@ def _on_reconfigured(engine: Engine, queue: Queue) -> None:
     engine.changed(queue)
 
 
-def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def delete_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, uid, if_unused, if_empty = decode_delete_queue(data, body, end)
     queue = engine.queues.get(uid)
     if uid in engine.expired:
@@ -127,7 +129,7 @@ def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.dirty.expire(uid)
         engine.effects.reply(meta, request_id, 0)
     elif queue is None:
-        engine.effects.reply(meta, request_id, _absence(engine, uid))
+        engine.effects.reply(meta, request_id, _missing_queue_rejection(engine, uid))
     elif if_unused and queue.consumers.attached_count:
         engine.effects.reply(meta, request_id, Rejection.IN_USE)
     elif if_empty and queue.waiting_count:
@@ -138,8 +140,8 @@ def delete_queue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         engine.effects.reply(meta, request_id, waiting)
 
 
-def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, uid = decode_pair(data, body, end)
+def purge(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    request_id, uid = decode_u64_pair(data, body, end)
     queue = engine.queues.get(uid)
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
@@ -151,7 +153,7 @@ def purge(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     engine.effects.reply(meta, request_id, purged)
 
 
-def forget(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def forget_client_state(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     if engine.version < Behaviour.RELEASE_1_1:
         raise MalformedCommand
     request_id, uid, what, before_ms, begun = decode_forget(data, body, end)
@@ -159,20 +161,20 @@ def forget(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     if queue is None:
         engine.effects.reply(meta, request_id, Rejection.NO_QUEUE)
         return
-    scan = Scan()
+    scan = ForgetProgress()
     if what is RememberedState.DEDUP_IDS:
-        scan = Scan(queue.dedup_window.clear() + numbered.forget_sequences(engine, queue))
+        scan = ForgetProgress(queue.dedup_window.clear() + numbered.forget_sequences(engine, queue))
         engine.id_timers.rearm(queue)
     elif (stream := stream_of(queue)) is not None:
         scan = forgetting.forget_unused(queue, stream, what, before_ms, begun)
-        forgetting.note_names(engine, queue, stream)
+        forgetting.on_names_changed(engine, queue, stream)
         engine.dirty.is_save_due |= scan.forgotten > begun.forgotten
     if scan.forgotten:
         engine.dirty.touch(uid)
     engine.effects.reply(meta, request_id, scan.pack() if scan.after else scan.forgotten)
 
 
-def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def pause(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, uid, is_paused, by = decode_pause(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and is_paused != (queue.consumers.pause is not None):
@@ -185,7 +187,7 @@ def pause(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
     engine.effects.reply(meta, request_id, Rejection.NO_QUEUE if queue is None else None)
 
 
-def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def message_op(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, uid, action, value, selection = decode_message_op(data, body, end)
     queue = engine.queues.get(uid)
     if queue is None:
@@ -196,9 +198,9 @@ def message_op(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> 
     engine.effects.reply(meta, request_id, count)
 
 
-def probe(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def probe(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     """How a node without a replica learns the counts of a queue."""
-    request_id, uid = decode_pair(data, body, end)
+    request_id, uid = decode_u64_pair(data, body, end)
     if engine.version >= Behaviour.RELEASE_0_4:
         engine.effects.reply(meta, request_id, queue_state(engine, uid))
 
@@ -206,10 +208,10 @@ def probe(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
 def queue_state(engine: Engine, uid: int) -> QueueState | Rejection:
     queue = engine.queues.get(uid)
     if queue is None:
-        return _absence(engine, uid)
+        return _missing_queue_rejection(engine, uid)
     return QueueState(queue.waiting_count, queue.consumers.attached_count)
 
 
-def _absence(engine: Engine, uid: int) -> Rejection:
+def _missing_queue_rejection(engine: Engine, uid: int) -> Rejection:
     """For the requests whose senders answer NO_QUEUE by deleting the queue from the metadata."""
     return Rejection.MOVED if uid in engine.moved_away_uids else Rejection.NO_QUEUE

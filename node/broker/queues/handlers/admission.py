@@ -9,10 +9,10 @@ from operator import add, ne, sub
 
 from node.broker.priorities import lane_of
 from node.broker.queues.commands import MessageOptions, Range
-from node.broker.queues.commands.special_ids import LINKED, NUMBERED
+from node.broker.queues.commands.special_ids import LINKED, NUMBERED_SOURCE_BIT
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.uniqueness import unique_parts
-from node.broker.queues.ordering.dispatch import MESSAGE_COST
+from node.broker.queues.ordering.dispatch import DELIVERY_BUDGET_COST
 from node.broker.queues.ordering.keys import by_key, read_hashes
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dedup import digests_of
@@ -53,12 +53,12 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     runs = without_duplicates(queue, run, digests, now) if ids else [run]
     are_new = runs == [run] if ids else False
     if queue.counts_bytes:
-        runs = [part for one in runs for part in by_size(one, sizes)]
+        runs = [part for one in runs for part in split_by_size(one, sizes)]
         queue.stored_bytes += size_of(runs)
     if (priority := options.priority & PRIORITY_MASK) > settings.priority_max:
         priority = settings.priority_max
     if options.priority and settings.has_quorum_priorities:
-        priority = _open_quorum_lane(queue, options.priority, engine)
+        priority = _open_priority_lane(queue, options.priority, engine)
     if options.columns is None:
         last_due = max(options.deliver_at_ms, now + options.delay_ms, now)
         dues: Sequence[int] = ()
@@ -74,33 +74,33 @@ def admit(  # noqa: PLR0917 - called per run and queue: no object, no keywords
     else:
         queue.is_timed = True
         dues, ttls_ms = options.times(run[FIRST] + run[COUNT], now)
-        runs = by_times(runs, priority, dues, expiries_of(dues, ttls_ms, settings.ttl_ms), 0)
+        runs = split_by_times(runs, priority, dues, expiries_of(dues, ttls_ms, settings.ttl_ms), 0)
         last_due = max(dues)
     if settings.key_by:
         runs = by_key(
             runs, read_hashes(settings.key_by, data, run[OFFSET], run[FIRST], run[COUNT]), run[FIRST]
         )
-    if settings.is_scheduled and engine.version >= Behaviour.RELEASE_1_1:
+    if settings.has_keys_or_throttles and engine.version >= Behaviour.RELEASE_1_1:
         # Or a length limit could drop what only the budget has kept from a consumer.
-        engine.slices_left = max(engine.slices_left, (MESSAGE_COST + 1) * run[COUNT])
+        engine.slices_left = max(engine.slices_left, (DELIVERY_BUDGET_COST + 1) * run[COUNT])
     rejected: list[Range] = []
     can_refuse = settings.can_refuse and is_warned
     if last_due > now or can_refuse or settings.is_unique:
         parts = unique_parts(queue, run, runs, engine, data) if settings.is_unique else runs
-        rejected = _place_each(queue, parts, dues, last_due, options, engine, can_refuse=can_refuse)
+        rejected = _delay_put_or_reject(queue, parts, dues, last_due, options, engine, can_refuse=can_refuse)
     elif runs[1:] or (runs and not queue.kind.try_deliver_directly(queue, engine, runs[0])):
         queue.put_all(runs)
     if ids:
         if rejected:
-            rejected += _reject_repeats(run, digests, rejected)
-        remember_ids(queue, engine, ids, digests, are_new=are_new)
+            rejected += _reject_copies_of_rejected(run, digests, rejected)
+        remember_dedup_ids(queue, engine, ids, digests, are_new=are_new)
     engine.follow_up(queue)
     if queue.ready_count > BLOCK_RUNS:
         queue.pack_backlog()
     return rejected
 
 
-def _open_quorum_lane(queue: Queue, priority: int, engine: Engine) -> int:
+def _open_priority_lane(queue: Queue, priority: int, engine: Engine) -> int:
     """The first priority ends the read-ahead, which an urgent message could not overtake."""
     number = lane_of(priority)
     if number and queue.is_plain_fifo:
@@ -109,7 +109,7 @@ def _open_quorum_lane(queue: Queue, priority: int, engine: Engine) -> int:
     return number
 
 
-def _place_each(  # noqa: PLR0917 - as `admit`
+def _delay_put_or_reject(  # noqa: PLR0917 - as `admit`
     queue: Queue,
     runs: Iterable[Run],
     dues: Sequence[int],
@@ -129,7 +129,7 @@ def _place_each(  # noqa: PLR0917 - as `admit`
         elif can_refuse:
             is_kept = is_linked(options, engine)
             if rest := (part if is_kept and rejected else _put_within_limits(queue, part, engine.follow_up)):
-                is_dead_letter = options.source_uid > 0 and not options.source_uid & NUMBERED
+                is_dead_letter = options.source_uid > 0 and not options.source_uid & NUMBERED_SOURCE_BIT
                 queue.refuse(rest, now, is_kept_by_sender=is_kept, is_dead_letter=is_dead_letter)
                 rejected.append((rest[FIRST], rest[FIRST] + rest[COUNT] - 1))
         else:
@@ -160,7 +160,7 @@ def without_duplicates(queue: Queue, run: Run, digests: list[bytes], now: int) -
     if queue.dedup_window.limits is not None:
         queue.dedup_window.expire(now)
     elif queue.settings.dedup_window or queue.settings.dedup_ids_max:
-        queue.own_dedup_window().follow(queue.settings, now)
+        queue.ensure_dedup_window().follow(queue.settings, now)
     is_new = queue.dedup_window.are_new(digests)
     if False not in is_new:
         return [run]
@@ -176,17 +176,17 @@ def without_duplicates(queue: Queue, run: Run, digests: list[bytes], now: int) -
     return parts
 
 
-def remember_ids(
+def remember_dedup_ids(
     queue: Queue, engine: Engine, ids: tuple[bytes, ...], digests: list[bytes], *, are_new: bool
 ) -> None:
-    queue.own_dedup_window().add(
+    queue.ensure_dedup_window().add(
         digests, ids if engine.version < Behaviour.RELEASE_1_1 else (), are_new=are_new
     )
     if queue.dedup_window.limits is not None:
         engine.id_timers.rearm(queue)
 
 
-def _reject_repeats(run: Run, digests: list[bytes], rejected: list[Range]) -> list[Range]:
+def _reject_copies_of_rejected(run: Run, digests: list[bytes], rejected: list[Range]) -> list[Range]:
     """Empty the digests of rejected messages, which may come again.
 
     Returns:
@@ -203,7 +203,7 @@ def _reject_repeats(run: Run, digests: list[bytes], rejected: list[Range]) -> li
     return more
 
 
-def by_size(run: Run, sizes: Sequence[int]) -> list[Run]:
+def split_by_size(run: Run, sizes: Sequence[int]) -> list[Run]:
     """Cut a run into parts whose bodies have the same size, and record the size in their traits."""
     parts: list[Run] = []
     first, end = run[FIRST], run[FIRST] + run[COUNT]
@@ -223,7 +223,7 @@ def expiries_of(dues: Sequence[int], ttls_ms: Sequence[int], queue_ttl_ms: int) 
     return [due + ttl_ms if ttl_ms >= 0 else 0 for due, ttl_ms in zip(dues, ttls_ms, strict=False)]
 
 
-def by_times(
+def split_by_times(
     runs: list[Run], priority: int, dues: Sequence[int], expiries: Sequence[int], base: int
 ) -> list[Run]:
     """Cut runs into parts whose messages are due and expire together. The columns begin with the record `base`."""

@@ -1,26 +1,26 @@
 """Offers the run of an enqueue command to queues, one by one, and answers the command."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.version import RELEASE_1_0
 from node.broker.effects import Overflowed, Refusal, Rejection, disjoint_refusals
 from node.broker.queues.commands import MessageOptions, merge_ranges
-from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.numbered import admit_numbered
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import PLAIN, Run
+from node.broker.queues.state.runs import PLAIN_TRAITS, Run
 from node.broker.version import Behaviour
 
-Head = tuple[int, int, int, MessageOptions | None]
+EnqueueHead = tuple[int, int, int, MessageOptions | None]
 """Of a command: its request id, its offset, the number of its messages, and their options."""
-_NO_RUN: Run = (0, 0, 0, 0, 0, 0, PLAIN)
+_NO_RUN: Run = (0, 0, 0, 0, 0, 0, PLAIN_TRAITS)
 
 
-def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
+def offer_to_queues(  # noqa: PLR0917 - the hot path: no object, no keywords
     engine: Engine,
-    meta: Meta,
+    meta: ApplyContext,
     data: bytes,
-    head: Head,
+    head: EnqueueHead,
     queues: list[Queue],
     sizes: list[int],
     size_bytes: int,
@@ -28,7 +28,7 @@ def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
     """Returns the rejected messages. `sizes` has the bytes of each body, if a queue `counts_bytes`."""
     request_id, command_offset, count, options = head
     index, live = meta.index, engine.refcounts.recent
-    is_warned = request_id < UNWARNED or engine.version < RELEASE_1_0
+    is_warned = request_id < NO_REFUSAL_EXPECTED_BIT or engine.version < RELEASE_1_0
     rejected: list[Refusal] = []
     run, run_size = _NO_RUN, -1
     for queue in queues:
@@ -40,7 +40,10 @@ def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
             shared = size_bytes + (books.odd_bytes if queue.ready_count or queue.stored_bytes else 0)
             size, books.odd_bytes = shared // count, shared % count
         if size != run_size:  # or this queue shares the run of the last one
-            run, run_size = (index, command_offset, 0, count, 0, 0, (0, 0, size) if size else PLAIN), size
+            run, run_size = (
+                (index, command_offset, 0, count, 0, 0, (0, 0, size) if size else PLAIN_TRAITS),
+                size,
+            )
         if options is not None and options.source_uid:
             for first, last in admit_numbered(queue, run, options, sizes, meta, engine, data):
                 rejected.append((first, last, queue.uid, True))
@@ -62,11 +65,11 @@ def offer(  # noqa: PLR0917 - the hot path: no object, no keywords
     return rejected
 
 
-def answer(
+def reply_to_enqueue(
     engine: Engine,
-    meta: Meta,
+    meta: ApplyContext,
     data: bytes,
-    head: Head,
+    head: EnqueueHead,
     uids: tuple[int, ...],
     *,
     missing: int,
@@ -74,21 +77,21 @@ def answer(
 ) -> None:
     """`missing` of the `uids` are no queues here. If one has moved away, all messages count as rejected."""
     request_id, command_offset, count, options = head
-    if request_id == UNWARNED and engine.version >= RELEASE_1_0:
+    if request_id == NO_REFUSAL_EXPECTED_BIT and engine.version >= RELEASE_1_0:
         request_id = 0
     if missing and engine.inbox is not None:
         taken, effects = engine.inbox.receive(uids, data, command_offset, options)
         engine.effects.items += effects
         missing -= taken
     if missing and not engine.moved_away_uids.isdisjoint(uids):
-        engine.has_refused = True
+        engine.has_refused_messages = True
         if options is not None and options.source_uid:  # a dead letter that is merely rejected may be dropped
             engine.effects.reply(meta, request_id, Rejection.MOVED)
         else:
             moved = [(0, count - 1, uid, False) for uid in uids if uid in engine.moved_away_uids]
             engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, moved))
     elif rejected or meta.origin in engine.effects.unreported_overflows:
-        engine.has_refused = True
+        engine.has_refused_messages = True
         engine.effects.reply_overflowed(meta, request_id, _overflow_reply(engine, rejected))
     elif request_id:
         engine.effects.reply(meta, request_id, missing)

@@ -1,26 +1,28 @@
 """Applies the commands that start, resize and end consumers and their sessions."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import LivenessChallenge, LivenessConfirmed, Rejection
 from node.broker.queues import commands, read_ahead
 from node.broker.queues.commands import UNLIMITED_WINDOW
-from node.broker.queues.commands.consuming import ATTACH
+from node.broker.queues.commands.consuming import ATTACH_STRUCT
 from node.broker.queues.commands.fields import unpack_flags
-from node.broker.queues.commands.framing import decode_exact, decode_pair
+from node.broker.queues.commands.framing import decode_exact, decode_u64_pair
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.link_consumers import try_reserve
-from node.broker.queues.reservations import NO_NODE, try_hold_back
+from node.broker.queues.reservations import NO_NODE, try_reserve_for_lost_node
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import Run
 from node.broker.version import Behaviour
 
 
-def attach(engine: Engine, meta: Meta, data: bytes, body: int, end: int, *, start: bytes = b"") -> None:
+def attach(
+    engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int, *, start: bytes = b""
+) -> None:
     """`start` is for the reader of a stream."""
     request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_exact(
-        ATTACH, data, body, end
+        ATTACH_STRUCT, data, body, end
     )
     no_ack, exclusive, in_turn, is_pinned, is_closed = unpack_flags(flags, 5)
     key = (meta.origin, number)
@@ -83,13 +85,13 @@ def _predecessor(engine: Engine, queue: Queue, origin: int) -> ConsumerKey | Non
     return min(consumers) if is_sole else None
 
 
-def vouch(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    origin, newcomer = decode_pair(data, body, end)
+def confirm_liveness(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    origin, newcomer = decode_u64_pair(data, body, end)
     engine.effects.add(origin, LivenessConfirmed(newcomer))
 
 
-def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    number, window = decode_pair(data, body, end)
+def resize_window(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    number, window = decode_u64_pair(data, body, end)
     consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
     if consumer is None or queue is None or not consumer.attached:
         return
@@ -99,8 +101,8 @@ def resize(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
         engine.changed(queue)
 
 
-def set_read_ahead(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    number, count = decode_pair(data, body, end)
+def set_read_ahead(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    number, count = decode_u64_pair(data, body, end)
     consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
     if consumer is not None and queue is not None and consumer.attached and not consumer.no_ack:
         consumer.read_ahead = min(count, read_ahead.READ_AHEAD_MAX)
@@ -111,8 +113,8 @@ def set_read_ahead(engine: Engine, meta: Meta, data: bytes, body: int, end: int)
         engine.changed(queue)
 
 
-def detach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    request_id, number = decode_pair(data, body, end)
+def detach(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    request_id, number = decode_u64_pair(data, body, end)
     consumer, queue = engine.consumers.by_key.get((meta.origin, number), (None, None))
     if consumer is not None and queue is not None and consumer.attached:
         queue.consumers.detach(consumer)
@@ -126,8 +128,8 @@ def detach(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None
     engine.effects.reply(meta, request_id)
 
 
-def close_session(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
-    request_id, session = decode_pair(data, body, end)
+def close_session(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+    request_id, session = decode_u64_pair(data, body, end)
     # Perhaps the client ended because of a message that it held. So this is a failed delivery, as in RabbitMQ.
     yield from end_sessions(engine, [(meta.origin, session)], meta.ts, failed=True)
     engine.effects.reply(meta, request_id)
@@ -158,7 +160,7 @@ def end_consumers(engine: Engine, queue: Queue, consumers: list[Consumer], now: 
         may_wait = not failed and queue.settings.disconnected_timeout_ms
         if not (
             try_reserve(engine, consumer, queue, now)
-            or (may_wait and try_hold_back(engine, consumer, queue, now))
+            or (may_wait and try_reserve_for_lost_node(engine, consumer, queue, now))
         ):
             runs += queue.release(consumer, 1, consumer.next_id)
             engine.consumers.remove(consumer, queue)
@@ -173,6 +175,6 @@ def serve_or_remove(engine: Engine, consumer: Consumer, queue: Queue) -> None:
     """Serve a consumer again after it has released messages, or remove it if nothing is left of it."""
     if consumer.attached:
         queue.consumers.serve(consumer)
-    elif not (consumer.unacked or consumer.request_id or engine.awaits_link(consumer, queue)):
+    elif not (consumer.unacked or consumer.request_id or engine.awaits_link_reconnect(consumer, queue)):
         engine.consumers.remove(consumer, queue)
         queue.consumers.activate_next(engine)

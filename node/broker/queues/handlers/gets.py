@@ -1,8 +1,8 @@
 """Applies basic.get."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Rejection
-from node.broker.queues.commands.consuming import GET, GET_SOME
+from node.broker.queues.commands.consuming import GET_SOME_STRUCT, GET_STRUCT
 from node.broker.queues.commands.framing import decode_exact
 from node.broker.queues.engine import Engine
 from node.broker.queues.reservations import NO_NODE
@@ -10,12 +10,12 @@ from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 
 
-def get_one(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    _serve_get(engine, meta, (*decode_exact(GET, data, body, end), 0))
+def get_one(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    _serve_get(engine, meta, (*decode_exact(GET_STRUCT, data, body, end), 0))
 
 
-def get_some(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
-    _serve_get(engine, meta, decode_exact(GET_SOME, data, body, end))
+def get_some(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    _serve_get(engine, meta, decode_exact(GET_SOME_STRUCT, data, body, end))
 
 
 def can_answer_empty_locally(queue: Queue) -> bool:
@@ -23,7 +23,7 @@ def can_answer_empty_locally(queue: Queue) -> bool:
     return not (queue.kind.can_get(queue, (NO_NODE, 0)) or queue.settings.expires_ms or queue.next_due())
 
 
-def _serve_get(engine: Engine, meta: Meta, request: tuple[int, ...]) -> None:
+def _serve_get(engine: Engine, meta: ApplyContext, request: tuple[int, ...]) -> None:
     request_id, session, number, uid, more = request
     queue = engine.queues.get(uid)
     if queue is None:

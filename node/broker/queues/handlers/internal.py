@@ -1,29 +1,30 @@
 """Applies the commands that no client asks for."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues.commands.framing import (
     U64,
     U64_PAIR,
     MalformedCommand,
     decode_head,
-    decode_one,
-    decode_pair,
+    decode_u64,
+    decode_u64_pair,
 )
 from node.broker.queues.commands.internal import DROPPED_DEAD_LETTERS
 from node.broker.queues.engine import Engine
-from node.broker.queues.pending import pending_of
+from node.broker.queues.pending import pending_supply_of
 from node.broker.queues.state.books import Exit
 from node.broker.version import Behaviour
 
-_DROPS = {each.value: each for each in Exit if each > Exit.FORWARDED}
+_DROP_REASONS_BY_VALUE = {each.value: each for each in Exit if each > Exit.FORWARDED}
 
 
-def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+def dead_letters_done(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     uid, last, rest = decode_head(U64_PAIR, data, body, end)
     if rest and (
         engine.version < Behaviour.RELEASE_1_0
         or len(rest) % DROPPED_DEAD_LETTERS.size
-        or not _DROPS.keys() >= set(rest[DROPPED_DEAD_LETTERS.size - 1 :: DROPPED_DEAD_LETTERS.size])
+        or not _DROP_REASONS_BY_VALUE.keys()
+        >= set(rest[DROPPED_DEAD_LETTERS.size - 1 :: DROPPED_DEAD_LETTERS.size])
     ):
         raise MalformedCommand
     queue = engine.stored.get(uid)
@@ -31,7 +32,7 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
         return
     for first, last_dropped, reason in DROPPED_DEAD_LETTERS.iter_unpack(rest):
         queue.dead_letters_done(min(first - 1, last))
-        queue.dead_letters_done(min(last_dropped, last), _DROPS[reason])
+        queue.dead_letters_done(min(last_dropped, last), _DROP_REASONS_BY_VALUE[reason])
     queue.dead_letters_done(last)
     if not queue.has_ended:  # otherwise it has no settings any more
         queue.drop_dead_letters()
@@ -40,13 +41,13 @@ def dead_letters_done(engine: Engine, _meta: Meta, data: bytes, body: int, end: 
     engine.changed(queue)
 
 
-def drop_outbox(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    if (queue := engine.ended.get(decode_one(data, body, end))) is not None:
+def drop_outbox(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    if (queue := engine.ended.get(decode_u64(data, body, end))) is not None:
         engine.drop(queue)
 
 
-def drop_source(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    _drop_source(engine, decode_one(data, body, end))
+def drop_source(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    _drop_source(engine, decode_u64(data, body, end))
 
 
 def drop_all_sources(engine: Engine) -> None:
@@ -70,18 +71,18 @@ def _drop_source(engine: Engine, uid: int) -> None:
         engine.dirty.touch(target)
 
 
-def sync_point(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def sync_point(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     if end - body == U64_PAIR.size and engine.version >= Behaviour.RELEASE_1_0:
-        request_id, consumer = decode_pair(data, body, end)
-        engine.effects.reply(meta, request_id, int(pending_of(engine, (meta.origin, consumer))))
+        request_id, consumer = decode_u64_pair(data, body, end)
+        engine.effects.reply(meta, request_id, int(pending_supply_of(engine, (meta.origin, consumer))))
     else:
-        engine.effects.reply(meta, decode_one(data, body, end))
+        engine.effects.reply(meta, decode_u64(data, body, end))
 
 
-def announce(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def announce(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     """Only transient groups act on it."""
     engine.effects.reply(meta, decode_head(U64, data, body, end)[0])
 
 
-def tick(_engine: Engine, _meta: Meta, _data: bytes, _body: int, _end: int) -> None:
+def tick(_engine: Engine, _meta: ApplyContext, _data: bytes, _body: int, _end: int) -> None:
     """Do nothing: `Engine.begin` has already done what a tick is for."""

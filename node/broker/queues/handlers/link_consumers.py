@@ -10,14 +10,14 @@ Invariants:
 
 from typing import Final
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Rejection
 from node.broker.queues import reservations
 from node.broker.queues.commands import UNLIMITED_WINDOW, MalformedCommand
-from node.broker.queues.commands.framing import decode_exact, decode_pair
+from node.broker.queues.commands.framing import decode_exact, decode_u64_pair
 from node.broker.queues.commands.links import (
-    ATTACH_LINK,
-    FIRST_ID_MAX,
+    ATTACH_LINK_STRUCT,
+    FIRST_DELIVERY_ID_MAX,
     Sequences,
     pack_sequences,
     sequence_of,
@@ -27,15 +27,15 @@ from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 
-RESERVED_MS: Final = 24 * 3_600_000
+RESERVATION_TIMEOUT_MS: Final = 24 * 3_600_000
 """Messages wait so long for a link that is gone. Then they are ready again, as redelivered."""
 
 
-def attach_link(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def attach_link(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, session, number, uid, prefetch, priority, link, sequence, first_id = decode_exact(
-        ATTACH_LINK, data, body, end
+        ATTACH_LINK_STRUCT, data, body, end
     )
-    if engine.version < Behaviour.RELEASE_0_5 or not link or first_id > FIRST_ID_MAX:
+    if engine.version < Behaviour.RELEASE_0_5 or not link or first_id > FIRST_DELIVERY_ID_MAX:
         raise MalformedCommand
     queue = engine.queues.get(uid)
     if queue is None or not queue.kind.HAS_COMPETING_CONSUMERS:  # a link is a plain reader of a stream
@@ -61,8 +61,8 @@ def attach_link(engine: Engine, meta: Meta, data: bytes, body: int, end: int) ->
         engine.follow_up(queue)
 
 
-def release_link(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    uid, link = decode_pair(data, body, end)
+def release_link(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    uid, link = decode_u64_pair(data, body, end)
     queue = engine.queues.get(uid)
     if queue is not None and link and (consumer := _consumer_of(queue, link)) is not None:
         consumer.link = 0
@@ -74,14 +74,14 @@ def release_link(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) 
 
 def try_reserve(engine: Engine, consumer: Consumer, queue: Queue, now: int) -> bool:
     """Keep what a detached consumer holds for its link. False: nothing has changed."""
-    if not ((consumer.link and consumer.unacked) or engine.awaits_link(consumer, queue)):
+    if not ((consumer.link and consumer.unacked) or engine.awaits_link_reconnect(consumer, queue)):
         return False
     key = (reservations.NO_NODE, consumer.sequences[-1][1])
     if key in engine.consumers.by_key:
         return False
     engine.consumers.remove(consumer, queue)
-    reservations.reserve(engine, consumer, queue, key)
-    consumer.timeout_ms, consumer.assigned_at = RESERVED_MS, [(1, now)] if consumer.unacked else []
+    reservations.reserve_deliveries(engine, consumer, queue, key)
+    consumer.timeout_ms, consumer.assigned_at = RESERVATION_TIMEOUT_MS, [(1, now)] if consumer.unacked else []
     queue.is_timed = queue.has_timeouts = True
     return True
 
@@ -95,7 +95,7 @@ def _replace_predecessor(engine: Engine, consumer: Consumer, predecessor: Consum
         queue.consumers.detach(predecessor)
         engine.effects.cancel(predecessor)
     consumer.next_id, consumer.sequences = predecessor.next_id, _used_sequences(predecessor)
-    reservations.inherit(engine, consumer, predecessor, queue)
+    reservations.inherit_deliveries(engine, consumer, predecessor, queue)
 
 
 def _used_sequences(consumer: Consumer) -> Sequences:

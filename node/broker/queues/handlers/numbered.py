@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.engine import Engine
@@ -12,22 +12,28 @@ from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, 
 from node.broker.queues.state.sequence_window import SequenceWindow
 
 SEQUENCES_MAX: Final = 4_096
-SEQUENCE_MS: Final = 7 * 24 * 3_600_000
+SEQUENCE_RETENTION_MS: Final = 7 * 24 * 3_600_000
 """Nobody tells a queue that a link's sequence has ended. It keeps the latest ones, and those at least so long."""
 
 
 def admit_numbered(  # noqa: PLR0917 - as `admit`
-    queue: Queue, run: Run, options: MessageOptions, sizes: list[int], meta: Meta, engine: Engine, data: bytes
+    queue: Queue,
+    run: Run,
+    options: MessageOptions,
+    sizes: list[int],
+    meta: ApplyContext,
+    engine: Engine,
+    data: bytes,
 ) -> list[Range]:
     """Admit the messages of a command that are new to the queue, and count them as live. Returns the rejected ones."""
     base, live, is_ordered = options.source_seq, engine.refcounts.recent, is_linked(options, engine)
     if is_ordered and options.source_uid not in queue.sources:
         _evict_sequences(engine, queue, meta.ts)
-    window = _window(engine, queue, options.source_uid)
+    window = _source_window(engine, queue, options.source_uid)
     rejected: list[Range] = []
     for first, last in window.accept(options.source_low, base, run[COUNT]):
         overflow = [(first - base, last - base)]
-        if not is_ordered or window.take_turn(first, last):
+        if not is_ordered or window.try_admit_in_order(first, last):
             part = first_part(last_part(run, first - base), last - first + 1)
             live[meta.index] = live.get(meta.index, 0) + part[COUNT]
             queue.books.received += part[COUNT]
@@ -47,28 +53,28 @@ def are_all_new(queue: Queue, options: MessageOptions) -> bool:
     """Whether `admit_numbered` would admit all messages of a command."""
     window = queue.sources.get(options.source_uid)
     return options.source_seq >= options.source_low and (
-        window is None or window.are_next(options.source_seq)
+        window is None or window.are_new_and_in_order(options.source_seq)
     )
 
 
-def note_taken(engine: Engine, queues: list[Queue], options: MessageOptions, count: int) -> None:
+def record_accepted_numbers(engine: Engine, queues: list[Queue], options: MessageOptions, count: int) -> None:
     """Record the numbers of messages that `are_all_new` to these queues, and that they have taken."""
     source, is_ordered = options.source_uid, is_linked(options, engine)
     for queue in queues:
         if is_ordered and source not in queue.sources:
             _evict_sequences(engine, queue, engine.now)
-        window = _window(engine, queue, source)
+        window = _source_window(engine, queue, source)
         window.accept(options.source_low, options.source_seq, count)
         if is_ordered:
             window.used_ts = max(engine.now, 1)
 
 
-def _window(engine: Engine, queue: Queue, source: int) -> SequenceWindow:
+def _source_window(engine: Engine, queue: Queue, source: int) -> SequenceWindow:
     window = queue.sources.get(source)
     if window is None:
         window = SequenceWindow()
         queue.sources |= {source: window}
-        engine.add_target(queue, [source])
+        engine.add_dead_letter_target(queue, [source])
     queue.dirty_sources |= {source: None}
     return window
 
@@ -78,7 +84,7 @@ def _evict_sequences(engine: Engine, queue: Queue, now: int) -> None:
         [(window.used_ts, uid) for uid, window in queue.sources.items() if uid & LINKED == LINKED]
     )
     for at, (used_ts, uid) in enumerate(by_age):
-        if len(by_age) - at < SEQUENCES_MAX and now - used_ts < SEQUENCE_MS:
+        if len(by_age) - at < SEQUENCES_MAX and now - used_ts < SEQUENCE_RETENTION_MS:
             break
         _drop_sequence(engine, queue, uid)
 
@@ -93,5 +99,5 @@ def forget_sequences(engine: Engine, queue: Queue) -> int:
 
 def _drop_sequence(engine: Engine, queue: Queue, uid: int) -> None:
     del queue.sources[uid]
-    engine.remove_target(queue, uid)
+    engine.remove_dead_letter_target(queue, uid)
     queue.dirty_sources |= {uid: None}

@@ -1,9 +1,9 @@
 """Applies the enqueue commands. A deleted queue takes and drops messages; one that has moved away rejects them."""
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from cluster.replication.version import RELEASE_0_4, RELEASE_0_5, RELEASE_1_0, RELEASE_1_1
-from node.broker.queues.commands import IF_CONSUMED, MalformedCommand, MessageOptions
+from node.broker.queues.commands import IF_HAS_CONSUMER_BIT, MalformedCommand, MessageOptions
 from node.broker.queues.commands.framing import HEAD
 from node.broker.queues.commands.publishing import (
     ENQUEUE_BODY,
@@ -13,18 +13,18 @@ from node.broker.queues.commands.publishing import (
     decode_enqueue_with,
     enqueue_layout,
 )
-from node.broker.queues.commands.special_ids import UNWARNED
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.tracing import decode_trace
 from node.broker.queues.engine import Engine
 from node.broker.queues.fanout.enqueue import QUEUES_MIN, Fanout
-from node.broker.queues.handlers.arrival import answer, offer
+from node.broker.queues.handlers.arrival import offer_to_queues, reply_to_enqueue
 from node.broker.queues.state.queue import Queue
 from node.message import codec
 
 
-def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Steps[None] | None:
+def enqueue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None] | None:
     command_offset = body - HEAD.size
-    if command_offset <= engine.fanout_offset:
+    if command_offset <= engine.fanout_applied_offset:
         return None
     if data[command_offset] == KIND_ENQUEUE:
         request_id, count, uids = decode_enqueue(data, body, end)
@@ -50,15 +50,15 @@ def enqueue(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Ste
     except ValueError as error:  # the data ends before the records do
         raise MalformedCommand from error
     head = (request_id, command_offset, count, options)
-    rejected = offer(engine, meta, data, head, queues, sizes, size_bytes)
-    if missing or rejected or engine.effects.unreported_overflows or request_id == UNWARNED:
-        answer(engine, meta, data, head, uids, missing=missing, rejected=rejected)
+    rejected = offer_to_queues(engine, meta, data, head, queues, sizes, size_bytes)
+    if missing or rejected or engine.effects.unreported_overflows or request_id == NO_REFUSAL_EXPECTED_BIT:
+        reply_to_enqueue(engine, meta, data, head, uids, missing=missing, rejected=rejected)
     elif request_id:
         engine.effects.reply(meta, request_id, 0)
     return None
 
 
-def trace(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
+def trace(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     if engine.version >= RELEASE_1_0:
         engine.observer.flagged = (end, decode_trace(data, body, end))
 
@@ -80,11 +80,13 @@ def _decode_with_options(
 
 
 def _without_unconsumed(engine: Engine, uids: tuple[int, ...]) -> tuple[int, ...]:
-    """Resolve the targets that have `IF_CONSUMED`."""
+    """Resolve the targets that have `IF_HAS_CONSUMER_BIT`."""
     kept: dict[int, None] = {}
     for uid in uids:
-        if not IF_CONSUMED <= uid < 2 * IF_CONSUMED:
+        if not IF_HAS_CONSUMER_BIT <= uid < 2 * IF_HAS_CONSUMER_BIT:
             kept[uid] = None
-        elif (queue := engine.queues.get(uid - IF_CONSUMED)) is None or queue.consumers.attached_count:
-            kept[uid - IF_CONSUMED] = None
+        elif (
+            queue := engine.queues.get(uid - IF_HAS_CONSUMER_BIT)
+        ) is None or queue.consumers.attached_count:
+            kept[uid - IF_HAS_CONSUMER_BIT] = None
     return tuple(kept)

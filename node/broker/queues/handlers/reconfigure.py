@@ -11,24 +11,24 @@ from collections.abc import Callable, Mapping, Sequence
 from operator import itemgetter
 from typing import NamedTuple
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
-from node.broker.queues.handlers.admission import by_size, by_times, expiries_of
+from node.broker.queues.handlers.admission import expiries_of, split_by_size, split_by_times
 from node.broker.queues.handlers.uniqueness import backfill_ids, read_all_digests
 from node.broker.queues.ordering.keys import by_key, read_all_hashes
-from node.broker.queues.ordering.kind import reschedule
+from node.broker.queues.ordering.kind import apply_ordering_change
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
-from node.broker.queues.state.rewrite import Floors, Rewrite
+from node.broker.queues.state.rewrite import BackfillFloors, BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
     FAILURES,
     FIRST,
     LOG_INDEX,
-    PLAIN,
-    RANKED,
+    PLAIN_TRAITS,
+    REPLAY_RANK_RANGE,
     SIZE,
     TRAITS,
     Run,
@@ -36,18 +36,18 @@ from node.broker.queues.state.runs import (
     with_traits,
 )
 
-RUNS_MAX = 4_096
+BACKFILL_RUNS_MAX = 4_096
 """About so many runs are rewritten by one backfill, on all replicas at once. That should take less than a tick."""
 BLOCK_COST_DIVISOR = 24
 """To change any run of a block is as much work as this part of its runs."""
 CUT_BLOCK_COST_DIVISOR = 3
 """The same, if it has runs of several messages: cutting one packs the block anew."""
 
-Recompute = Callable[[Run], list[Run]]
+RecomputeTraits = Callable[[Run], list[Run]]
 """Recomputes the traits of a run by the current settings. Returns the run in parts that have equal traits."""
 
 
-class Backfill(NamedTuple):
+class BackfillRequest(NamedTuple):
     """What the leader must read.
 
     Args:
@@ -76,7 +76,7 @@ class Backfill(NamedTuple):
         return traits._replace(keys=keys, unique_ids=ids)
 
 
-def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta, version: int) -> None:
+def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext, version: int) -> None:
     before = queue.settings
     if config.arguments != queue.config.arguments:
         queue.used_ts = meta.ts  # x-expires counts from here
@@ -90,7 +90,7 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: Meta, version
     if counts_bytes_now:
         queue.books.odd_bytes = 0
     if settings.schedule != before.schedule:
-        reschedule(queue, before, meta.ts, version, has_messages=bool(has_messages))
+        apply_ordering_change(queue, before, meta.ts, version, has_messages=bool(has_messages))
     has_new_keys = settings.key_by not in ("", before.key_by)
     is_unique_now = settings.is_unique and not before.is_unique
     if has_messages and (
@@ -113,37 +113,37 @@ def _enforce_delivery_limit(queue: Queue, lane: Lane, now: int) -> None:
     if not exhausted:
         return
     lane.returned[:] = [run for run in lane.returned if run[FAILURES] <= limit]
-    lane.returned_kept = 0
+    lane.returned_unchanged_count = 0
     queue.ready_count -= sum([run[COUNT] for run in exhausted])
     queue.ready_bytes -= size_of(exhausted)
     queue.dead_letter(exhausted, DeathReason.DELIVERY_LIMIT, now)
 
 
-def to_backfill(queue: Queue, entries_max: int) -> Backfill:
+def next_backfill(queue: Queue, entries_max: int) -> BackfillRequest:
     """Return what the leader must read next, of at most `entries_max` entries. Most blocks stay packed."""
     first, last = queue.backfill_pending
     named = [
         run[:2] for run in queue.unpacked_runs(with_dead_letters=False) if first <= run[LOG_INDEX] <= last
     ]
     work = [index for index, _ in named]  # for each run's worth of it, the entry that causes it
-    floors = sorted(_floors(queue, first).items(), key=itemgetter(1))
+    floors = sorted(_block_index_floors(queue, first).items(), key=itemgetter(1))
     for block, floor in floors:  # what the blocks alone cost ends the range before any is read
-        if len(work) > RUNS_MAX + RUNS_MAX // 8:
-            last = _trim(work, last)
+        if len(work) > BACKFILL_RUNS_MAX + BACKFILL_RUNS_MAX // 8:
+            last = _trim_backfill_work(work, last)
         if floor > last:
             break
         divisor = BLOCK_COST_DIVISOR if columns.bounds(block, COUNT)[1] == 1 else CUT_BLOCK_COST_DIVISOR
-        work += [floor] * (columns.length(block) // divisor)
-    last = _trim(work, last)
+        work += [floor] * (columns.record_count(block) // divisor)
+    last = _trim_backfill_work(work, last)
     for block, floor in floors:
         if floor > last:
             break
         runs = packed.runs_of_entries(block, first, last).values()
         named += [run[:2] for run in runs]
         work += [run[LOG_INDEX] for run in runs]
-        if len(work) > RUNS_MAX + RUNS_MAX // 8:
-            last = _trim(work, last)
-    last = _trim(work, last)
+        if len(work) > BACKFILL_RUNS_MAX + BACKFILL_RUNS_MAX // 8:
+            last = _trim_backfill_work(work, last)
+    last = _trim_backfill_work(work, last)
     named = [command for command in named if command[0] <= last]
     commands = sorted(set(named))
     entries = list(dict.fromkeys([index for index, _ in commands]))
@@ -151,7 +151,7 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
         last = entries[entries_max - 1]
         commands = [command for command in commands if command[0] <= last]
     order_by = queue.settings.key_by if queue.kind.is_rekeying else ""
-    return Backfill(
+    return BackfillRequest(
         queue.revision,
         queue.counts_bytes,
         commands,
@@ -162,17 +162,17 @@ def to_backfill(queue: Queue, entries_max: int) -> Backfill:
     )
 
 
-def _trim(work: list[int], last: int) -> int:
+def _trim_backfill_work(work: list[int], last: int) -> int:
     """Keep the work that fits into one backfill. Returns its last entry, which is `last` if all fits."""
-    if len(work) <= RUNS_MAX:
+    if len(work) <= BACKFILL_RUNS_MAX:
         return last
     work.sort()
-    del work[RUNS_MAX:]
+    del work[BACKFILL_RUNS_MAX:]
     return work[-1]
 
 
-def _floors(queue: Queue, first: int) -> Mapping[bytes, int]:
-    queue.backfill_floors = queue.backfill_floors or Floors()
+def _block_index_floors(queue: Queue, first: int) -> Mapping[bytes, int]:
+    queue.backfill_floors = queue.backfill_floors or BackfillFloors()
     return queue.backfill_floors.of(queue.blocks(with_dead_letters=False), first)
 
 
@@ -190,12 +190,12 @@ def backfill(queue: Queue, last: int, entry_traits: Sequence[EntryTraits]) -> No
     else:
         queue.backfill_pending = (last + 1, queue.backfill_pending[1])
     if entry_traits:
-        _rewrite(queue, entry_traits, is_rekeying=is_rekeying)
+        _rewrite_traits(queue, entry_traits, is_rekeying=is_rekeying)
     if not queue.backfill_pending[1]:
         queue.backfill_floors = None
 
 
-def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: bool) -> None:
+def _rewrite_traits(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: bool) -> None:
     by_command = {(one.index, one.command_offset): one for one in entry_traits}
 
     with_ids: list[Run] = []
@@ -215,11 +215,11 @@ def _rewrite(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rekeying: 
 
     indexes = sorted({index for index, _ in by_command})
     first, last, stored_bytes = indexes[0], indexes[-1], queue.stored_bytes
-    step = Rewrite(recompute, first, last, _floors(queue, first))
+    step = BackfillStep(recompute, first, last, _block_index_floors(queue, first))
     for front in queue.ready_sources:
         front.rewrite(step)
     queue.ready_bytes += queue.stored_bytes - stored_bytes
-    for due, run in sorted(queue.delayed.take_of(indexes, may_match=step.may_change)):
+    for due, run in sorted(queue.delayed.take_runs_of_entries(indexes, may_match=step.may_change)):
         queue.mark_undelayed(run, due)
         for part in recompute(run):
             queue.delay(part, due)
@@ -236,12 +236,12 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     end, ttl_ms, times = first + count, queue.settings.ttl_ms, entry.times
     has_sizes = queue.counts_bytes and len(entry.sizes) >= end
     # The entries of a transient group have no times, and a replayed message never expires.
-    if not (queue.config.exclusive or expires_at in RANKED):
+    if not (queue.config.exclusive or expires_at in REPLAY_RANK_RANGE):
         if times is not None and len(times[0]) >= end:
             begins, ttls = (column[first:end] for column in times)
             expiries = [min(each, TIME_MAX) for each in expiries_of(begins, ttls, ttl_ms)]
-            return by_times(
-                by_size(run, entry.sizes) if has_sizes else [run], priority, begins, expiries, first
+            return split_by_times(
+                split_by_size(run, entry.sizes) if has_sizes else [run], priority, begins, expiries, first
             )
         if ttl_ms < 0 or 0 <= entry.ttl_ms < ttl_ms:
             ttl_ms = entry.ttl_ms
@@ -249,13 +249,15 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     if has_sizes and count > 1:
         return [
             with_traits(part, (priority, expires_at, part[TRAITS][SIZE]))
-            for part in by_size(run, entry.sizes)
+            for part in split_by_size(run, entry.sizes)
         ]
     traits = (priority, expires_at, entry.sizes[first] if has_sizes else size)
-    return [(index, offset, first, count, returns, failures, traits if traits != PLAIN else PLAIN)]
+    return [
+        (index, offset, first, count, returns, failures, traits if traits != PLAIN_TRAITS else PLAIN_TRAITS)
+    ]
 
 
-def _backfill_held(queue: Queue, recompute: Recompute, first: int, last: int) -> None:
+def _backfill_held(queue: Queue, recompute: RecomputeTraits, first: int, last: int) -> None:
     """Backfill the messages that consumers hold, because they may come back."""
     for key, consumer in queue.consumers.by_key.items():
         for number, chunk in consumer.chunks.items():

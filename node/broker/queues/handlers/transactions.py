@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Rejection
-from node.broker.queues.commands.framing import MalformedCommand, decode_one
+from node.broker.queues.commands.framing import MalformedCommand, decode_u64
 from node.broker.queues.commands.transactions import decode_prepare
 from node.broker.queues.engine import Engine
 from node.broker.version import Behaviour
@@ -24,7 +24,7 @@ class ConditionFailed(Exception):
             left_bytes -= end - start
 
 
-def prepare(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> None:
+def prepare(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     """A delivery of a deleted queue passes: nobody gets it again, so a failed commit would lose its work."""
     request_id, size_bytes, deliveries = decode_prepare(data, body, end)
     if engine.version < Behaviour.RELEASE_1_1:
@@ -32,13 +32,13 @@ def prepare(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
     held = []
     for uid, number, delivery_id in deliveries:
         found = engine.consumers.by_key.get((meta.origin, number))
-        if found is not None and 0 < found[0].first_held(delivery_id) == delivery_id:
+        if found is not None and 0 < found[0].first_unacked_id(delivery_id) == delivery_id:
             held.append((*found, delivery_id))
         elif uid in engine.queues or uid in engine.moved_away_uids:
             engine.effects.reply(meta, request_id, Rejection.TAKEN_BACK)
             raise ConditionFailed(size_bytes)
     settled: set[tuple[int, ...]] = set()
-    engine.settling = (end + size_bytes, settled)
+    engine.transaction_settles = (end + size_bytes, settled)
     for consumer, queue, delivery_id in held:
         if queue.unique_ids is not None:
             settled.add((queue.uid, *consumer.place_of(delivery_id)))
@@ -46,11 +46,11 @@ def prepare(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Non
             consumer.prepared_id = delivery_id
             queue.consumers.dirty[consumer.key] = None
             engine.dirty.touch(queue.uid)
-    engine.has_refused = False
+    engine.has_refused_messages = False
     engine.effects.reply(meta, request_id)
 
 
-def unless_refused(engine: Engine, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    size_bytes = decode_one(data, body, end)
-    if engine.has_refused and engine.version >= Behaviour.RELEASE_1_1:
+def unless_refused(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    size_bytes = decode_u64(data, body, end)
+    if engine.has_refused_messages and engine.version >= Behaviour.RELEASE_1_1:
         raise ConditionFailed(size_bytes)

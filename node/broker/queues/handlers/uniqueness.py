@@ -19,7 +19,7 @@ from node.broker.queues.state.runs import (
     EXPIRES_AT,
     FIRST,
     OFFSET,
-    RANKED,
+    REPLAY_RANK_RANGE,
     RETURNS,
     TRAITS,
     Run,
@@ -28,7 +28,7 @@ from node.broker.queues.state.runs import (
 )
 from node.broker.queues.state.unique_ids import UniqueIds
 
-_ID_BY: Final = BY_HEADER + "x-deduplication-header"
+_ID_HEADER_SELECTOR: Final = BY_HEADER + "x-deduplication-header"
 
 
 def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data: bytes) -> Iterator[Run]:
@@ -39,36 +39,42 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
     """
     ids = queue.unique_ids
     assert ids is not None
-    if ids.left_runs or ids.left_blocks:  # a fanout admits several commands, and replicas differ in these
+    if (
+        ids.unswept_runs or ids.unswept_blocks
+    ):  # a fanout admits several commands, and replicas differ in these
         finish(queue.sweep_unique_ids())
-    digests = digests_of(read_keys(_ID_BY, data, *whole[OFFSET:RETURNS]))
+    digests = digests_of(read_keys(_ID_HEADER_SELECTOR, data, *whole[OFFSET:RETURNS]))
     duplicates: list[Run] = []
     for run in runs:
         start, end = run[FIRST], run[FIRST] + run[COUNT]
         for at in range(start, end):
             if not (digest := digests[at - whole[FIRST]]):
                 continue
-            is_taken = _is_taken(queue.uid, ids, digest, engine, run[OFFSET])
-            if is_taken and start < at:
-                yield _part(run, start, at)
+            has_pubrec = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            if has_pubrec and start < at:
+                yield _sub_run(run, start, at)
                 start = at
-            if is_taken and queue.is_limited:
+            if has_pubrec and queue.is_limited:
                 engine.follow_up(queue)
                 finish(queue.sweep_unique_ids())
-                is_taken = _is_taken(queue.uid, ids, digest, engine, run[OFFSET])
-            if is_taken:
-                duplicates.append(_part(run, at, start := at + 1))
+                has_pubrec = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            if has_pubrec:
+                duplicates.append(_sub_run(run, at, start := at + 1))
             else:
                 ids.put(run, at, digest)
         if start < end:
-            yield _part(run, start, end)
+            yield _sub_run(run, start, end)
     if duplicates:
         queue.drop(join_adjacent(duplicates), Exit.DUPLICATE)
 
 
-def _is_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, command_offset: int) -> bool:
+def _is_id_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, command_offset: int) -> bool:
     """An expired message may stay for long behind others. It loses its id here, so that no search passes it again."""
-    settled = engine.settling[1] if engine.settling and command_offset < engine.settling[0] else ()
+    settled = (
+        engine.transaction_settles[1]
+        if engine.transaction_settles and command_offset < engine.transaction_settles[0]
+        else ()
+    )
     expired = []
     for holder in ids.holders(digest):
         if 0 < expiry_of(holder) <= engine.now:
@@ -80,7 +86,7 @@ def _is_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, command_o
     return False
 
 
-def _part(run: Run, start: int, stop: int) -> Run:
+def _sub_run(run: Run, start: int, stop: int) -> Run:
     return (*run[:FIRST], start, stop - start, *run[RETURNS:])
 
 
@@ -88,13 +94,13 @@ def read_all_digests(data: bytes, command_offset: int) -> list[bytes]:
     """Of a stored command, by record. A message without an id has an empty one. The list is never empty."""
     digests: list[bytes] = []
     for first, found in kept_parts(data, command_offset):
-        digests += [b""] * (first - len(digests)) + digests_of(read_keys(_ID_BY, *found))
+        digests += [b""] * (first - len(digests)) + digests_of(read_keys(_ID_HEADER_SELECTOR, *found))
     return digests or [b""]
 
 
 def backfill_ids(ids: UniqueIds, run: Run, digests: Sequence[bytes]) -> None:
     """Give the messages of a run their ids and its time of expiry, also if others have the same ids."""
-    if run[TRAITS][EXPIRES_AT] not in RANKED:
+    if run[TRAITS][EXPIRES_AT] not in REPLAY_RANK_RANGE:
         ids.remove(run)
         for at, digest in enumerate(digests[run[FIRST] : run[FIRST] + run[COUNT]], run[FIRST]):
             if digest:

@@ -14,7 +14,7 @@ PAGE_SHIFT = 8
 PAGES_MAX = 64
 """One choice looks at so many open pages, and at as many others."""
 ENTRIES_MAX = 4096
-USES_MAX = 65_536
+REFERENCES_MAX = 65_536
 """A choice ends with so many entries, or references to them. A census may need an object for each reference."""
 
 
@@ -28,25 +28,25 @@ class Candidates:
             int, bytes
         ] = {}  # the same, for the entries that the last choice has passed over
         self._open: set[int] = set()
-        self._rotation: list[int] = []
-        self._rotation_at = 0  # the applied index when it began
-        self._stop = self._opened_stop = 1
-        self._choices = 0
+        self._pages_to_recheck: list[int] = []
+        self._recheck_began_index = 0  # the applied index when it began
+        self._end_index = self._paged_end_index = 1
+        self._choice_count = 0
 
     def advance(self, *, applied: int, stop: int) -> bool:
         """From now on, entries below `stop` may be chosen. Returns whether there may be any."""
-        self._stop = max(self._stop, stop)
-        if not self._rotation and self._rotation_at != applied:
-            self._rotation, self._rotation_at = list(self._examined_by_page), applied
-        return bool(self._open or self._rotation) or self._stop > self._opened_stop
+        self._end_index = max(self._end_index, stop)
+        if not self._pages_to_recheck and self._recheck_began_index != applied:
+            self._pages_to_recheck, self._recheck_began_index = list(self._examined_by_page), applied
+        return bool(self._open or self._pages_to_recheck) or self._end_index > self._paged_end_index
 
     def choose(self, live: EntryRefCounts) -> dict[int, int]:
         """Return some entries, with their counts.
 
         The pages are scrambled, so that a long backlog of full entries does not hide the sparse ones behind it.
         """
-        self._open_pages(live)
-        self._choices += 1
+        self._add_pending_pages(live)
+        self._choice_count += 1
         chosen: dict[int, int] = {}
         uses = 0
         for page in heapq.nsmallest(PAGES_MAX, self._open, key=self._shuffle_key):
@@ -56,7 +56,7 @@ class Candidates:
             for index in sorted(changed.keys() - self._find_draining(page, changed)):
                 chosen[index] = changed[index]
                 uses += changed[index]
-                if len(chosen) >= ENTRIES_MAX or uses >= USES_MAX:
+                if len(chosen) >= ENTRIES_MAX or uses >= REFERENCES_MAX:
                     return chosen
         return chosen
 
@@ -71,21 +71,23 @@ class Candidates:
             known = self._known_counts(page) | counts
             self._examined_by_page[page] = columns.encode([list(known), list(known.values())])
 
-    def _open_pages(self, live: EntryRefCounts) -> None:
-        if self._stop > self._opened_stop:
-            pages = range(self._opened_stop >> PAGE_SHIFT, (self._stop >> PAGE_SHIFT) + 1)
+    def _add_pending_pages(self, live: EntryRefCounts) -> None:
+        if self._end_index > self._paged_end_index:
+            pages = range(self._paged_end_index >> PAGE_SHIFT, (self._end_index >> PAGE_SHIFT) + 1)
             self._open.update(
-                [page for page in live.sections(PAGE_SHIFT, self._opened_stop) if page in pages]
+                [page for page in live.sections(PAGE_SHIFT, self._paged_end_index) if page in pages]
             )
-            self._opened_stop = self._stop
-        self._open.update([page for page in self._rotation[-PAGES_MAX:] if self._changed_counts(live, page)])
-        del self._rotation[-PAGES_MAX:]
+            self._paged_end_index = self._end_index
+        self._open.update(
+            [page for page in self._pages_to_recheck[-PAGES_MAX:] if self._changed_counts(live, page)]
+        )
+        del self._pages_to_recheck[-PAGES_MAX:]
 
     def _changed_counts(self, live: EntryRefCounts, page: int) -> dict[int, int]:
-        counts, known = live.of_section(PAGE_SHIFT, page), self._known_counts(page)
+        counts, known = live.counts_in_section(PAGE_SHIFT, page), self._known_counts(page)
         if not counts:
             self._examined_by_page.pop(page, None)
-        return {index: count for index, count in counts.items() - known.items() if index < self._stop}
+        return {index: count for index, count in counts.items() - known.items() if index < self._end_index}
 
     def _find_draining(self, page: int, changed: dict[int, int]) -> Collection[int]:
         """The entries that have lost some, but not most, of their messages since the last look. They wait for the next.
@@ -104,7 +106,7 @@ class Candidates:
         return _counts(self._examined_by_page.get(page))
 
     def _shuffle_key(self, number: int) -> int:
-        return hash((self._choices, number))  # of integers, so the same in every process
+        return hash((self._choice_count, number))  # of integers, so the same in every process
 
 
 def _counts(block: bytes | None) -> dict[int, int]:

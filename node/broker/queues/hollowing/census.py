@@ -7,11 +7,11 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET
 
-BOUNDS_RUNS = 8
+BLOCK_SKIP_COST_RUNS = 8
 """To pass over a block by its bounds costs as much as to scan so many runs."""
-QUEUE_RUNS = 16
+QUEUE_VISIT_COST_RUNS = 16
 """To take the runs of a queue costs as much as to scan so many, beside those runs."""
-EMPTY_PER_QUEUE = 16
+EMPTY_QUEUES_PER_COST = 16
 """To pass over so many empty queues costs as much as to take the runs of one."""
 
 
@@ -34,12 +34,12 @@ class Census:
     """
 
     def __init__(self, uids: Iterable[int], uses: Mapping[int, int]) -> None:
-        self._uses = uses
+        self._refcounts = uses
         self._indexes = sorted(uses)
         self._spans: dict[int, list[Span]] = {index: [] for index in uses}
         self._blocks: list[bytes] = []
         self.unvisited = list(uids)
-        self.cost = len(self.unvisited) // EMPTY_PER_QUEUE
+        self.cost = len(self.unvisited) // EMPTY_QUEUES_PER_COST
 
     def visit(self, queues: Mapping[int, Queue], runs_max: int) -> None:
         """Take about so many runs from the next queues. Not while an entry is applied."""
@@ -53,15 +53,15 @@ class Census:
             for run in (runs := queue.unpacked_runs()):
                 if run[LOG_INDEX] in self._spans:
                     self._spans[run[LOG_INDEX]].append((run[OFFSET], run[FIRST], run[COUNT]))
-            runs_max -= QUEUE_RUNS + len(blocks) + len(runs)
+            runs_max -= QUEUE_VISIT_COST_RUNS + len(blocks) + len(runs)
 
     def scan(self, runs_max: int) -> bool:
         """Go on for about so many runs. Returns whether all are scanned."""
         while self._blocks and runs_max > 0:
             block = self._blocks.pop()
-            runs_max -= BOUNDS_RUNS
+            runs_max -= BLOCK_SKIP_COST_RUNS
             if packed.may_have_entries(self._indexes, block):
-                runs_max -= columns.length(block)
+                runs_max -= columns.record_count(block)
                 fields = [columns.column(block, field) for field in (LOG_INDEX, OFFSET, FIRST, COUNT)]
                 for index, offset, first, count in zip(*fields, strict=True):
                     if index in self._spans:
@@ -71,4 +71,4 @@ class Census:
     def spans(self, index: int) -> list[Span] | None:
         """The live messages of an entry. None: its count differs, so it is changing."""
         spans = self._spans[index]
-        return spans if sum([count for _, _, count in spans]) == self._uses[index] else None
+        return spans if sum([count for _, _, count in spans]) == self._refcounts[index] else None

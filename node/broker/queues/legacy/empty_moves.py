@@ -11,7 +11,7 @@ from node.broker.queues.state.queue import Queue
 
 
 def export_queue(queue: Queue) -> bytes:
-    rows = machine_rows.state_bytes({queue.uid: queue}, {})
+    rows = machine_rows.serialize_state({queue.uid: queue}, {})
     return U32.pack(zlib.crc32(rows)) + rows
 
 
@@ -30,5 +30,5 @@ def import_queue(uid: int, exported: bytes) -> Queue:
         consumer.saved_chunks = queue.consumers.dirty[key] = None
     queue.dirty_sources = dict.fromkeys(queue.sources)
     window = queue.dedup_window
-    window.saved_low = window.saved_high = window.saved_tail = 0
+    window.saved_chunk_start = window.saved_chunk_stop = window.saved_end_position = 0
     return queue

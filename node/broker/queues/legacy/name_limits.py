@@ -23,22 +23,22 @@ def make_room_for_publisher(stream: Stream, name: bytes, now: int, version: int)
     if version >= Behaviour.RELEASE_1_1:
         stream.publishers_by_age = []
     elif name not in stream.publishing_ids and len(stream.publishing_ids) >= NAMES_MAX:
-        oldest = _take_unused(stream, now)
+        oldest = _pop_unused_publisher(stream, now)
         return oldest is not None and stream.publishing_ids.forget(oldest)
     return True
 
 
-def _take_unused(stream: Stream, now: int) -> bytes | None:
+def _pop_unused_publisher(stream: Stream, now: int) -> bytes | None:
     """The name that has been unused for longest, if that is `UNUSED_DAYS`. The names are sorted once in that time.
 
     A name that was used since is too young, so the result does not depend on when a replica has sorted.
     """
     publishing_ids, used_ts_max = stream.publishing_ids, now - UNUSED_DAYS * 86_400_000
-    if stream.sorted_ts is None or stream.sorted_ts <= used_ts_max:
+    if stream.publishers_sorted_ts is None or stream.publishers_sorted_ts <= used_ts_max:
         stream.publishers_by_age = sorted(
             zip(map(_ts_of, publishing_ids.values()), publishing_ids, strict=True), reverse=True
         )
-        stream.sorted_ts = now
+        stream.publishers_sorted_ts = now
     while stream.publishers_by_age and stream.publishers_by_age[-1][0] <= used_ts_max:
         used_ts, name = stream.publishers_by_age.pop()
         if publishing_ids[name].ts == used_ts:

@@ -16,12 +16,12 @@ from node.broker.queues.commands.framing import (
     frame,
 )
 
-MOVE = struct.Struct(">QQQ")
+MOVE_HEAD = struct.Struct(">QQQ")
 
 
 def stop_publishing(request_id: int, uid: int, move: int) -> Parts:
     """To the source: this node sends the queue no more messages or requests until the move has ended."""
-    return frame(CommandKind.STOP_PUBLISHING, MOVE.pack(request_id, uid, move))
+    return frame(CommandKind.STOP_PUBLISHING, MOVE_HEAD.pack(request_id, uid, move))
 
 
 def seal_backlog(
@@ -32,38 +32,38 @@ def seal_backlog(
     `others` are more queues, each with its move. Either all are sealed, or none.
     """
     pairs = b"".join([U64_PAIR.pack(*each) for each in others])
-    return frame(CommandKind.SEAL_BACKLOG, MOVE.pack(request_id, uid, move) + U64.pack(target) + pairs)
+    return frame(CommandKind.SEAL_BACKLOG, MOVE_HEAD.pack(request_id, uid, move) + U64.pack(target) + pairs)
 
 
 def keep_queue(request_id: int, uid: int, move: int) -> Parts:
     """The queue stays in this shard, unless this move or a later one has sealed it."""
-    return frame(CommandKind.KEEP_QUEUE, MOVE.pack(request_id, uid, move))
+    return frame(CommandKind.KEEP_QUEUE, MOVE_HEAD.pack(request_id, uid, move))
 
 
 def import_copy(request_id: int, uid: int, move: int, token: int) -> Parts:
     """To the target: the copy becomes the queue. Its consumers get nothing until their nodes have claimed them."""
-    return frame(CommandKind.IMPORT_COPY, MOVE.pack(request_id, uid, move) + U64.pack(token))
+    return frame(CommandKind.IMPORT_COPY, MOVE_HEAD.pack(request_id, uid, move) + U64.pack(token))
 
 
 def import_queue(request_id: int, uid: int, move: int, exported: bytes) -> Parts:
     """Like `import_copy`, for the state in a tombstone."""
-    return frame(CommandKind.IMPORT_QUEUE, MOVE.pack(request_id, uid, move) + exported)
+    return frame(CommandKind.IMPORT_QUEUE, MOVE_HEAD.pack(request_id, uid, move) + exported)
 
 
 def await_import(request_id: int, uid: int, move: int) -> Parts:
     """To the target: if a recovery has lost this import, leave a tombstone in its place (`Behaviour.RELEASE_1_1`)."""
-    return frame(CommandKind.AWAIT_IMPORT, MOVE.pack(request_id, uid, move))
+    return frame(CommandKind.AWAIT_IMPORT, MOVE_HEAD.pack(request_id, uid, move))
 
 
 def claim_consumers(request_id: int, uid: int, move: int, windows: Iterable[tuple[int, int]]) -> Parts:
     """To the target: this node still has these consumers, each with its window. Its others have ended."""
     pairs = b"".join([U64_PAIR.pack(*each) for each in windows])
-    return frame(CommandKind.CLAIM_CONSUMERS, MOVE.pack(request_id, uid, move) + pairs)
+    return frame(CommandKind.CLAIM_CONSUMERS, MOVE_HEAD.pack(request_id, uid, move) + pairs)
 
 
 def drop_unclaimed(request_id: int, uid: int, move: int, node: int) -> Parts:
     """To the target: end the consumers of a node that has died before its claim."""
-    return frame(CommandKind.DROP_UNCLAIMED, MOVE.pack(request_id, uid, move) + U64.pack(node))
+    return frame(CommandKind.DROP_UNCLAIMED, MOVE_HEAD.pack(request_id, uid, move) + U64.pack(node))
 
 
 def query_state(request_id: int, uid: int) -> Parts:
@@ -71,9 +71,9 @@ def query_state(request_id: int, uid: int) -> Parts:
     return drop_unclaimed(request_id, uid, 0, 0)
 
 
-def trim_state(request_id: int, uid: int, move: int) -> Parts:
+def trim_to_tombstone(request_id: int, uid: int, move: int) -> Parts:
     """After this move the queue is elsewhere: leave only a tombstone. Move 0: it is deleted, so drop that too."""
-    return frame(CommandKind.TRIM_STATE, MOVE.pack(request_id, uid, move))
+    return frame(CommandKind.TRIM_STATE, MOVE_HEAD.pack(request_id, uid, move))
 
 
 def decode_windows(rest: bytes) -> dict[int, int]:

@@ -22,7 +22,7 @@ from node.broker.queues.commands.framing import (
     frame,
 )
 from node.broker.queues.commands.publishing import (
-    ENQUEUE,
+    ENQUEUE_HEAD,
     KIND_ENQUEUE_COPIED,
     enqueue_layout,
     is_placeholder,
@@ -30,14 +30,14 @@ from node.broker.queues.commands.publishing import (
 from node.broker.queues.moves.places import Place
 from node.broker.queues.state import columns
 
-COPY: Final = struct.Struct(">QQQ")
-TOKEN_END: Final = 1 << 62
+COPY_HEAD: Final = struct.Struct(">QQQ")
+TOKEN_LIMIT: Final = 1 << 62
 _RESUME: Final = struct.Struct(">QQQQQQQ")
 _IS_PRESENT: Final = struct.Struct(">?")
-_PLACE_FIELDS: Final = 3
+_PLACE_COLUMN_COUNT: Final = 3
 
 
-class Resume(NamedTuple):
+class ResumePoint(NamedTuple):
     """The reply to `begin_copy`. The fields in the middle are those of the copy's `Head`.
 
     Args:
@@ -55,18 +55,18 @@ class Resume(NamedTuple):
         return _RESUME.pack(*self[:-1], *self.end)
 
     @classmethod
-    def decode(cls, reply: bytes) -> "Resume":
+    def decode(cls, reply: bytes) -> "ResumePoint":
         move, as_of, incarnation, size_bytes, index, offset, record = _RESUME.unpack(reply)
         return cls(move, as_of, incarnation, size_bytes, (index, offset, record))
 
 
 def begin_copy(request_id: int, uid: int, token: int, plan: int) -> Parts:
     """Keep the messages that were copied for this plan. Drop the rows, because each replica cuts its own blocks."""
-    return frame(CommandKind.BEGIN_COPY, COPY.pack(request_id, uid, token) + U64.pack(plan))
+    return frame(CommandKind.BEGIN_COPY, COPY_HEAD.pack(request_id, uid, token) + U64.pack(plan))
 
 
 def drop_copy(request_id: int, uid: int, token: int) -> Parts:
-    return frame(CommandKind.DROP_COPY, COPY.pack(request_id, uid, token))
+    return frame(CommandKind.DROP_COPY, COPY_HEAD.pack(request_id, uid, token))
 
 
 def copy_messages(
@@ -74,7 +74,7 @@ def copy_messages(
 ) -> Parts:
     """`source` has `as_of` and `incarnation`. `copies` are commands `enqueue_copied`, by their ascending old places."""
     places = columns.encode(list(zip(*[place for place, _ in copies], strict=True)))
-    head = COPY.pack(request_id, uid, token) + U64_PAIR.pack(*source) + pack_blob(places)
+    head = COPY_HEAD.pack(request_id, uid, token) + U64_PAIR.pack(*source) + pack_blob(places)
     body = b"".join([part for _, parts in copies for part in parts])
     return HEAD.pack(CommandKind.COPY_MESSAGES, len(head) + len(body)) + head, body
 
@@ -90,17 +90,21 @@ class CopiedMessages(NamedTuple):
 
 
 def decode_messages(data: bytes, body: int, end: int) -> CopiedMessages:
-    reader = FieldReader(data, body + COPY.size, end)
+    reader = FieldReader(data, body + COPY_HEAD.size, end)
     (as_of, incarnation), block, commands, counts = reader.fixed(U64_PAIR), reader.blob(), [], []
     at = reader.offset
     while at < end and data[at] == KIND_ENQUEUE_COPIED:
-        is_lost = is_placeholder(data, at) and at + ENQUEUE.size <= end
-        counts.append(ENQUEUE.unpack_from(data, at)[3] if is_lost else enqueue_layout(data, at)[1])
+        is_lost = is_placeholder(data, at) and at + ENQUEUE_HEAD.size <= end
+        counts.append(ENQUEUE_HEAD.unpack_from(data, at)[3] if is_lost else enqueue_layout(data, at)[1])
         commands.append((at, at := at + HEAD.size + HEAD.unpack_from(data, at)[1]))
-    if at != end or not columns.is_valid(block, _PLACE_FIELDS) or columns.length(block) != len(commands):
+    if (
+        at != end
+        or not columns.is_valid(block, _PLACE_COLUMN_COUNT)
+        or columns.record_count(block) != len(commands)
+    ):
         raise MalformedCommand
-    places = columns.decode(block, _PLACE_FIELDS)
-    if max(map(max, places)) >= TOKEN_END or 0 in counts:
+    places = columns.decode(block, _PLACE_COLUMN_COUNT)
+    if max(map(max, places)) >= TOKEN_LIMIT or 0 in counts:
         raise MalformedCommand
     return CopiedMessages(as_of, incarnation, places, commands, counts)
 
@@ -114,12 +118,12 @@ def copy_rows(request_id: int, uid: int, token: int, rows: Iterable[Row]) -> Par
         ]
     )
     return frame(
-        CommandKind.COPY_ROWS, COPY.pack(request_id, uid, token) + U32.pack(zlib.crc32(packed)) + packed
+        CommandKind.COPY_ROWS, COPY_HEAD.pack(request_id, uid, token) + U32.pack(zlib.crc32(packed)) + packed
     )
 
 
 def decode_rows(uid: int, data: bytes, body: int, end: int) -> list[Row]:
-    reader, rows = FieldReader(data, body + COPY.size, end), list[Row]()
+    reader, rows = FieldReader(data, body + COPY_HEAD.size, end), list[Row]()
     if reader.fixed(U32) != (zlib.crc32(data[reader.offset : end]),):
         raise MalformedCommand
     while reader.has_more:

@@ -14,12 +14,12 @@ from node.broker.queues.streams.stream import Stream
 @dataclass(slots=True)
 class DeferredDeletion:
     """Args:
-    suffixes: the keys of the rows, by their common prefixes. No list is empty.
+    key_suffixes: the keys of the rows, by their common prefixes. No list is empty.
     stream: the one that has got the names.
     tables: of that stream, by the prefixes of their names.
     """
 
-    suffixes: dict[bytes, list[bytes]] = field(default_factory=dict)
+    key_suffixes: dict[bytes, list[bytes]] = field(default_factory=dict)
     stream: Stream | None = None
     tables: dict[bytes, NameTable[Any]] = field(default_factory=dict)
 
@@ -33,7 +33,7 @@ class DeferredDeletion:
             table.forgotten = None
         self.stream, self.tables = None, {}
 
-    def take_forgotten(self) -> list[bytes]:
+    def take_forgotten_name_keys(self) -> list[bytes]:
         """The keys that cannot wait, because a restart would bring their names back."""
         keys = []
         for prefix, table in self.tables.items():
@@ -44,13 +44,13 @@ class DeferredDeletion:
     def take(self, count: int) -> list[bytes]:
         """The next keys to delete. The stream saves their names with its next checkpoint."""
         keys: list[bytes] = []
-        while self.suffixes and (left := count - len(keys)):
-            prefix, suffixes = next(iter(self.suffixes.items()))
+        while self.key_suffixes and (left := count - len(keys)):
+            prefix, suffixes = next(iter(self.key_suffixes.items()))
             taken, suffixes[-left:] = suffixes[-left:], []
             keys += map(prefix.__add__, taken)
             if table := self.tables.get(prefix):
                 for name in filter(table.__contains__, taken):
                     table.put(name, table[name])
             if not suffixes:
-                del self.suffixes[prefix]
+                del self.key_suffixes[prefix]
         return keys

@@ -3,11 +3,11 @@
 from typing import Final, NamedTuple
 
 from node.broker.queues.moves.weights import weight_of
-from node.broker.queues.sizes import count_queue
+from node.broker.queues.sizes import count_queue_memory
 from node.broker.queues.state.queue import Queue
 from node.sizes import Sizes
 
-PLACED_BYTES: Final = 256
+MESSAGE_TO_TABLE_BYTES_RATIO: Final = 256
 """For so many bytes of messages, the table of places takes one, beside what it takes for each run."""
 
 
@@ -20,16 +20,16 @@ class Footprint(NamedTuple):
 
     @classmethod
     def of(cls, queue: Queue) -> "Footprint":
-        count_queue(queue, sizes := Sizes())
+        count_queue_memory(queue, sizes := Sizes())
         return cls(sizes.by_holder.total(), sum(map(len, queue.blocks())), weight_of(queue))
 
-    def missing_bytes(self, *, state_bytes: int, message_bytes: int) -> int:
+    def memory_needed_bytes(self, *, state_bytes: int, message_bytes: int) -> int:
         """The memory that a replica of the target still needs when it has got so much.
 
         The table of places grows with the messages. The checkpoint after the import takes the index once more.
         """
         unsent_bytes = max(self.message_bytes - message_bytes, 0)
-        places_bytes = unsent_bytes // PLACED_BYTES + self.index_bytes * unsent_bytes // max(
+        places_bytes = unsent_bytes // MESSAGE_TO_TABLE_BYTES_RATIO + self.index_bytes * unsent_bytes // max(
             self.message_bytes, 1
         )
         return max(self.state_bytes - state_bytes, 0) + self.index_bytes + places_bytes

@@ -5,7 +5,7 @@ from collections.abc import Callable, Container
 from cluster.replication.steps import Steps
 from node.broker.effects import Cancelled
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind
-from node.broker.queues.commands.framing import decode_one
+from node.broker.queues.commands.framing import decode_u64
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.consuming import end_consumers
 from node.broker.queues.legacy import empty_moves
@@ -62,9 +62,9 @@ def _seal(states: MoveStates, uid: int, move: int, target: int) -> None:
     engine.seal(queue)
 
 
-def seal(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> None:
+def seal_empty_queue(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> None:
     engine = states.engine
-    target = decode_one(rest, 0, len(rest))
+    target = decode_u64(rest, 0, len(rest))
     state, queue = states.get(uid), engine.queues.get(uid)
     if state[:2] != (move, Stage.STOPPING) or queue is None or not queue.is_drained():
         return
@@ -81,13 +81,13 @@ def seal(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> 
     engine.drop(queue)
 
 
-def keep(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) -> None:
+def keep_queue(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) -> None:
     state = states.get(uid)
     if move > state.move or state[:2] == (move, Stage.STOPPING):
         states.put(uid, MoveState(move, Stage.STAYING))
 
 
-def trim(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) -> None:
+def trim_to_tombstone(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) -> None:
     engine, state = states.engine, states.get(uid)
     is_twin = move >= state.move and (uid in engine.queues or uid in engine.expired)  # after a recovery
     if not move:
@@ -96,7 +96,7 @@ def trim(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) ->
         if uid in engine.queues:
             engine.seal(engine.queues[uid])  # so none of its messages counts as lost
             states.drop_sealed(uid)
-        _make_room(engine, uid)
+        _drop_stale_queue(engine, uid)
         states.put(uid, MoveState(move, Stage.SEALED))
     elif move == state.move:
         states.put(uid, state._replace(exported=b""))
@@ -107,7 +107,7 @@ def trim(states: MoveStates, _origin: int, uid: int, move: int, _rest: bytes) ->
 
 
 def import_copy(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> Steps[None]:
-    engine, token, copy = states.engine, decode_one(rest, 0, len(rest)), states.incoming.by_uid.get(uid)
+    engine, token, copy = states.engine, decode_u64(rest, 0, len(rest)), states.incoming.by_uid.get(uid)
     if move <= states.get(uid).move or copy is None or copy.head.token != token:
         return
     if (
@@ -118,7 +118,7 @@ def import_copy(states: MoveStates, _origin: int, uid: int, move: int, rest: byt
             engine.refcounts.add(runs[start : start + BLOCK_RUNS])
             yield
         engine.refcounts.add((), queue.blocks())
-        _make_room(engine, uid)
+        _drop_stale_queue(engine, uid)
         engine.dirty.add_rows(uid, copy.rows)
         engine.add(queue)
         states.incoming.drop(uid, is_imported=True)
@@ -132,7 +132,7 @@ def import_queue(states: MoveStates, _origin: int, uid: int, move: int, rest: by
         states.put(uid, MoveState(move, Stage.STAYING))
         return
     queue = empty_moves.import_queue(uid, rest)
-    _make_room(states.engine, uid)
+    _drop_stale_queue(states.engine, uid)
     states.engine.add(queue)
     _resume_serving(states, queue, move)
 
@@ -145,7 +145,7 @@ def await_import(states: MoveStates, _origin: int, uid: int, move: int, _rest: b
         states.put(uid, state._replace(stage=Stage.SEALED))
 
 
-def _make_room(engine: Engine, uid: int) -> None:
+def _drop_stale_queue(engine: Engine, uid: int) -> None:
     if uid in engine.stored:  # sealed by an earlier move, or left behind by a recovery
         engine.drop(engine.stored[uid])
     if uid in engine.expired:
@@ -158,8 +158,8 @@ def _resume_serving(states: MoveStates, queue: Queue, move: int) -> None:
     if queue.kind.has_many_names:
         engine.with_many_names[uid] = None
     if queue.config.awaits_upgrade():
-        engine.upgraded_to = 0
-    engine.add_target(queue, queue.sources)
+        engine.upgraded_version = 0
+    engine.add_dead_letter_target(queue, queue.sources)
     nodes = tuple(sorted({origin for origin, _ in queue.consumers.by_key} - {NO_NODE}))
     states.put(uid, MoveState(move, Stage.STAYING, nodes))
     _adopt_consumers(engine, queue)
@@ -187,9 +187,9 @@ def _adopt_consumers(engine: Engine, queue: Queue) -> None:
         registry.add(*namesake)
 
 
-def claim(states: MoveStates, origin: int, uid: int, move: int, rest: bytes) -> None:
+def claim_consumers(states: MoveStates, origin: int, uid: int, move: int, rest: bytes) -> None:
     windows = decode_windows(rest)
-    _end_unclaimed(states, origin, uid, move, windows)
+    _end_unclaimed_consumers(states, origin, uid, move, windows)
     queue = states.engine.queues.get(uid)
     for number, window in windows.items():
         consumer = queue.consumers.by_key.get((origin, number)) if queue is not None else None
@@ -206,11 +206,13 @@ def claim(states: MoveStates, origin: int, uid: int, move: int, rest: bytes) -> 
 
 
 def drop_unclaimed(states: MoveStates, _origin: int, uid: int, move: int, rest: bytes) -> None:
-    _end_unclaimed(states, decode_one(rest, 0, len(rest)), uid, move, ())
+    _end_unclaimed_consumers(states, decode_u64(rest, 0, len(rest)), uid, move, ())
 
 
-def _end_unclaimed(states: MoveStates, node: int, uid: int, move: int, claimed: Container[int]) -> None:
-    if states.get(uid).move != move or not states.stop_awaiting(uid, node):
+def _end_unclaimed_consumers(
+    states: MoveStates, node: int, uid: int, move: int, claimed: Container[int]
+) -> None:
+    if states.get(uid).move != move or not states.stop_awaiting_claim(uid, node):
         return
     queue = states.engine.queues.get(uid)
     if queue is None:
@@ -231,15 +233,15 @@ def _mark_changed(engine: Engine, queue: Queue) -> None:
     engine.changed(queue)
 
 
-STEPS: dict[int, MoveHandler] = {
+CUTOVER_HANDLERS: dict[int, MoveHandler] = {
     CommandKind.STOP_PUBLISHING: stop_publishing,
     CommandKind.SEAL_BACKLOG: seal_backlog,
     CommandKind.IMPORT_COPY: import_copy,
-    CommandKind.SEAL_QUEUE: seal,
-    CommandKind.KEEP_QUEUE: keep,
+    CommandKind.SEAL_QUEUE: seal_empty_queue,
+    CommandKind.KEEP_QUEUE: keep_queue,
     CommandKind.IMPORT_QUEUE: import_queue,
     CommandKind.AWAIT_IMPORT: await_import,
-    CommandKind.CLAIM_CONSUMERS: claim,
+    CommandKind.CLAIM_CONSUMERS: claim_consumers,
     CommandKind.DROP_UNCLAIMED: drop_unclaimed,
-    CommandKind.TRIM_STATE: trim,
+    CommandKind.TRIM_STATE: trim_to_tombstone,
 }

@@ -1,6 +1,6 @@
 """The copies of queues that are on their way to a shard. No client reaches them.
 
-C uid 0                a `Head`
+C uid 0                a `CopyProgress`
 C uid 1 number u32     a block of the `PlaceTable`
 C uid 2 key            a row of the queue, with the places of this shard
 
@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps
-from node.broker.queues.checkpoint.blocks import checked
+from node.broker.queues.checkpoint.blocks import validated_block
 from node.broker.queues.checkpoint.layout import LANE_KEY, QUEUE_KEY, Rows
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import places, rows
@@ -30,11 +30,11 @@ PREFIX: Final = b"C"
 UNSAVED_ROWS_MAX = 4096
 """So many changed rows make a checkpoint due, and one deletes so many of a `DeferredDeletion`."""
 _KEY: Final = struct.Struct(">cQB")
-_HEAD, _PLACES, _ROW = range(3)
+_HEAD_SECTION, _PLACES_SECTION, _ROW_SECTION = range(3)
 _HEAD_VALUE: Final = struct.Struct(">QQQQQ")
 
 
-class Head(NamedTuple):
+class CopyProgress(NamedTuple):
     """Args:
     plan: the id of its `MovePlan`.
     token: the next command must have this number. So none is left out, and none comes from a former sender.
@@ -58,7 +58,7 @@ class IncomingCopy:
         ids: the rows of deduplication ids, indexed ahead. That is local to a replica.
     """
 
-    head: Head = field(default_factory=Head)
+    head: CopyProgress = field(default_factory=CopyProgress)
     places: PlaceTable = field(default_factory=PlaceTable)
     rows: dict[bytes, bytes] = field(default_factory=dict)
     unpacked_rows: dict[bytes, list[Any]] = field(default_factory=dict)
@@ -79,13 +79,13 @@ class IncomingCopies:
         self._changed_rows: Rows = {}
         self._deletions: dict[int, DeferredDeletion] = {}  # by uid. No copy has the same
 
-    def put_head(self, uid: int, head: Head) -> None:
+    def put_head(self, uid: int, head: CopyProgress) -> None:
         if uid not in self.by_uid:
             while uid in self._deletions:
                 self._advance_deletion(uid)
             self.by_uid[uid] = IncomingCopy()
         self.by_uid[uid].head = head
-        self._changed_rows[_KEY.pack(PREFIX, uid, _HEAD)] = _HEAD_VALUE.pack(*head)
+        self._changed_rows[_KEY.pack(PREFIX, uid, _HEAD_SECTION)] = _HEAD_VALUE.pack(*head)
 
     def add_places(self, uid: int, block: bytes) -> None:
         table = self.by_uid[uid].places
@@ -96,14 +96,14 @@ class IncomingCopies:
         self.pinned_count += pin[COUNT]
 
     def put_row(self, uid: int, key: bytes, value: bytes | None) -> None:
-        self._changed_rows[_KEY.pack(PREFIX, uid, _ROW) + key] = value
+        self._changed_rows[_KEY.pack(PREFIX, uid, _ROW_SECTION) + key] = value
         self._engine.dirty.is_save_due |= len(self._changed_rows) >= UNSAVED_ROWS_MAX
         copy = self.by_uid[uid]
-        if rows.has_ids(key):
+        if rows.has_dedup_ids(key):
             copy.ids.put_row(int.from_bytes(key[QUEUE_KEY.size :]), value)
         elif rows.is_unique_id_page(key):
             copy.unique_ids.put_row(LANE_KEY.unpack(key)[-1], value)
-        if rows.is_name(key):
+        if rows.is_name_table_row(key):
             table = copy.names.tables(uid)[key[: QUEUE_KEY.size]]
             if table.forget(key[QUEUE_KEY.size :]):
                 table.take_dirty()
@@ -126,12 +126,12 @@ class IncomingCopies:
 
     def drop(self, uid: int, *, is_imported: bool = False) -> None:
         """`is_imported`: the engine has the queue of its rows, which now gets the names."""
-        copy, prefix = self.by_uid[uid], _KEY.pack(PREFIX, uid, _ROW)
+        copy, prefix = self.by_uid[uid], _KEY.pack(PREFIX, uid, _ROW_SECTION)
         numbers = range(len(copy.places.blocks))
         suffixes = {prefix + key: list(table) for key, table in copy.names.tables(uid).items()}
         suffixes |= {
             prefix: list(copy.rows),
-            _KEY.pack(PREFIX, uid, _PLACES): [n.to_bytes(4) for n in numbers],
+            _KEY.pack(PREFIX, uid, _PLACES_SECTION): [n.to_bytes(4) for n in numbers],
         }
         self._deletions[uid] = DeferredDeletion({key: each for key, each in suffixes.items() if each})
         del self.by_uid[uid]
@@ -140,7 +140,7 @@ class IncomingCopies:
                 copy.names.stream.offsets,
                 copy.names.stream.publishing_ids,
             )
-            self._follow(uid)
+            self._track_stream_names(uid)
         self._advance_deletion(uid)
         for block in copy.places.packed_pins():
             self.pinned_count -= packed.message_count(block)
@@ -150,7 +150,7 @@ class IncomingCopies:
     def pins(self, uid: int) -> list[Run]:
         return self.by_uid[uid].places.pins()
 
-    def names_bytes(self) -> int:
+    def name_tables_bytes(self) -> int:
         """The memory that a survey passes over."""
         streams = [copy.names.stream for copy in self.by_uid.values()]
         return sum([STREAM_BYTES + each.offsets_bytes + each.publishing_ids_bytes for each in streams])
@@ -176,8 +176,8 @@ class IncomingCopies:
             self._engine.dirty.is_save_due = True
         return list(changed.items())
 
-    def _follow(self, uid: int) -> None:
-        kind, prefix = self._engine.stored[uid].kind, _KEY.pack(PREFIX, uid, _ROW)
+    def _track_stream_names(self, uid: int) -> None:
+        kind, prefix = self._engine.stored[uid].kind, _KEY.pack(PREFIX, uid, _ROW_SECTION)
         assert isinstance(kind, StreamKind)
         self._deletions[uid].follow(
             kind.stream, {prefix + key: each for key, each in kind.tables(uid).items()}
@@ -186,10 +186,10 @@ class IncomingCopies:
     def _update_deletion(self, uid: int) -> None:
         """No restart may bring back a name that has gone since, by itself or with its stream."""
         deletion = self._deletions[uid]
-        self._changed_rows |= dict.fromkeys(deletion.take_forgotten())
-        if not deletion.suffixes or deletion.stream is not stream_of(self._engine.stored.get(uid)):
+        self._changed_rows |= dict.fromkeys(deletion.take_forgotten_name_keys())
+        if not deletion.key_suffixes or deletion.stream is not stream_of(self._engine.stored.get(uid)):
             deletion.stop_following()
-        self._changed_rows[_KEY.pack(PREFIX, uid, _HEAD)] = None if deletion.stream is None else b""
+        self._changed_rows[_KEY.pack(PREFIX, uid, _HEAD_SECTION)] = None if deletion.stream is None else b""
 
     def _advance_deletion(self, uid: int) -> None:
         """Some of them, with the next checkpoint."""
@@ -198,7 +198,7 @@ class IncomingCopies:
         self._changed_rows |= dict.fromkeys(deletion.take(UNSAVED_ROWS_MAX))
         if deletion.stream is not None:
             self._engine.dirty.touch(uid)
-        if deletion.suffixes:
+        if deletion.key_suffixes:
             self._engine.dirty.is_save_due = True
         else:
             self._update_deletion(uid)
@@ -208,33 +208,33 @@ class IncomingCopies:
         return sorted([row for uid in self.by_uid for row in self._rows_of(uid)])
 
     def _rows_of(self, uid: int) -> Iterator[tuple[bytes, bytes]]:
-        copy, prefix = self.by_uid[uid], _KEY.pack(PREFIX, uid, _ROW)
-        yield _KEY.pack(PREFIX, uid, _HEAD), _HEAD_VALUE.pack(*copy.head)
+        copy, prefix = self.by_uid[uid], _KEY.pack(PREFIX, uid, _ROW_SECTION)
+        yield _KEY.pack(PREFIX, uid, _HEAD_SECTION), _HEAD_VALUE.pack(*copy.head)
         yield from [(_places_key(uid, number), block) for number, block in enumerate(copy.places.blocks)]
         yield from [(prefix + key, value) for key, value in (copy.rows | copy.names.all_rows(uid)).items()]
 
     def read_row(self, key: bytes, value: bytes) -> None:
         """The rows must come in the order of their keys, and after those of the queues."""
         _, uid, section = _KEY.unpack_from(key)
-        if section == _HEAD and value:
-            self.put_head(uid, Head(*_HEAD_VALUE.unpack(value)))
+        if section == _HEAD_SECTION and value:
+            self.put_head(uid, CopyProgress(*_HEAD_VALUE.unpack(value)))
         elif uid not in self.by_uid:
             self._read_deletion(uid, section, key, value)
-        elif section == _PLACES:
-            self.add_places(uid, checked(value, places.FIELDS))
+        elif section == _PLACES_SECTION:
+            self.add_places(uid, validated_block(value, places.COLUMN_COUNT))
         else:
             self.put_row(uid, key[_KEY.size :], value)
         self._changed_rows.clear()
 
     def _read_deletion(self, uid: int, section: int, key: bytes, value: bytes) -> None:
-        engine, size = self._engine, _KEY.size + QUEUE_KEY.size * (section == _ROW)
+        engine, size = self._engine, _KEY.size + QUEUE_KEY.size * (section == _ROW_SECTION)
         if uid not in self._deletions:
             self._deletions[uid], engine.dirty.is_save_due = DeferredDeletion(), True
-        if section == _HEAD:
-            self._follow(uid)
+        if section == _HEAD_SECTION:
+            self._track_stream_names(uid)
             return
         deletion, prefix, suffix = self._deletions[uid], key[:size], key[size:]
-        deletion.suffixes.setdefault(prefix, []).append(suffix)
+        deletion.key_suffixes.setdefault(prefix, []).append(suffix)
         if prefix in deletion.tables and suffix not in deletion.tables[prefix]:
             kind = engine.stored[uid].kind
             kind.read_row(key[_KEY.size :], value)
@@ -243,4 +243,4 @@ class IncomingCopies:
 
 
 def _places_key(uid: int, number: int) -> bytes:
-    return _KEY.pack(PREFIX, uid, _PLACES) + number.to_bytes(4)
+    return _KEY.pack(PREFIX, uid, _PLACES_SECTION) + number.to_bytes(4)

@@ -3,15 +3,15 @@
 import struct
 from collections.abc import Iterable
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import Slice
 from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, decode_head, frame
 from node.broker.queues.engine import Engine
-from node.broker.queues.moves.commands import MOVE, decode_windows
+from node.broker.queues.moves.commands import MOVE_HEAD, decode_windows
 from node.broker.queues.state.runs import NO_ENTRY
 
-PLACE = struct.Struct(">QQIIIQ")
+HELD_SLICE_STRUCT = struct.Struct(">QQIIIQ")
 """A consumer, and the fields of a `Slice` up to its first id."""
 
 
@@ -21,11 +21,11 @@ def locate_held(request_id: int, uid: int, move: int, first_ids: Iterable[tuple[
     The reply is for `decode_places`.
     """
     pairs = b"".join([U64_PAIR.pack(*each) for each in first_ids])
-    return frame(CommandKind.LOCATE_HELD, MOVE.pack(request_id, uid, move) + pairs)
+    return frame(CommandKind.LOCATE_HELD, MOVE_HEAD.pack(request_id, uid, move) + pairs)
 
 
-def apply_locate(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
-    request_id, uid, _, rest = decode_head(MOVE, data, body, end)
+def apply_locate(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+    request_id, uid, _, rest = decode_head(MOVE_HEAD, data, body, end)
     first_ids, queue = decode_windows(rest), engine.queues.get(uid)
     consumers = (
         queue.consumers.by_key if queue is not None and engine.effects.is_awaited(meta, request_id) else {}
@@ -35,7 +35,7 @@ def apply_locate(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
         consumer = consumers.get((meta.origin, number))
         for chunk in consumer.chunks.values() if consumer is not None else ():
             places += [
-                PLACE.pack(number, index, offset, record, count, first_id)
+                HELD_SLICE_STRUCT.pack(number, index, offset, record, count, first_id)
                 for first_id, (index, offset, record, count, _, _, _) in chunk
                 if first_id + count > low_id and index != NO_ENTRY
             ]
@@ -46,7 +46,7 @@ def apply_locate(engine: Engine, meta: Meta, data: bytes, body: int, end: int) -
 def decode_places(reply: bytes) -> dict[int, list[Slice]]:
     """By consumer, in the order of their ids. The first may begin before the id that was asked for."""
     places: dict[int, list[Slice]] = {}
-    for consumer, index, offset, record, count, first_id in PLACE.iter_unpack(reply):
+    for consumer, index, offset, record, count, first_id in HELD_SLICE_STRUCT.iter_unpack(reply):
         places.setdefault(consumer, []).append(
             Slice(index, offset, record, count, first_id, redelivered=False)
         )

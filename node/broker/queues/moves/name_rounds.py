@@ -15,31 +15,31 @@ from node.broker.queues.streams.names import NameTable
 STEP_NAMES_MAX = 1024
 
 
-class NameRounds:
+class StreamNameRounds:
     """The stream notes its changes until `close`."""
 
     def __init__(self, uid: int, kind: StreamKind) -> None:
         self._uid = uid
-        self._kind = kind
+        self._stream_kind = kind
         self._tables: tuple[NameTable[Any], ...] = (kind.stream.offsets, kind.stream.publishing_ids)
-        self._changes: list[dict[bytes, None]] = []
+        self._changed_names: list[dict[bytes, None]] = []
 
     @classmethod
-    def of(cls, uid: int, kind: object) -> "NameRounds | None":
+    def of(cls, uid: int, kind: object) -> "StreamNameRounds | None":
         """None: it is no stream."""
         return cls(uid, kind) if isinstance(kind, StreamKind) else None
 
     def follows(self, kind: object) -> bool:
         """False: it has missed changes, as when a snapshot has replaced the stream."""
-        return kind is self._kind and len(self._tracked_tables()) == len(self._changes)
+        return kind is self._stream_kind and len(self._tracked_tables()) == len(self._changed_names)
 
     def begin_round(self) -> Iterator[list[Row]]:
         """The rows, a step's worth at a time. The stream may change between two steps."""
-        of_readers, of_publishers = [list(names) for names in self._changes or self._tables]
-        self._changes = [{}, {}]
-        for table, changed in zip(self._tables, self._changes, strict=True):
+        of_readers, of_publishers = [list(names) for names in self._changed_names or self._tables]
+        self._changed_names = [{}, {}]
+        for table, changed in zip(self._tables, self._changed_names, strict=True):
             table.changed = changed
-        rows = self._kind.name_rows(self._uid, of_readers, of_publishers)
+        rows = self._stream_kind.name_rows(self._uid, of_readers, of_publishers)
         return iter(lambda: list(islice(rows, STEP_NAMES_MAX)), [])
 
     def close(self) -> None:
@@ -48,5 +48,7 @@ class NameRounds:
 
     def _tracked_tables(self) -> list[NameTable[Any]]:
         return [
-            table for table, own in zip(self._tables, self._changes, strict=False) if table.changed is own
+            table
+            for table, own in zip(self._tables, self._changed_names, strict=False)
+            if table.changed is own
         ]

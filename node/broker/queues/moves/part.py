@@ -4,13 +4,13 @@ import struct
 from collections.abc import Mapping
 from functools import partial
 
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.steps import Steps
 from node.broker.queues.commands.framing import CommandKind, decode_head
 from node.broker.queues.engine import Engine
 from node.broker.queues.moves import copy_handlers, incoming
-from node.broker.queues.moves.commands import MOVE
-from node.broker.queues.moves.handlers import STEPS, MoveHandler, await_import
+from node.broker.queues.moves.commands import MOVE_HEAD
+from node.broker.queues.moves.handlers import CUTOVER_HANDLERS, MoveHandler, await_import
 from node.broker.queues.moves.locating import apply_locate
 from node.broker.queues.moves.states import MoveState, MoveStates, Stage
 from node.broker.queues.moves.timelines import apply_hand_over
@@ -34,17 +34,19 @@ class MovePart(ShardPart):
 
     def handlers(self) -> Mapping[int, Handler]:
         return {
-            **{kind: partial(self._apply, step) for kind, step in STEPS.items()},
-            **{kind: partial(self._copy, kind) for kind in copy_handlers.HANDLERS},
+            **{kind: partial(self._apply, step) for kind, step in CUTOVER_HANDLERS.items()},
+            **{kind: partial(self._apply_copy_command, kind) for kind in copy_handlers.HANDLERS},
             CommandKind.LOCATE_HELD: partial(apply_locate, self._engine),
             CommandKind.HAND_OVER_TIMELINES: lambda *command: apply_hand_over(self.state, *command),
         }
 
-    def _copy(self, kind: int, meta: Meta, data: bytes, body: int, end: int) -> Steps[None] | None:
+    def _apply_copy_command(
+        self, kind: int, meta: ApplyContext, data: bytes, body: int, end: int
+    ) -> Steps[None] | None:
         return copy_handlers.HANDLERS[kind](self.state, meta, data, body, end)
 
-    def _apply(self, step: MoveHandler, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
-        request_id, uid, move, rest = decode_head(MOVE, data, body, end)
+    def _apply(self, step: MoveHandler, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+        request_id, uid, move, rest = decode_head(MOVE_HEAD, data, body, end)
         yield from step(self.state, meta.origin, uid, move, rest) or ()
         self._engine.effects.reply(meta, request_id, self.state.get(uid).move)
 
@@ -84,7 +86,7 @@ class MovePart(ShardPart):
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.measure(Holder.QUEUES, self.state)
-        sizes.add(Holder.COPIES, self.state.incoming.names_bytes())
+        sizes.add(Holder.COPIES, self.state.incoming.name_tables_bytes())
 
 
 def _encode(state: MoveState) -> bytes:

@@ -11,7 +11,7 @@ from typing import Final
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.runs import NO_ENTRY, PLAIN, RANKED, Run
+from node.broker.queues.state.runs import NO_ENTRY, PLAIN_TRAITS, REPLAY_RANK_RANGE, Run
 
 Place = tuple[int, int, int]
 """Log index, command offset, record."""
@@ -19,33 +19,42 @@ Span = tuple[int, int, int, int]
 """A place, and the number of messages from there on."""
 
 FIRST_PLACE: Final = (NO_ENTRY + 1, 0, 0)
-FIELDS: Final = 6
+COLUMN_COUNT: Final = 6
 """The columns of a block: a span of the source, and the log index and the command offset of its copy."""
-_COUNT, _NEW_INDEX = 3, 4
+_COUNT_COLUMN, _NEW_INDEX_COLUMN = 3, 4
 
 
 class PlaceTable:
     """`blocks` has one for each command `copy_messages`, and `end` is the place behind the last span."""
 
-    __slots__ = ("_counts", "_hint", "_indexes", "_packed_pins", "_starts", "blocks", "end")
+    __slots__ = (
+        "_block_start_places",
+        "_counts",
+        "_indexes",
+        "_last_found_position",
+        "_packed_pins",
+        "blocks",
+        "end",
+    )
 
     def __init__(self) -> None:
         self.blocks: list[bytes] = []
         self.end: Place = (0, 0, 0)
-        self._starts: list[list[int]] = []
+        self._block_start_places: list[list[int]] = []
         self._indexes = array("Q")  # of the entries with the copies, ascending
         self._counts = array("Q")  # of their `pins`
         self._packed_pins: list[bytes] = []  # as they come, because clients wait for their release
-        self._hint = 0  # the position that was found last. Mostly the next run is there, or beside it
+        # The position that was found last. Mostly the next run is there, or beside it.
+        self._last_found_position = 0
 
     def add(self, block: bytes) -> None:
         self.blocks.append(block)
-        self._indexes.append(columns.bounds(block, _NEW_INDEX)[0])
-        self._counts.append(columns.total(block, _COUNT) + 1)
+        self._indexes.append(columns.bounds(block, _NEW_INDEX_COLUMN)[0])
+        self._counts.append(columns.column_sum(block, _COUNT_COLUMN) + 1)
         if not len(self.blocks) % BLOCK_RUNS:
             self._packed_pins.append(packed.pack(self.pins(-BLOCK_RUNS)))
-        self._starts.append(_place_at(block, 0))
-        index, offset, first, count, *_ = columns.record(block, columns.length(block) - 1)
+        self._block_start_places.append(_place_at(block, 0))
+        index, offset, first, count, *_ = columns.record(block, columns.record_count(block) - 1)
         self.end = (index, offset, first + count)
 
     def pins(self, start: int = 0) -> list[Run]:
@@ -55,7 +64,7 @@ class PlaceTable:
         own references are not counted yet; see `EntryRefCounts.add`.
         """
         pairs = zip(self._indexes[start:], self._counts[start:], strict=True)
-        return [(index, 0, 0, count, 0, 0, PLAIN) for index, count in pairs]
+        return [(index, 0, 0, count, 0, 0, PLAIN_TRAITS) for index, count in pairs]
 
     def packed_pins(self) -> list[bytes]:
         rest = self.pins(len(self._packed_pins) * BLOCK_RUNS)
@@ -73,24 +82,29 @@ class PlaceTable:
             return (NO_ENTRY, offset, first, count, returns, failures, traits)
         _, _, start, _, index, offset = row
         priority, expires_at, size = traits
-        if expires_at in RANKED:  # a rank counts from record 0
+        if expires_at in REPLAY_RANK_RANGE:  # a rank counts from record 0
             traits = (priority, expires_at + start, size)
         return (index, offset, first - start, count, returns, failures, traits)
 
     def _find(self, index: int, offset: int, first: int, count: int) -> list[int] | None:
         place = [index, offset, first]
-        if not (following := bisect_right(self._starts, place)):
+        if not (following := bisect_right(self._block_start_places, place)):
             return None
         block = self.blocks[following - 1]
-        positions = range(columns.length(block))
-        for guess in (self._hint + 1, self._hint, self._hint - 1, None):
+        positions = range(columns.record_count(block))
+        for guess in (
+            self._last_found_position + 1,
+            self._last_found_position,
+            self._last_found_position - 1,
+            None,
+        ):
             at = bisect_right(positions, place, key=partial(_place_at, block)) - 1 if guess is None else guess
             row = columns.record(block, at % len(positions))
-            if row[:2] == place[:2] and row[2] <= first <= row[2] + row[_COUNT] - count:
-                self._hint = at % len(positions)
+            if row[:2] == place[:2] and row[2] <= first <= row[2] + row[_COUNT_COLUMN] - count:
+                self._last_found_position = at % len(positions)
                 return row
         return None
 
 
 def _place_at(block: bytes, position: int) -> list[int]:
-    return columns.record(block, position)[:_COUNT]
+    return columns.record(block, position)[:_COUNT_COLUMN]

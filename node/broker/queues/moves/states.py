@@ -82,7 +82,7 @@ class MoveStates:
         if self.by_uid.pop(uid, None) is not None:
             self.dirty.add(uid)
 
-    def stop_awaiting(self, uid: int, node: int) -> bool:
+    def stop_awaiting_claim(self, uid: int, node: int) -> bool:
         """Returns whether an arrived queue has waited for the claim of this node."""
         state = self.get(uid)
         if state.stage is not Stage.STAYING or node not in state.nodes:

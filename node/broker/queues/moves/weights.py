@@ -21,13 +21,13 @@ OVERHEAD_BYTES = 64
 OVERHEAD_BYTES_MAX = 4096
 """What a message takes beside its body: usually, and with many headers or a page of its own."""
 SAMPLED_QUEUES_MAX = 128
-ROUNDS_MAX = 4
+SAMPLING_ROUNDS_MAX = 4
 """If most of them are shared, another round samples the queues that have none of those messages."""
-SAMPLES = 8
-SHARED_SAMPLES_MAX = 0.25
+SAMPLES_PER_QUEUE = 8
+SHARED_FRACTION_MAX = 0.25
 """A queue is shared if other queues have a larger part of its samples."""
-QUEUE_COST = 4
-BLOCK_COST = 16
+QUEUE_SCAN_COST = 4
+BLOCK_SCAN_COST = 16
 """To look at a queue with messages, or into a block. To pass over either costs 1."""
 
 T = TypeVar("T")
@@ -79,24 +79,26 @@ def weigh(machine: QueueMachine, unit_of: Callable[[int], Hashable]) -> Generato
             count += _message_count(queue)
             if weight > by_uid[heaviest.setdefault(unit := unit_of(uid), uid)]:
                 heaviest[unit] = uid
-        yield QUEUE_COST if uid in by_uid else 1
+        yield QUEUE_SCAN_COST if uid in by_uid else 1
     parts: dict[int, float] = {}  # how much of its weight each queue bears
     shared: dict[int, bool] = {}
     usual = 1.0
-    for _ in range(ROUNDS_MAX):
+    for _ in range(SAMPLING_ROUNDS_MAX):
         samples: dict[int, list[Place]] = {}
         unknown = [uid for uid in heaviest.values() if uid not in parts]
         for uid in nlargest(SAMPLED_QUEUES_MAX, unknown, key=by_uid.__getitem__):
             if (queue := machine.stored_queues().get(uid)) is not None and (places := _sample(queue)):
                 samples[uid] = places
-            yield BLOCK_COST
+            yield BLOCK_SCAN_COST
         if not samples:
             break
-        holders, examples = yield from _count_holders(machine, list(by_uid), set().union(*samples.values()))
+        holders, examples = yield from _count_holding_queues(
+            machine, list(by_uid), set().union(*samples.values())
+        )
         parts = {uid: 1 / holders[place] for uid, place in examples.items()} | parts
         for uid, places in samples.items():
             parts[uid] = fmean([1 / max(holders[each], 1) for each in places])
-            shared[uid] = fmean([holders[each] > 1 for each in places]) > SHARED_SAMPLES_MAX
+            shared[uid] = fmean([holders[each] > 1 for each in places]) > SHARED_FRACTION_MAX
         usual = fmean([parts[uid] for uid in samples])
         if 2 * sum([shared[uid] for uid in samples]) < len(samples):
             break
@@ -109,13 +111,13 @@ def weigh(machine: QueueMachine, unit_of: Callable[[int], Hashable]) -> Generato
 
 def _sample(queue: Queue) -> list[Place]:
     """Some of its messages, evenly spaced."""
-    blocks = _sample_evenly(list(queue.blocks()), SAMPLES)
+    blocks = _sample_evenly(list(queue.blocks()), SAMPLES_PER_QUEUE)
     runs: list[Sequence[int]] = [
         columns.record(block, position)
         for block in blocks
-        for position in _sample_evenly(range(columns.length(block)), SAMPLES // len(blocks))
+        for position in _sample_evenly(range(columns.record_count(block)), SAMPLES_PER_QUEUE // len(blocks))
     ]
-    runs = runs or [run[:4] for run in _sample_evenly(queue.unpacked_runs(), SAMPLES)]
+    runs = runs or [run[:4] for run in _sample_evenly(queue.unpacked_runs(), SAMPLES_PER_QUEUE)]
     return [(run[LOG_INDEX], run[OFFSET], run[FIRST] + run[COUNT] // 2) for run in runs]
 
 
@@ -124,7 +126,7 @@ def _sample_evenly(items: Sequence[T], count_max: int) -> list[T]:
     return [items[(2 * number + 1) * len(items) // (2 * count)] for number in range(count)]
 
 
-def _count_holders(
+def _count_holding_queues(
     machine: QueueMachine, uids: list[int], places: set[Place]
 ) -> Generator[int, None, tuple[Counter[Place], dict[int, Place]]]:
     """How many of these queues have each message, and by uid one of the messages that it has."""
@@ -142,13 +144,13 @@ def _count_holders(
             continue
         runs, blocks = queue.unpacked_runs(), list(queue.blocks())
         found = {place for run in runs if run[:2] in records for place in held(*run[:4])}
-        yield QUEUE_COST + len(runs) // BLOCK_COST
+        yield QUEUE_SCAN_COST + len(runs) // BLOCK_SCAN_COST
         for block in blocks:
             if may_have := packed.may_have_entries(indexes, block):
                 for position, command in enumerate(zip(*columns.decode(block, FIRST), strict=True)):
                     if command in records:
                         found.update(held(*columns.record(block, position)[:4]))
-            yield BLOCK_COST if may_have else 1
+            yield BLOCK_SCAN_COST if may_have else 1
         holders.update(found)
         if found:
             examples[uid] = min(found)

@@ -15,7 +15,7 @@ FIRST_ENTITY = 1 << 61
 def checksums(state: MqttState, start: int, size: int) -> tuple[dict[int, int], int]:
     """Make checksums of at most `size` entities, from `start` on; see `StateMachine.checksums`."""
     sessions = state.sessions.by_uid
-    if not (state.last_session or state.retained.count or state.retained.sources):
+    if not (state.last_session_uid or state.retained.count or state.retained.sources):
         return {}, 0
     uids = [0, *sessions]
     first = bisect_left(uids, start - FIRST_ENTITY)
@@ -35,6 +35,6 @@ def _of_session(session: Session) -> int:
 
 def _checksum_other_state(state: MqttState) -> int:
     wills, retained = state.wills, state.retained
-    numbers = [state.last_session, wills.last_number, len(wills.due), len(wills.waiters), retained.digest]
+    numbers = [state.last_session_uid, wills.last_number, len(wills.due), len(wills.waiters), retained.digest]
     numbers += [number for source in sorted(retained.sources.items()) for number in source]
     return zlib.crc32(struct.pack(f">{len(numbers)}Q", *numbers))

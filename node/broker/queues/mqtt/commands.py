@@ -28,25 +28,25 @@ from node.broker.queues.commands.framing import (
     decode_exact,
     frame,
 )
-from node.broker.queues.commands.special_ids import NUMBER_END
+from node.broker.queues.commands.special_ids import SOURCE_NUMBER_LIMIT
 
 NEVER_EXPIRES_S = 0xFFFFFFFF
 """The Session Expiry Interval of a session that does not expire."""
-DERIVED_IDS = 32_767
+QUEUE_PACKET_ID_MAX = 32_767
 """In a persistent session, the packet ids up to here are for its queue, and the others for shared subscriptions."""
 
-_OPEN = struct.Struct(">QQQBII")
-_SUCCESSION = struct.Struct(">QBQ")  # the end of `open_session`, which release 0.4 lacks
-_IN_TURN, _IS_EXTERNAL = 1, 2  # its flags
-_OWNER = struct.Struct(">QQQ")  # request id, connection, session
-_ATTACH = struct.Struct(">QQQQQQ")
-_END = struct.Struct(">QQQBIQ")
-_FREE = struct.Struct(">QQQQ")
-_PIN = struct.Struct(">QQQb")
-_LIST = struct.Struct(">QQIB")
-_STORE = struct.Struct(">QQQQQQ")
-_READ = struct.Struct(">QQI")
-_new = tuple.__new__  # makes a named tuple in a third of the time
+_OPEN_STRUCT = struct.Struct(">QQQBII")
+_TAKEOVER_STRUCT = struct.Struct(">QBQ")  # the end of `open_session`, which release 0.4 lacks
+_AWAITS_OWNER_FLAG, _EXTERNAL_USER_FLAG = 1, 2  # its flags
+_OWNER_STRUCT = struct.Struct(">QQQ")  # request id, connection, session
+_ATTACH_STRUCT = struct.Struct(">QQQQQQ")
+_END_CONNECTION_STRUCT = struct.Struct(">QQQBIQ")
+_FREE_STALE_IDS_STRUCT = struct.Struct(">QQQQ")
+_PIN_QOS_STRUCT = struct.Struct(">QQQb")
+_LIST_STRUCT = struct.Struct(">QQIB")
+_STORE_RETAINED_STRUCT = struct.Struct(">QQQQQQ")
+_READ_RETAINED_STRUCT = struct.Struct(">QQI")
+_new_tuple = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Owner(NamedTuple):
@@ -91,7 +91,7 @@ class StoreRetained(NamedTuple):
     items: list[Retained]
 
 
-Position = tuple[int, str]
+RetainedCursor = tuple[int, str]
 """In a list of topic filters: the index of one, and the topic after which its matches resume. (0, "") is the start."""
 
 
@@ -127,19 +127,22 @@ def open_session(
         hung_up_accepted_ms: for that effect. An owner that has connected after this time, since 1970, stays.
         is_external: a token or a server gives the user its permissions (`Behaviour.RELEASE_1_1`).
     """
-    head = _OPEN.pack(request_id, connection, vhost, clean_start, expiry_s, will_delay_s)
+    head = _OPEN_STRUCT.pack(request_id, connection, vhost, clean_start, expiry_s, will_delay_s)
     fields = pack_text(client_id) + pack_text(user) + pack_blob(will)
-    flags = _IN_TURN * in_turn | _IS_EXTERNAL * is_external
-    tail = _SUCCESSION.pack(replaces, flags, hung_up_accepted_ms) if replaces or flags else b""
+    flags = _AWAITS_OWNER_FLAG * in_turn | _EXTERNAL_USER_FLAG * is_external
+    tail = _TAKEOVER_STRUCT.pack(replaces, flags, hung_up_accepted_ms) if replaces or flags else b""
     return frame(CommandKind.OPEN_SESSION, head + fields + tail)
 
 
 def decode_open_session(data: bytes, body: int, end: int) -> OpenSession:
     reader = FieldReader(data, body, end)
-    fields = (*reader.fixed(_OPEN), reader.text(), reader.text(), reader.blob())
-    replaces, flags, accepted_ms = reader.fixed(_SUCCESSION) if reader.has_more else (0, 0, 0)
+    fields = (*reader.fixed(_OPEN_STRUCT), reader.text(), reader.text(), reader.blob())
+    replaces, flags, accepted_ms = reader.fixed(_TAKEOVER_STRUCT) if reader.has_more else (0, 0, 0)
     reader.finish()
-    return _new(OpenSession, (*fields, replaces, flags & _IN_TURN > 0, flags & _IS_EXTERNAL > 0, accepted_ms))
+    return _new_tuple(
+        OpenSession,
+        (*fields, replaces, flags & _AWAITS_OWNER_FLAG > 0, flags & _EXTERNAL_USER_FLAG > 0, accepted_ms),
+    )
 
 
 def attach_session(
@@ -151,13 +154,14 @@ def attach_session(
     redelivered. Delivery ids ascend from one connection of a session to the next.
     """
     return frame(
-        CommandKind.ATTACH_SESSION, _ATTACH.pack(request_id, connection, session, uid, consumer, window)
+        CommandKind.ATTACH_SESSION,
+        _ATTACH_STRUCT.pack(request_id, connection, session, uid, consumer, window),
     )
 
 
 def decode_attach_session(data: bytes, body: int, end: int) -> tuple[Owner, int, int, int]:
-    request_id, connection, session, uid, consumer, window = decode_exact(_ATTACH, data, body, end)
-    return _new(Owner, (request_id, connection, session)), uid, consumer, window
+    request_id, connection, session, uid, consumer, window = decode_exact(_ATTACH_STRUCT, data, body, end)
+    return _new_tuple(Owner, (request_id, connection, session)), uid, consumer, window
 
 
 def end_connection(
@@ -171,13 +175,15 @@ def end_connection(
         has_will: the will is due after its delay, or when the session ends. Otherwise it is discarded.
         first_unsent: new deliveries from this id on return to the queue as unsent; 0: none. The others stay held.
     """
-    body = _END.pack(request_id, connection, session, has_will, expiry_s, first_unsent)
+    body = _END_CONNECTION_STRUCT.pack(request_id, connection, session, has_will, expiry_s, first_unsent)
     return frame(CommandKind.END_CONNECTION, body)
 
 
 def decode_end_connection(data: bytes, body: int, end: int) -> tuple[Owner, bool, int, int]:
-    request_id, connection, session, has_will, expiry_s, first_unsent = decode_exact(_END, data, body, end)
-    return _new(Owner, (request_id, connection, session)), bool(has_will), expiry_s, first_unsent
+    request_id, connection, session, has_will, expiry_s, first_unsent = decode_exact(
+        _END_CONNECTION_STRUCT, data, body, end
+    )
+    return _new_tuple(Owner, (request_id, connection, session)), bool(has_will), expiry_s, first_unsent
 
 
 def pin_qos(
@@ -185,12 +191,14 @@ def pin_qos(
 ) -> Parts:
     """Replace these two fields of later `SessionOpened`, before the session's filters change. The reply is None."""
     pins = pack_numbers("Q", pinned_qos) + pack_numbers("B", pinned_qos.values())
-    return frame(CommandKind.PIN_QOS, _PIN.pack(request_id, connection, session, removed_qos) + pins)
+    return frame(
+        CommandKind.PIN_QOS, _PIN_QOS_STRUCT.pack(request_id, connection, session, removed_qos) + pins
+    )
 
 
 def decode_pin_qos(data: bytes, body: int, end: int) -> tuple[Owner, dict[int, int], int]:
     reader = FieldReader(data, body, end)
-    request_id, connection, session, removed_qos = reader.fixed(_PIN)
+    request_id, connection, session, removed_qos = reader.fixed(_PIN_QOS_STRUCT)
     delivery_ids, levels = reader.numbers("Q"), reader.numbers("B")
     if (
         reader.has_more
@@ -237,17 +245,21 @@ def expire_queue(uid: int) -> Parts:
 
 def list_sessions(request_id: int, vhost: int, after: str, count: int) -> Parts:
     """The reply is bytes for `pages.decode_sessions`: the sessions of the next `count` client ids. Vhost 0: all."""
-    return frame(CommandKind.LIST_SESSIONS, _LIST.pack(request_id, vhost, count, False) + pack_text(after))
+    return frame(
+        CommandKind.LIST_SESSIONS, _LIST_STRUCT.pack(request_id, vhost, count, False) + pack_text(after)
+    )
 
 
 def find_session(request_id: int, vhost: int, client_id: str) -> Parts:
     """Like `list_sessions`, for one client id."""
-    return frame(CommandKind.LIST_SESSIONS, _LIST.pack(request_id, vhost, 1, True) + pack_text(client_id))
+    return frame(
+        CommandKind.LIST_SESSIONS, _LIST_STRUCT.pack(request_id, vhost, 1, True) + pack_text(client_id)
+    )
 
 
 def decode_list_sessions(data: bytes, body: int, end: int) -> tuple[int, int, int, bool, str]:
     """Return (request_id, vhost, count, whether it is `find_session`, client id)."""
-    request_id, vhost, count, is_exact, client_id = decode_texts(_LIST, 1, data, body, end)
+    request_id, vhost, count, is_exact, client_id = decode_texts(_LIST_STRUCT, 1, data, body, end)
     return request_id, vhost, count, bool(is_exact), client_id
 
 
@@ -258,34 +270,34 @@ def receive_qos2(
     request_id: int, connection: int, session: int, first_number: int, packet_ids: Sequence[int]
 ) -> Parts:
     """Record the client's PUBLISH packets, with consecutive numbers. The reply is None."""
-    head = _OWNER.pack(request_id, connection, session) + U64.pack(first_number)
+    head = _OWNER_STRUCT.pack(request_id, connection, session) + U64.pack(first_number)
     return frame(CommandKind.RECEIVE_QOS2, head + pack_numbers("H", packet_ids))
 
 
 def decode_receive_qos2(data: bytes, body: int, end: int) -> tuple[Owner, int, tuple[int, ...]]:
     reader = FieldReader(data, body, end)
-    owner, (first_number,) = Owner._make(reader.fixed(_OWNER)), reader.fixed(U64)
+    owner, (first_number,) = Owner._make(reader.fixed(_OWNER_STRUCT)), reader.fixed(U64)
     packet_ids = reader.numbers("H")
-    if reader.has_more or first_number + len(packet_ids) >= NUMBER_END:
+    if reader.has_more or first_number + len(packet_ids) >= SOURCE_NUMBER_LIMIT:
         raise MalformedCommand
     return owner, first_number, packet_ids
 
 
 def forget_received(request_id: int, connection: int, session: int, packet_ids: Sequence[int]) -> Parts:
     """The client has sent PUBREL. The reply is None."""
-    body = _OWNER.pack(request_id, connection, session) + pack_numbers("H", packet_ids)
+    body = _OWNER_STRUCT.pack(request_id, connection, session) + pack_numbers("H", packet_ids)
     return frame(CommandKind.FORGET_RECEIVED, body)
 
 
 def forget_released(connection: int, session: int, packet_ids: Sequence[int]) -> Parts:
     """The client has sent PUBCOMP. There is no reply."""
-    body = _OWNER.pack(0, connection, session) + pack_numbers("H", packet_ids)
+    body = _OWNER_STRUCT.pack(0, connection, session) + pack_numbers("H", packet_ids)
     return frame(CommandKind.FORGET_RELEASED, body)
 
 
 def decode_forget(data: bytes, body: int, end: int) -> tuple[Owner, tuple[int, ...]]:
     reader = FieldReader(data, body, end)
-    owner, packet_ids = Owner._make(reader.fixed(_OWNER)), reader.numbers("H")
+    owner, packet_ids = Owner._make(reader.fixed(_OWNER_STRUCT)), reader.numbers("H")
     reader.finish()
     return owner, packet_ids
 
@@ -301,34 +313,36 @@ def release_qos2(
     packet_ids = pack_numbers("H", [packet_id for _, packet_id in deliveries])
     settled = b"".join(settle(consumer, ranges))[HEAD.size :]
     return frame(
-        CommandKind.RELEASE_QOS2, _OWNER.pack(request_id, connection, session) + packet_ids + settled
+        CommandKind.RELEASE_QOS2, _OWNER_STRUCT.pack(request_id, connection, session) + packet_ids + settled
     )
 
 
 def decode_release_qos2(data: bytes, body: int, end: int) -> tuple[Owner, tuple[int, ...], int]:
     """Return (owner, packet ids, offset of the rest). The rest is the body of a valid `settle`."""
     reader = FieldReader(data, body, end)
-    owner, packet_ids = Owner._make(reader.fixed(_OWNER)), reader.numbers("H")
+    owner, packet_ids = Owner._make(reader.fixed(_OWNER_STRUCT)), reader.numbers("H")
     decode_settle(data, reader.offset, end)
     return owner, packet_ids, reader.offset
 
 
 def free_stale_ids(request_id: int, connection: int, session: int, first: int) -> Parts:
     """Raise `StaleIds.first`, or else count an attempt (`Behaviour.RELEASE_1_1`). The reply is None."""
-    return frame(CommandKind.FREE_STALE_IDS, _FREE.pack(request_id, connection, session, first))
+    return frame(
+        CommandKind.FREE_STALE_IDS, _FREE_STALE_IDS_STRUCT.pack(request_id, connection, session, first)
+    )
 
 
 def decode_free_stale_ids(data: bytes, body: int, end: int) -> tuple[Owner, int]:
-    request_id, connection, session, first = decode_exact(_FREE, data, body, end)
+    request_id, connection, session, first = decode_exact(_FREE_STALE_IDS_STRUCT, data, body, end)
     return Owner(request_id, connection, session), first
 
 
-def hand_over(consumer: int, ranges: Sequence[Range], target: int) -> Parts:
+def move_to_member_queue(consumer: int, ranges: Sequence[Range], target: int) -> Parts:
     """Move deliveries of a shared subscription to the queue of a member, exactly once, like dead letters. No reply."""
     return frame(CommandKind.HAND_OVER, U64.pack(target) + b"".join(settle(consumer, ranges))[HEAD.size :])
 
 
-def decode_hand_over(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
+def decode_move_to_member(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
     """Return the target, and what `decode_settle` does."""
     reader = FieldReader(data, body, end)
     (target,) = reader.fixed(U64)
@@ -354,7 +368,7 @@ def store_retained(
         count_max, bytes_max: of the vhost. An item is refused if it would grow the vhost beyond one of them.
         source: the shard whose will this is. Then it is ignored unless `number` is above that shard's last one.
     """
-    parts = [_STORE.pack(request_id, vhost, count_max, bytes_max, source, number)]
+    parts = [_STORE_RETAINED_STRUCT.pack(request_id, vhost, count_max, bytes_max, source, number)]
     for topic, record, expires_ms in items:
         parts += (pack_text(topic), pack_blob(record), U64.pack(expires_ms))
     return frame(CommandKind.STORE_RETAINED, b"".join(parts))
@@ -362,7 +376,7 @@ def store_retained(
 
 def decode_store_retained(data: bytes, body: int, end: int) -> StoreRetained:
     reader = FieldReader(data, body, end)
-    head, items = reader.fixed(_STORE), []
+    head, items = reader.fixed(_STORE_RETAINED_STRUCT), []
     while reader.has_more:
         items.append(Retained(reader.text(), reader.blob(), *reader.fixed(U64)))
         if not items[-1].topic:
@@ -370,15 +384,17 @@ def decode_store_retained(data: bytes, body: int, end: int) -> StoreRetained:
     return StoreRetained._make((*head, items))
 
 
-def read_retained(request_id: int, vhost: int, filters: Sequence[str], position: Position) -> Parts:
+def read_retained(request_id: int, vhost: int, filters: Sequence[str], position: RetainedCursor) -> Parts:
     """Read one page of the retained messages that match. The reply is bytes for `pages.decode_retained_page`."""
     texts = b"".join(map(pack_text, (position[1], *filters)))
-    return frame(CommandKind.READ_RETAINED, _READ.pack(request_id, vhost, position[0]) + texts)
+    return frame(
+        CommandKind.READ_RETAINED, _READ_RETAINED_STRUCT.pack(request_id, vhost, position[0]) + texts
+    )
 
 
-def decode_read_retained(data: bytes, body: int, end: int) -> tuple[int, int, list[str], Position]:
+def decode_read_retained(data: bytes, body: int, end: int) -> tuple[int, int, list[str], RetainedCursor]:
     reader = FieldReader(data, body, end)
-    (request_id, vhost, index), after, filters = reader.fixed(_READ), reader.text(), []
+    (request_id, vhost, index), after, filters = reader.fixed(_READ_RETAINED_STRUCT), reader.text(), []
     while reader.has_more:
         filters.append(reader.text())
     return request_id, vhost, filters, (index, after)
@@ -386,12 +402,12 @@ def decode_read_retained(data: bytes, body: int, end: int) -> tuple[int, int, li
 
 def list_topics(request_id: int, vhost: int, prefix: str | None, after: str, count: int) -> Parts:
     """List the levels below `prefix` (None: the first levels). The reply is bytes for `pages.decode_topics`."""
-    head = _LIST.pack(request_id, vhost, count, prefix is not None)
+    head = _LIST_STRUCT.pack(request_id, vhost, count, prefix is not None)
     return frame(CommandKind.LIST_TOPICS, head + pack_text(prefix or "") + pack_text(after))
 
 
 def decode_list_topics(data: bytes, body: int, end: int) -> tuple[int, int, str | None, str, int]:
-    request_id, vhost, count, has_prefix, prefix, after = decode_texts(_LIST, 2, data, body, end)
+    request_id, vhost, count, has_prefix, prefix, after = decode_texts(_LIST_STRUCT, 2, data, body, end)
     return request_id, vhost, prefix if has_prefix else None, after, count
 
 

@@ -4,7 +4,7 @@ from node.broker.effects import StaleIds
 from node.broker.queues import reservations
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Ranges
-from node.broker.queues.mqtt.commands import DERIVED_IDS
+from node.broker.queues.mqtt.commands import QUEUE_PACKET_ID_MAX
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
@@ -16,9 +16,9 @@ def attach(engine: Engine, session: Session, queue: Queue, number: int, window: 
     """Attach the owner's consumer, and send it the held deliveries again. The caller follows up on the queue."""
     consumer = Consumer((session.node, number), (session.node, session.connection), window, attached=True)
     consumer.next_id, session.consumer = session.first_new_id, number
-    holder = queue.consumers.by_key.get(_holder_key(session))
+    holder = queue.consumers.by_key.get(_reservation_key(session))
     if holder is not None:
-        reservations.inherit(engine, consumer, holder, queue)
+        reservations.inherit_deliveries(engine, consumer, holder, queue)
     engine.consumers.add(consumer, queue)
     queue.consumers.attach(consumer, engine)
     engine.dirty.touch(queue.uid)
@@ -41,10 +41,10 @@ def detach(engine: Engine, session: Session, first_unsent: int, now: int) -> Que
     engine.consumers.remove(consumer, queue)
     if first_unsent:
         # An inherited delivery may have reached the client through an earlier connection.
-        _undo(consumer, queue, max(first_unsent, session.first_new_id), now)
+        _requeue_unsent(consumer, queue, max(first_unsent, session.first_new_id), now)
     session.first_new_id = consumer.next_id
     if consumer.unacked:
-        reservations.reserve(engine, consumer, queue, _holder_key(session))
+        reservations.reserve_deliveries(engine, consumer, queue, _reservation_key(session))
     else:
         session.pinned_qos = None
     queue.used_ts = now
@@ -59,10 +59,10 @@ def mark_ids_stale(engine: Engine, session: Session) -> None:
     if consumer is not None and queue is not None and queue.uid == session.queue_uid:
         session.first_new_id = consumer.next_id
     first = min(session.first_new_id, session.stale_ids.first) if session.stale_ids else session.first_new_id
-    session.stale_ids = StaleIds(first, first + DERIVED_IDS)
+    session.stale_ids = StaleIds(first, first + QUEUE_PACKET_ID_MAX)
 
 
-def note_received(session: Session, consumer: int, ranges: Ranges) -> None:
+def clear_stale_ids_on_pubrec(session: Session, consumer: int, ranges: Ranges) -> None:
     """Only a connection that has outlasted a recovery uses a stale id at QoS 2. Its client has no lost delivery.
 
     The next connection must not free these ids, or the messages that are then in flight would arrive twice.
@@ -73,12 +73,12 @@ def note_received(session: Session, consumer: int, ranges: Ranges) -> None:
         session.stale_ids = None
 
 
-def _undo(consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:
+def _requeue_unsent(consumer: Consumer, queue: Queue, first_id: int, now: int) -> None:
     """Return unsent deliveries. Their ids are free again, so reconnects do not use up the packet ids."""
     queue.drop(queue.release(consumer, first_id, consumer.purged), Exit.PURGED)
     queue.undo(queue.release(consumer, first_id, consumer.next_id), now, as_redelivered=False)
     consumer.next_id = min(consumer.next_id, first_id)
 
 
-def _holder_key(session: Session) -> ConsumerKey:
+def _reservation_key(session: Session) -> ConsumerKey:
     return reservations.NO_NODE, session.uid

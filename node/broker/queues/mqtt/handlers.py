@@ -3,12 +3,12 @@
 from collections.abc import Callable
 from heapq import nsmallest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import Overflowed, Rejection, Reply, SessionOpened, StaleIds, TakeoverRequested
 from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ranges
 from node.broker.queues.commands.consuming import decode_settle
-from node.broker.queues.commands.framing import decode_one
+from node.broker.queues.commands.framing import decode_u64
 from node.broker.queues.handlers import acks
 from node.broker.queues.handlers.consuming import serve_or_remove
 from node.broker.queues.mqtt import commands, deliveries, lifecycle, queries
@@ -18,19 +18,19 @@ from node.broker.queues.mqtt.state import MqttState
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.version import Behaviour
 
-DROPPED_MAX = 4096
+VHOST_DROP_BATCH_MAX = 4096
 """Most sessions, and most retained messages, that one `drop_vhost` removes."""
 
 # --- sessions ---
 
 
-def open_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def open_session(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     command = commands.decode_open_session(data, body, end)
     sessions, client = state.sessions, (command.vhost, command.client_id)
     old = sessions.find(*client)
     is_present = old is not None and not command.clean_start and _can_resume(state, old, meta.ts)
     if old is not None:
-        if old.user != command.user and (is_present or _is_protected(state, old, command, meta.ts)):
+        if old.user != command.user and (is_present or _is_takeover_forbidden(state, old, command, meta.ts)):
             state.engine.effects.reply(meta, command.request_id, Rejection.OTHER_USER)
             return
         if old.node and command.in_turn and state.engine.version >= Behaviour.RELEASE_0_5:
@@ -40,7 +40,7 @@ def open_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
             state.engine.effects.add(old.node, asked)
             state.engine.effects.reply(meta, command.request_id, Rejection.PRECEDED)
             return
-        _vacate(state, old, meta.ts, is_kept=is_present)
+        _disown_or_end(state, old, meta.ts, is_kept=is_present)
     session = sessions.find(*client) or sessions.create(*client, command.user, meta.ts)
     session.expiry_s, session.will_delay_s = command.expiry_s, command.will_delay_s
     session.will, session.will_ts, session.ends_ts = command.will, 0, 0
@@ -70,24 +70,28 @@ def _can_resume(state: MqttState, session: Session, now: int) -> bool:
     return session.expiry_s > 0 and not has_lost_queue and not 0 < session.ends_ts <= now
 
 
-def _is_protected(state: MqttState, session: Session, command: commands.OpenSession, now: int) -> bool:
+def _is_takeover_forbidden(
+    state: MqttState, session: Session, command: commands.OpenSession, now: int
+) -> bool:
     """Whether another user may not end the session. Shards know no permissions: the sender decides, and names it."""
     if state.engine.version < Behaviour.RELEASE_0_5 or command.replaces == session.uid:
         return False
     return session.node != 0 or _can_resume(state, session, now)
 
 
-def _vacate(state: MqttState, session: Session, now: int, *, is_kept: bool, is_deleted: bool = False) -> None:
+def _disown_or_end(
+    state: MqttState, session: Session, now: int, *, is_kept: bool, is_deleted: bool = False
+) -> None:
     """Leave a session without an owner, or end it."""
     if session.node:
-        lifecycle.evict(state, session, now, is_deleted=is_deleted)
+        lifecycle.evict_owner(state, session, now, is_deleted=is_deleted)
     else:
-        lifecycle.catch_up(state, session, now)
+        lifecycle.apply_due_will_and_expiry(state, session, now)
     if not is_kept and state.has_session(session.uid):
-        lifecycle.end(state, session)
+        lifecycle.end_session(state, session)
 
 
-def _owned_session(state: MqttState, meta: Meta, owner: commands.Owner) -> Session | None:
+def _owned_session(state: MqttState, meta: ApplyContext, owner: commands.Owner) -> Session | None:
     """Return the session if the sender owns it, and otherwise reject the command."""
     session = state.sessions.by_uid.get(owner.session)
     if session is None or session.node != meta.origin or session.connection != owner.connection:
@@ -97,7 +101,7 @@ def _owned_session(state: MqttState, meta: Meta, owner: commands.Owner) -> Sessi
     return session
 
 
-def attach_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def attach_session(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, uid, number, window = commands.decode_attach_session(data, body, end)
     if (session := _owned_session(state, meta, owner)) is None:
         return
@@ -118,7 +122,7 @@ def attach_session(state: MqttState, meta: Meta, data: bytes, body: int, end: in
         state.engine.follow_up(queue)
 
 
-def end_connection(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def end_connection(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, has_will, expiry_s, first_unsent = commands.decode_end_connection(data, body, end)
     if (session := _owned_session(state, meta, owner)) is not None:
         session.expiry_s = expiry_s
@@ -128,42 +132,44 @@ def end_connection(state: MqttState, meta: Meta, data: bytes, body: int, end: in
         state.engine.effects.reply(meta, owner.request_id)
 
 
-def pin_qos(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def pin_qos(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, pinned_qos, removed_qos = commands.decode_pin_qos(data, body, end)
     if (session := _owned_session(state, meta, owner)) is not None:
         session.pinned_qos, session.removed_qos = pinned_qos or None, removed_qos
         state.engine.effects.reply(meta, owner.request_id)
 
 
-def delete_session(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def delete_session(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, vhost, client_id = commands.decode_client(data, body, end)
     session = state.sessions.find(vhost, client_id)
     if session is not None:
-        _vacate(state, session, meta.ts, is_kept=False, is_deleted=True)
+        _disown_or_end(state, session, meta.ts, is_kept=False, is_deleted=True)
     state.engine.effects.reply(meta, request_id, int(session is not None))
 
 
-def drop_vhost(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> Steps[None]:
-    vhost = decode_one(data, body, end)
+def drop_vhost(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> Steps[None]:
+    vhost = decode_u64(data, body, end)
     sessions, retained = state.sessions, state.retained
-    for uid in nsmallest(DROPPED_MAX, [each.uid for each in sessions.by_vhost.get(vhost, {}).values()]):
+    for uid in nsmallest(
+        VHOST_DROP_BATCH_MAX, [each.uid for each in sessions.by_vhost.get(vhost, {}).values()]
+    ):
         session = sessions.by_uid[uid]
         session.will, session.will_ts = b"", 0
-        _vacate(state, session, meta.ts, is_kept=False, is_deleted=True)
+        _disown_or_end(state, session, meta.ts, is_kept=False, is_deleted=True)
         state.engine.unsaved_runs += 1
         yield
     if vhost in retained.by_vhost:
-        state.engine.unsaved_runs += retained.delete_first(vhost, DROPPED_MAX)
+        state.engine.unsaved_runs += retained.delete_first(vhost, VHOST_DROP_BATCH_MAX)
 
 
-def expire_queue(state: MqttState, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    queue = state.engine.queues.get(decode_one(data, body, end))
+def expire_queue(state: MqttState, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    queue = state.engine.queues.get(decode_u64(data, body, end))
     if queue is not None and not queue.consumers.attached_count:
         state.engine.expire_queue(queue)
 
 
-def hand_over(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
-    target, number, ranges = commands.decode_hand_over(data, body, end)
+def move_to_member_queue(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    target, number, ranges = commands.decode_move_to_member(data, body, end)
     indexed = state.engine.consumers.by_key.get((meta.origin, number))
     if indexed is None or not target:
         return
@@ -176,7 +182,7 @@ def hand_over(state: MqttState, meta: Meta, data: bytes, body: int, end: int) ->
 # --- QoS 2 ---
 
 
-def receive_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def receive_qos2(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, first_number, packet_ids = commands.decode_receive_qos2(data, body, end)
     if (session := _owned_session(state, meta, owner)) is not None:
         session.received = received = session.received or {}
@@ -186,7 +192,7 @@ def receive_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int)
         state.engine.effects.reply(meta, owner.request_id)
 
 
-def forget_received(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def forget_received(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, packet_ids = commands.decode_forget(data, body, end)
     if (session := _owned_session(state, meta, owner)) is not None:
         if session.received:
@@ -196,18 +202,18 @@ def forget_received(state: MqttState, meta: Meta, data: bytes, body: int, end: i
         state.engine.effects.reply(meta, owner.request_id)
 
 
-def release_qos2(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def release_qos2(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, packet_ids, settled = commands.decode_release_qos2(data, body, end)
     if (session := _owned_session(state, meta, owner)) is not None:
         session.released = session.released or {}
         session.released.update(dict.fromkeys(packet_ids))
         state.engine.effects.reply(meta, owner.request_id)
         if session.stale_ids is not None:
-            deliveries.note_received(session, *decode_settle(data, settled, end))
+            deliveries.clear_stale_ids_on_pubrec(session, *decode_settle(data, settled, end))
         acks.settle(state.engine, meta, data, settled, end)
 
 
-def forget_released(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def forget_released(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, packet_ids = commands.decode_forget(data, body, end)
     if (
         session := _owned_session(state, meta, owner._replace(request_id=0))
@@ -217,7 +223,7 @@ def forget_released(state: MqttState, meta: Meta, data: bytes, body: int, end: i
         session.released = session.released or None
 
 
-def free_stale_ids(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def free_stale_ids(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     owner, first = commands.decode_free_stale_ids(data, body, end)
     if (session := _owned_session(state, meta, owner)) is None:
         return
@@ -231,7 +237,7 @@ def free_stale_ids(state: MqttState, meta: Meta, data: bytes, body: int, end: in
 # --- wills ---
 
 
-def await_will(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def await_will(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, vhost, client_id = commands.decode_client(data, body, end)
     if request_id and (vhost, client_id) in state.wills.pending:
         state.wills.wait((vhost, client_id), (meta.origin, request_id))
@@ -239,15 +245,15 @@ def await_will(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -
         state.engine.effects.reply(meta, request_id)
 
 
-def wills_done(state: MqttState, _meta: Meta, data: bytes, body: int, end: int) -> None:
-    for node, request_id in state.wills.remove_up_to(decode_one(data, body, end)):
+def wills_done(state: MqttState, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    for node, request_id in state.wills.remove_up_to(decode_u64(data, body, end)):
         state.engine.effects.add(node, Reply(request_id, None))
 
 
 # --- retained messages ---
 
 
-def store_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def store_retained(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, vhost, count_max, bytes_max, source, number, items = commands.decode_store_retained(
         data, body, end
     )
@@ -268,7 +274,7 @@ def store_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: in
     )
 
 
-HANDLERS: dict[int, Callable[[MqttState, Meta, bytes, int, int], Steps[None] | None]] = {
+HANDLERS: dict[int, Callable[[MqttState, ApplyContext, bytes, int, int], Steps[None] | None]] = {
     CommandKind.OPEN_SESSION: open_session,
     CommandKind.ATTACH_SESSION: attach_session,
     CommandKind.END_CONNECTION: end_connection,
@@ -287,5 +293,5 @@ HANDLERS: dict[int, Callable[[MqttState, Meta, bytes, int, int], Steps[None] | N
     CommandKind.LIST_TOPICS: queries.list_topics,
     CommandKind.DROP_VHOST: drop_vhost,
     CommandKind.EXPIRE_QUEUE: expire_queue,
-    CommandKind.HAND_OVER: hand_over,
+    CommandKind.HAND_OVER: move_to_member_queue,
 }

@@ -17,10 +17,10 @@ def disconnect(state: MqttState, session: Session, now: int, *, first_unsent: in
     queue = _disconnect_session(state, session, now, first_unsent)
     if queue is not None:
         state.engine.follow_up(queue)
-    catch_up(state, session, now)
+    apply_due_will_and_expiry(state, session, now)
 
 
-def evict(state: MqttState, session: Session, now: int, *, is_deleted: bool) -> None:
+def evict_owner(state: MqttState, session: Session, now: int, *, is_deleted: bool) -> None:
     """Take a session from its owner, if it has one."""
     if session.node:
         state.engine.effects.add(session.node, TakenOver(session.connection, is_deleted))
@@ -68,7 +68,7 @@ def fire_timers(state: MqttState, now: int) -> Steps[None]:
     for _ in range(FIRED_TIMERS_MAX):
         if (uid := sessions.timers.pop_due(now)) is None:
             break
-        catch_up(state, sessions.by_uid[uid], now)
+        apply_due_will_and_expiry(state, sessions.by_uid[uid], now)
         state.engine.unsaved_runs += 1
         yield
     for _ in range(FIRED_TIMERS_MAX):
@@ -79,17 +79,17 @@ def fire_timers(state: MqttState, now: int) -> Steps[None]:
         yield
 
 
-def catch_up(state: MqttState, session: Session, now: int) -> None:
+def apply_due_will_and_expiry(state: MqttState, session: Session, now: int) -> None:
     """Do what is due for a session without an owner. Its timer may still wait behind many others."""
     if 0 < session.ends_ts <= now:
-        end(state, session)
+        end_session(state, session)
         return
     if 0 < session.will_ts <= now:
         _send_will(state, session)
     state.sessions.touch(session)
 
 
-def end(state: MqttState, session: Session) -> None:
+def end_session(state: MqttState, session: Session) -> None:
     """End a session without an owner, and its queue. A will need not wait for its delay any longer."""
     if session.will:
         _send_will(state, session)

@@ -5,11 +5,11 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from node.broker.queues.commands.fields import U32, FieldReader, pack_flags, pack_text, unpack_flags
-from node.broker.queues.mqtt.commands import Position
+from node.broker.queues.mqtt.commands import RetainedCursor
 
-_SESSION = struct.Struct(">QQHQIQQBII")
-_TOPIC = struct.Struct(">QQQ")
-_MATCHES = struct.Struct(">II")
+_SESSION_STRUCT = struct.Struct(">QQHQIQQBII")
+_TOPIC_STRUCT = struct.Struct(">QQQ")
+_MATCHES_HEAD = struct.Struct(">II")
 _LAST_PAGE = 0xFFFFFFFF
 
 
@@ -60,7 +60,7 @@ Matches = tuple[int, int, bytes]
 
 def encode_session(info: SessionInfo) -> bytes:
     client_id, user, *numbers, has_will, is_external, received, released = info
-    fixed = _SESSION.pack(*numbers, pack_flags(has_will, is_external), received, released)
+    fixed = _SESSION_STRUCT.pack(*numbers, pack_flags(has_will, is_external), received, released)
     return pack_text(client_id) + pack_text(user) + fixed
 
 
@@ -69,38 +69,38 @@ def decode_sessions(page: bytes) -> list[SessionInfo]:
     reader, sessions = FieldReader(page), []
     while reader.has_more:
         names = (reader.text(), reader.text())
-        *numbers, flags, received, released = reader.fixed(_SESSION)
+        *numbers, flags, received, released = reader.fixed(_SESSION_STRUCT)
         sessions.append(SessionInfo._make((*names, *numbers, *unpack_flags(flags, 2), received, released)))
     return sessions
 
 
 def encode_topic(info: TopicInfo) -> bytes:
-    return pack_text(info.level) + _TOPIC.pack(*info[1:])
+    return pack_text(info.level) + _TOPIC_STRUCT.pack(*info[1:])
 
 
 def decode_topics(page: bytes) -> list[TopicInfo]:
     """By level. A page may have fewer than were asked for. It ends with the empty level only if that is the last."""
     reader, topics = FieldReader(page), []
     while reader.has_more:
-        topics.append(TopicInfo(reader.text(), *reader.fixed(_TOPIC)))
+        topics.append(TopicInfo(reader.text(), *reader.fixed(_TOPIC_STRUCT)))
     return topics
 
 
-def encode_retained_page(found: Mapping[int, list[bytes]], following: Position | None) -> list[bytes]:
+def encode_retained_page(found: Mapping[int, list[bytes]], following: RetainedCursor | None) -> list[bytes]:
     """Return the pieces of a page. `found` has the records by the index of their filter."""
     index, after = following or (_LAST_PAGE, "")
     parts = [U32.pack(index), pack_text(after)]
     for filter_index, records in found.items():
-        parts.append(_MATCHES.pack(filter_index, len(records)) + U32.pack(sum(map(len, records))))
+        parts.append(_MATCHES_HEAD.pack(filter_index, len(records)) + U32.pack(sum(map(len, records))))
         parts += records
     return parts
 
 
-def decode_retained_page(page: bytes) -> tuple[list[Matches], Position | None]:
+def decode_retained_page(page: bytes) -> tuple[list[Matches], RetainedCursor | None]:
     """Return the matches, and where the next page begins (None: this is the last). Any page may be empty."""
     reader, matches = FieldReader(page), []
     (index,), after = reader.fixed(U32), reader.text()
     while reader.has_more:
-        filter_index, count = reader.fixed(_MATCHES)
+        filter_index, count = reader.fixed(_MATCHES_HEAD)
         matches.append((filter_index, count, reader.blob()))
     return matches, None if index == _LAST_PAGE else (index, after)

@@ -4,7 +4,7 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import ClassVar
 
-from cluster.replication.state_machine import Meta, Row
+from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.steps import Steps
 from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.publishing import RecordFinder
@@ -33,16 +33,16 @@ class MqttPart(ShardPart):
         return {kind: partial(self._apply, handler) for kind, handler in HANDLERS.items()}
 
     def _apply(
-        self, handler: Callable[..., Steps[None] | None], meta: Meta, data: bytes, body: int, end: int
+        self, handler: Callable[..., Steps[None] | None], meta: ApplyContext, data: bytes, body: int, end: int
     ) -> Steps[None] | None:
         if steps := handler(self.state, meta, data, body, end):
             return self._finish(steps, meta.ts)
-        self._refresh(meta.ts)
+        self._refresh_timers_and_flags(meta.ts)
         return None
 
     def _finish(self, steps: Steps[None], now: int) -> Steps[None]:
         yield from steps
-        self._refresh(now)
+        self._refresh_timers_and_flags(now)
 
     def take_rows(self, _version: int, *, full: bool) -> list[Row]:
         return rows.take_rows(self.state, full=full)
@@ -53,14 +53,14 @@ class MqttPart(ShardPart):
     def restore(self, _version: int, stored: StoredRows) -> Steps[None]:
         self.state = MqttState(self._engine)
         yield from rows.restore(self.state, stored)
-        self._refresh(0)
+        self._refresh_timers_and_flags(0)
 
     def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
         return checksums.checksums(self.state, start, size)
 
     def fire_timers(self, now: int) -> Steps[None]:
         yield from lifecycle.fire_timers(self.state, now)
-        self._refresh(now)
+        self._refresh_timers_and_flags(now)
 
     def origin_gone(self, node: int, now: int) -> Steps[None]:
         if (yield from lifecycle.origin_gone(self.state, node, now)):
@@ -75,7 +75,7 @@ class MqttPart(ShardPart):
     def count_memory(self, sizes: Sizes) -> None:
         sizes.measure(Holder.SUBSCRIBERS, self.state)
 
-    def _refresh(self, now: int) -> None:
+    def _refresh_timers_and_flags(self, now: int) -> None:
         state = self.state
         sessions, retained = state.sessions, state.retained
         sessions.timers.trim(len(sessions.by_uid))

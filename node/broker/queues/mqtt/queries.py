@@ -4,15 +4,15 @@ from collections.abc import Iterator
 from heapq import nsmallest
 from itertools import islice
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import ChunkedReply
 from node.broker.queues.commands.framing import U64, decode_head
 from node.broker.queues.mqtt import commands, pages
-from node.broker.queues.mqtt.commands import Position
+from node.broker.queues.mqtt.commands import RetainedCursor
 from node.broker.queues.mqtt.pages import SessionInfo, TopicInfo
 from node.broker.queues.mqtt.retained import RetainedMessage, RetainedTopics
 from node.broker.queues.mqtt.sessions import Session
-from node.broker.queues.mqtt.state import MqttState, ReadWork
+from node.broker.queues.mqtt.state import MqttState, RetainedReadCost
 from node.broker.topics.topic_tree import TopicTree
 
 PAGE_ITEMS_MAX = 1000
@@ -25,11 +25,11 @@ ENTRY_BYTES_MAX = 4 * PAGE_BYTES_MAX
 """One entry may have the reads of thousands of clients. Beyond these sums, each gets an empty page and asks again."""
 
 
-def read_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def read_retained(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     if not state.engine.effects.is_awaited(meta, decode_head(U64, data, body, end)[0]):
         return
     request_id, vhost, filters, position = commands.decode_read_retained(data, body, end)
-    work = state.read_work
+    work = state.retained_read_cost
     if work.index != meta.index:
         work.index, work.steps, work.size_bytes = meta.index, 0, 0
     if vhost not in state.retained.by_vhost:
@@ -43,11 +43,15 @@ def read_retained(state: MqttState, meta: Meta, data: bytes, body: int, end: int
 
 
 def _read_page(
-    tree: TopicTree[RetainedMessage], filters: list[str], position: Position, now: int, work: ReadWork
+    tree: TopicTree[RetainedMessage],
+    filters: list[str],
+    position: RetainedCursor,
+    now: int,
+    work: RetainedReadCost,
 ) -> list[bytes]:
     found: dict[int, list[bytes]] = {}
     count = size_bytes = steps = 0
-    following: Position | None = None
+    following: RetainedCursor | None = None
     for reached, message in _scan(tree, filters, position):
         if count >= PAGE_ITEMS_MAX or size_bytes >= PAGE_BYTES_MAX or steps >= PAGE_STEPS_MAX:
             following = position
@@ -64,8 +68,8 @@ def _read_page(
 
 
 def _scan(
-    tree: TopicTree[RetainedMessage], filters: list[str], start: Position
-) -> Iterator[tuple[Position, RetainedMessage | None]]:
+    tree: TopicTree[RetainedMessage], filters: list[str], start: RetainedCursor
+) -> Iterator[tuple[RetainedCursor, RetainedMessage | None]]:
     """Yield each step: the position after it, and what it has found."""
     first, after = start
     for index in range(first, len(filters)):
@@ -76,7 +80,7 @@ def _scan(
             yield (index, topic), message
 
 
-def list_topics(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def list_topics(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, vhost, prefix, after, count = commands.decode_list_topics(data, body, end)
     if not state.engine.effects.is_awaited(meta, request_id):
         return
@@ -94,7 +98,7 @@ def _tree(state: MqttState, vhost: int) -> TopicTree[RetainedMessage]:
     return (state.retained.by_vhost.get(vhost) or RetainedTopics()).tree
 
 
-def list_sessions(state: MqttState, meta: Meta, data: bytes, body: int, end: int) -> None:
+def list_sessions(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     request_id, vhost, count, is_exact, named = commands.decode_list_sessions(data, body, end)
     if state.engine.effects.is_awaited(meta, request_id):
         page = read_sessions(state, vhost, named, count, is_exact=is_exact)

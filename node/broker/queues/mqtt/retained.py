@@ -12,7 +12,7 @@ from node.sizes import Holder, SelfSizing, Sizes, shallow_bytes
 
 TopicKey = tuple[int, str]
 """The uid of a vhost, and a topic name."""
-MESSAGE_BYTES: Final = 512
+MESSAGE_OVERHEAD_BYTES: Final = 512
 """The memory of a message beside its record and its topic name, with its place in the tree."""
 
 
@@ -64,16 +64,16 @@ class RetainedStore(SelfSizing):
         if topics is None:
             topics = self.by_vhost[vhost] = RetainedTopics()
         if (old := topics.tree.get(topic)) is not None:
-            self._account(vhost, topic, old, -1)
+            self._update_totals(vhost, topic, old, -1)
         topics.tree.put(topic, message)
-        self._account(vhost, topic, message, 1)
+        self._update_totals(vhost, topic, message, 1)
         if message.expires_ms:
             self.timers.add(message.expires_ms, (vhost, topic), len(topic))
 
     def delete(self, vhost: int, topic: str) -> None:
         topics = self.by_vhost.get(vhost)
         if topics is not None and (old := topics.tree.pop(topic)) is not None:
-            self._account(vhost, topic, old, -1)
+            self._update_totals(vhost, topic, old, -1)
             if not len(topics.tree):
                 del self.by_vhost[vhost]
 
@@ -82,17 +82,17 @@ class RetainedStore(SelfSizing):
         tree = self.by_vhost[vhost].tree
         first = tree.pop_first(count)
         for topic, message in first:
-            self._account(vhost, topic, message, -1)
+            self._update_totals(vhost, topic, message, -1)
         if not len(tree):
             del self.by_vhost[vhost]
         return len(first)
 
     def count_memory(self, sizes: Sizes) -> None:
-        objects_bytes = MESSAGE_BYTES * (self.count + len(self.by_vhost))
+        objects_bytes = MESSAGE_OVERHEAD_BYTES * (self.count + len(self.by_vhost))
         sizes.add(Holder.RETAINED_MESSAGES, shallow_bytes(self) + objects_bytes + self.size_bytes)
         sizes.measure(Holder.RETAINED_MESSAGES, self.timers, self.dirty)
 
-    def _account(self, vhost: int, topic: str, message: RetainedMessage, sign: int) -> None:
+    def _update_totals(self, vhost: int, topic: str, message: RetainedMessage, sign: int) -> None:
         name = encode_topic(topic)
         size_bytes = sign * (len(name) + len(message.record))
         self.by_vhost[vhost].size_bytes += size_bytes

@@ -24,12 +24,14 @@ from node.broker.queues.commands.framing import U64, U64_PAIR
 from node.broker.queues.mqtt.retained import RetainedMessage, TopicKey
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.queues.mqtt.wills import Client, DueWill, Request
+from node.broker.queues.mqtt.wills import ClientKey, DueWill, WaitingRequest
 
 PREFIX = b"T"
-_COUNTERS, _SESSION, _WILL, _WAITERS, _RETAINED = (PREFIX + bytes((section,)) for section in range(5))
+_COUNTERS_KEY, _SESSION_PREFIX, _WILL_PREFIX, _WAITERS_PREFIX, _RETAINED_PREFIX = (
+    PREFIX + bytes((section,)) for section in range(5)
+)
 STEP_ROWS_MAX = 128
-_SORTED_BYTES_MAX = 256
+_SORT_KEY_BYTES_MAX = 256
 _SESSION_VALUE = struct.Struct(">QHQIQIQQQQQb")
 _STALE_IDS = struct.Struct(">QQQ")
 _IS_EXTERNAL = struct.Struct(">?")
@@ -38,7 +40,7 @@ _IS_EXTERNAL = struct.Struct(">?")
 def all_rows(state: MqttState) -> list[tuple[bytes, bytes]]:
     """In the order of their keys."""
     wills = state.wills
-    rows: list[Row] = [(_COUNTERS, _counters(state))]
+    rows: list[Row] = [(_COUNTERS_KEY, _encode_counters(state))]
     rows += [_session_row(uid, session) for uid, session in state.sessions.by_uid.items()]
     rows += [_will_row(will.number, will) for will in wills.due]
     rows += [_waiters_row(client, requests) for client, requests in wills.waiters.items()]
@@ -69,8 +71,8 @@ def take_early_rows(state: MqttState) -> list[Row]:
 
 def _changed_rows(state: MqttState) -> Iterator[Row]:
     sessions, wills, retained = state.sessions, state.wills, state.retained
-    if (counters := _counters(state)) != state.saved_counters:
-        yield _COUNTERS, counters
+    if (counters := _encode_counters(state)) != state.saved_counters:
+        yield _COUNTERS_KEY, counters
     for uid in sessions.dirty:
         yield _session_row(uid, sessions.by_uid.get(uid))
     for number, will in wills.dirty.items():
@@ -82,7 +84,7 @@ def _changed_rows(state: MqttState) -> Iterator[Row]:
 
 
 def _mark_saved(state: MqttState) -> None:
-    state.saved_counters, state.sessions.saved_uid = _counters(state), state.sessions.last_uid
+    state.saved_counters, state.sessions.saved_uid = _encode_counters(state), state.sessions.last_uid
     state.sessions.dirty, state.wills.dirty, state.wills.dirty_waiters, state.retained.dirty = {}, {}, {}, {}
 
 
@@ -91,10 +93,10 @@ def restore(state: MqttState, rows: list[tuple[bytes, bytes]]) -> Steps[None]:
     rows.sort(key=_restore_order, reverse=True)
     while rows:
         key, value = rows.pop()
-        if key[:2] not in _READERS:
+        if key[:2] not in _ROW_READERS:
             raise ValueError(f"row {key!r} is not of a queue machine")
         reader = FieldReader(value)
-        _READERS[key[:2]](state, FieldReader(key, 2), reader)
+        _ROW_READERS[key[:2]](state, FieldReader(key, 2), reader)
         reader.finish()
         yield
     _mark_saved(state)
@@ -104,11 +106,13 @@ def _restore_order(row: tuple[bytes, bytes]) -> bytes:
     """By key, but retained messages by topic: a wide level of the tree is much faster to build in order."""
     key, value = row
     return (
-        key[: 2 + U64.size] + FieldReader(value).blob()[:_SORTED_BYTES_MAX] if key[:2] == _RETAINED else key
+        key[: 2 + U64.size] + FieldReader(value).blob()[:_SORT_KEY_BYTES_MAX]
+        if key[:2] == _RETAINED_PREFIX
+        else key
     )
 
 
-def _counters(state: MqttState) -> bytes | None:
+def _encode_counters(state: MqttState) -> bytes | None:
     """A shard that has never seen MQTT has no such row."""
     sources = state.retained.sources
     if not (state.sessions.last_uid or sources):
@@ -123,7 +127,7 @@ def _read_counters(state: MqttState, _key: FieldReader, value: FieldReader) -> N
 
 
 def _session_row(uid: int, session: Session | None) -> Row:
-    key = _SESSION + U64.pack(uid)
+    key = _SESSION_PREFIX + U64.pack(uid)
     if session is None:
         return key, None
     received, released, pinned = session.received or {}, session.released or {}, session.pinned_qos or {}
@@ -195,7 +199,7 @@ def _read_session(state: MqttState, key: FieldReader, value: FieldReader) -> Non
 
 
 def _will_row(number: int, will: DueWill | None) -> Row:
-    key = _WILL + U64.pack(number)
+    key = _WILL_PREFIX + U64.pack(number)
     if will is None:
         return key, None
     return key, U64.pack(will.vhost) + pack_blob(will.record) + pack_text(will.client_id)
@@ -205,9 +209,11 @@ def _read_will(state: MqttState, key: FieldReader, value: FieldReader) -> None:
     state.wills.add(DueWill(key.fixed(U64)[0], value.fixed(U64)[0], value.blob(), value.text()))
 
 
-def _waiters_row(client: Client, requests: list[Request] | None) -> Row:
+def _waiters_row(client: ClientKey, requests: list[WaitingRequest] | None) -> Row:
     name = pack_text(client[1])
-    return _named_key(_WAITERS, client[0], name), name + _pack_pairs(requests) if requests else None
+    return _hashed_name_key(_WAITERS_PREFIX, client[0], name), name + _pack_pairs(
+        requests
+    ) if requests else None
 
 
 def _read_waiters(state: MqttState, key: FieldReader, value: FieldReader) -> None:
@@ -217,7 +223,7 @@ def _read_waiters(state: MqttState, key: FieldReader, value: FieldReader) -> Non
 
 def _retained_row(topic_key: TopicKey, message: RetainedMessage | None) -> Row:
     name = pack_text(topic_key[1])
-    key = _named_key(_RETAINED, topic_key[0], name)
+    key = _hashed_name_key(_RETAINED_PREFIX, topic_key[0], name)
     if message is None:
         return key, None
     return key, b"".join((name, pack_blob(message.record), U64.pack(message.expires_ms)))
@@ -227,7 +233,7 @@ def _read_retained(state: MqttState, key: FieldReader, value: FieldReader) -> No
     state.retained.put(key.fixed(U64)[0], value.text(), RetainedMessage(value.blob(), *value.fixed(U64)))
 
 
-def _named_key(section: bytes, vhost: int, name: bytes) -> bytes:
+def _hashed_name_key(section: bytes, vhost: int, name: bytes) -> bytes:
     return section + U64.pack(vhost) + sha256(name).digest()
 
 
@@ -240,10 +246,10 @@ def _read_pairs(reader: FieldReader) -> list[tuple[int, int]]:
     return list(zip(numbers[::2], numbers[1::2], strict=True))
 
 
-_READERS = {
-    _COUNTERS: _read_counters,
-    _SESSION: _read_session,
-    _WILL: _read_will,
-    _WAITERS: _read_waiters,
-    _RETAINED: _read_retained,
+_ROW_READERS = {
+    _COUNTERS_KEY: _read_counters,
+    _SESSION_PREFIX: _read_session,
+    _WILL_PREFIX: _read_will,
+    _WAITERS_PREFIX: _read_waiters,
+    _RETAINED_PREFIX: _read_retained,
 }

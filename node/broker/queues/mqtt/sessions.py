@@ -9,7 +9,7 @@ from node.broker.effects import StaleIds
 from node.broker.queues.state.timer_heap import TimerHeap
 from node.sizes import NUMBER_BYTES, Holder, SelfSizing, Sizes, shallow_bytes
 
-SESSION_BYTES: Final = 400
+SESSION_OVERHEAD_BYTES: Final = 400
 """Beside its texts and its tables."""
 
 
@@ -45,7 +45,7 @@ class Session:
         return self.will_ts or self.ends_ts
 
     def count_memory(self, sizes: Sizes) -> None:
-        size_bytes = SESSION_BYTES + getsizeof(self.client_id) + len(self.will)
+        size_bytes = SESSION_OVERHEAD_BYTES + getsizeof(self.client_id) + len(self.will)
         for table in (self.pinned_qos, self.received, self.released, self.stale_ids):
             if table is not None:
                 size_bytes += getsizeof(table) + 2 * NUMBER_BYTES * len(table)
@@ -67,7 +67,7 @@ class Sessions(SelfSizing):
         self.by_vhost: dict[int, dict[str, Session]] = {}
         self.by_node: dict[int, dict[int, Session]] = {}
         self.last_uid = self.saved_uid = 0
-        self._newest = (0, "")
+        self._last_vhost_and_user = (0, "")
         self.timers: TimerHeap[int] = TimerHeap(partial(_due_of, self.by_uid))
         self.dirty: dict[int, None] = {}
 
@@ -87,10 +87,10 @@ class Sessions(SelfSizing):
 
     def add(self, session: Session) -> None:
         # Sessions mostly come with equal users and vhosts. Sharing the objects saves a sixth of their memory.
-        if (session.vhost, session.user) == self._newest:
-            session.vhost, session.user = self._newest
+        if (session.vhost, session.user) == self._last_vhost_and_user:
+            session.vhost, session.user = self._last_vhost_and_user
         else:
-            self._newest = (session.vhost, session.user)
+            self._last_vhost_and_user = (session.vhost, session.user)
         self.by_uid[session.uid] = session
         self.by_vhost.setdefault(session.vhost, {})[session.client_id] = session
         if session.node:

@@ -19,7 +19,7 @@ class MqttCounts(NamedTuple):
 
 
 @dataclass(slots=True)
-class ReadWork:
+class RetainedReadCost:
     """What the reads of retained messages in one log entry have cost so far. It is not replicated."""
 
     index: int = 0
@@ -35,7 +35,7 @@ class MqttState:
         self.sessions = Sessions()
         self.wills = WillOutbox()
         self.retained = RetainedStore()
-        self.read_work = ReadWork()
+        self.retained_read_cost = RetainedReadCost()
         self.saved_counters: bytes | None = None
 
     def due_wills(self) -> Sequence[DueWill]:
@@ -51,7 +51,7 @@ class MqttState:
         return session.queue_uid if session is not None else 0
 
     @property
-    def last_session(self) -> int:
+    def last_session_uid(self) -> int:
         """A session up to this uid that is not here has ended for good."""
         return self.sessions.last_uid
 

@@ -3,9 +3,9 @@
 from collections import deque
 from typing import NamedTuple
 
-Client = tuple[int, str]
+ClientKey = tuple[int, str]
 """The uid of a vhost, and a client id."""
-Request = tuple[int, int]
+WaitingRequest = tuple[int, int]
 """A node, and its request id."""
 
 
@@ -27,10 +27,10 @@ class WillOutbox:
     def __init__(self) -> None:
         self.due: deque[DueWill] = deque()
         self.last_number = 0
-        self.pending: dict[Client, int] = {}
-        self.waiters: dict[Client, list[Request]] = {}
+        self.pending: dict[ClientKey, int] = {}
+        self.waiters: dict[ClientKey, list[WaitingRequest]] = {}
         self.dirty: dict[int, DueWill | None] = {}
-        self.dirty_waiters: dict[Client, None] = {}
+        self.dirty_waiters: dict[ClientKey, None] = {}
 
     def append(self, vhost: int, client_id: str, record: bytes) -> None:
         self.last_number += 1
@@ -41,13 +41,13 @@ class WillOutbox:
         self.pending[will.vhost, will.client_id] = will.number
         self.dirty[will.number] = will
 
-    def wait(self, client: Client, request: Request) -> None:
+    def wait(self, client: ClientKey, request: WaitingRequest) -> None:
         self.waiters.setdefault(client, []).append(request)
         self.dirty_waiters[client] = None
 
-    def remove_up_to(self, last_number: int) -> list[Request]:
+    def remove_up_to(self, last_number: int) -> list[WaitingRequest]:
         """Return the requests that need wait no longer."""
-        answered: list[Request] = []
+        answered: list[WaitingRequest] = []
         while self.due and self.due[0].number <= last_number:
             number, vhost, _, client_id = self.due.popleft()
             if self.dirty.pop(number, None) is None:  # otherwise it was never saved

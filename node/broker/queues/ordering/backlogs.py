@@ -35,11 +35,11 @@ def largest_backlogs(
         waiting = yield from parked.by_key.count_all()
     else:
         waiting = Counter({only: parked.by_key.count_of(only)})
-    returned = yield from _count(chain(*[lane.returned[:] for lane in queue.in_order]), waiting)
-    held = yield from _count(_held_runs(queue), unacked)
-    keys = [only] if only is not None else (yield from _largest(waiting, count))
+    returned = yield from _count_by_key(chain(*[lane.returned[:] for lane in queue.in_order]), waiting)
+    held = yield from _count_by_key(_held_runs(queue), unacked)
+    keys = [only] if only is not None else (yield from _largest_keys(waiting, count))
     if only is None and len(keys) < count:
-        keys += [key for key in (yield from _largest(unacked, count)) if key not in waiting]
+        keys += [key for key in (yield from _largest_keys(unacked, count)) if key not in waiting]
     for key in keys[:count]:
         if order_of(queue) is not order:
             return
@@ -57,7 +57,7 @@ def _held_runs(queue: Queue) -> Iterator[Run]:
             yield from [run for _, run in chunk]
 
 
-def _count(runs: Iterable[Run], counts: Counter[int]) -> Steps[dict[int, Run]]:
+def _count_by_key(runs: Iterable[Run], counts: Counter[int]) -> Steps[dict[int, Run]]:
     """Add their messages to `counts`, and return the last run of each key."""
     lasts = {}
     for number, run in enumerate(runs):
@@ -68,7 +68,7 @@ def _count(runs: Iterable[Run], counts: Counter[int]) -> Steps[dict[int, Run]]:
     return lasts
 
 
-def _largest(counts: Counter[int], count: int) -> Steps[list[int]]:
+def _largest_keys(counts: Counter[int], count: int) -> Steps[list[int]]:
     largest: list[tuple[int, int]] = []
     pairs = zip(counts.values(), counts, strict=True)
     while more := list(islice(pairs, STEP_ITEMS)):

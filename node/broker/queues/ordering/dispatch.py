@@ -15,7 +15,7 @@ from node.broker.queues.fifo import basic_get
 from node.broker.queues.ordering import selection
 from node.broker.queues.ordering.fair_order import FairOrder
 from node.broker.queues.ordering.key_order import KeyOrder
-from node.broker.queues.ordering.selection import Place, Schedule, Source
+from node.broker.queues.ordering.selection import MessagePlace, OrderingState, Source
 from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import DeathReason
@@ -32,16 +32,16 @@ from node.broker.queues.state.runs import (
     key_of,
 )
 
-MESSAGE_COST: Final = 4
+DELIVERY_BUDGET_COST: Final = 4
 """Of the budget of an entry, in which parking a message costs 1."""
 _SCANNED_PER_COST: Final = 32
-_unacked: Final = attrgetter("unacked")
+_unacked_of: Final = attrgetter("unacked")
 
 
-def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
+def serve(queue: Queue, schedule: OrderingState, engine: Engine) -> None:
     """Answer the basic.gets that wait, and use the credit of consumers."""
     consumers, order, now, budget = queue.consumers, schedule.order, engine.now, engine.slices_left
-    can_all_go = type(order) is FairOrder and _can_all_go(queue, schedule, budget)
+    can_all_go = type(order) is FairOrder and _can_deliver_all(queue, schedule, budget)
     if type(order) is FairOrder and not can_all_go:
         budget -= _park_all(queue, order, -(-budget // 2))
     elif type(order) is FairOrder and order.parked.count:
@@ -57,17 +57,21 @@ def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
             budget -= count
             continue
         consumer = None if consumers.pending_gets else _least_loaded(queue)
-        count = 1 if consumer is None or order.is_ordered else _share(queue, schedule, consumer, budget)
+        count = (
+            1
+            if consumer is None or order.is_ordered
+            else _consumer_batch_size(queue, schedule, consumer, budget)
+        )
         budget -= selection.LOOK_AHEAD_RUNS // _SCANNED_PER_COST if schedule.replay.remaining else 0
         expired: list[Run] = []
         if source is Source.TURNS and type(order) is FairOrder:
-            runs = order.take_turns(queue, count, now, expired)
+            runs = order.take_round_robin(queue, count, now, expired)
         elif source is Source.HEAD or can_all_go:
             runs = _take_head(queue, schedule, count, now, expired)
         else:
             budget -= min(len(lane.returned), selection.LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
             runs = _take_at(queue, schedule, place, now, expired)
-        budget -= MESSAGE_COST * (len(runs) + len(expired))
+        budget -= DELIVERY_BUDGET_COST * (len(runs) + len(expired))
         if expired:
             queue.dead_letter(expired, DeathReason.EXPIRED, now)
         before = queue.unacked_count
@@ -81,12 +85,14 @@ def serve(queue: Queue, schedule: Schedule, engine: Engine) -> None:
     engine.slices_left = budget
 
 
-def _can_all_go(queue: Queue, schedule: Schedule, budget: int) -> bool:
+def _can_deliver_all(queue: Queue, schedule: OrderingState, budget: int) -> bool:
     """Whether the consumers of a fair queue keep up, so that there is nothing to choose."""
     order, limits, left = schedule.order, schedule.limits, queue.ready_count
     if order.rekeying or schedule.replay.remaining:
         return False
-    if order.parked.count and (queue.by_priority or queue.base.returned or MESSAGE_COST * left > budget):
+    if order.parked.count and (
+        queue.by_priority or queue.base.returned or DELIVERY_BUDGET_COST * left > budget
+    ):
         return False
     if limits.has_key_limit or limits.allowance(queue.unacked_count) < left:
         return False
@@ -99,16 +105,16 @@ def _can_all_go(queue: Queue, schedule: Schedule, budget: int) -> bool:
 def _least_loaded(queue: Queue) -> Consumer:
     """In plain rotation, the keys and the unacked messages would gather in the slowest one's prefetch."""
     rotations = queue.consumers.with_credit
-    return min(rotations[max(rotations)], key=_unacked)
+    return min(rotations[max(rotations)], key=_unacked_of)
 
 
-def _share(queue: Queue, schedule: Schedule, consumer: Consumer, budget: int) -> int:
+def _consumer_batch_size(queue: Queue, schedule: OrderingState, consumer: Consumer, budget: int) -> int:
     """How many messages a consumer gets in a row. With limits for keys, nobody knows how many more may go."""
     peers, limits = len(queue.consumers.with_credit[consumer.priority]), schedule.limits
     if peers > 1 and limits.has_key_limit:
         return 1
-    count = min(queue.ready_count + schedule.replay.remaining, selection.allowance(queue, schedule))
-    return min(-(-count // peers), consumer.window - consumer.unacked, -(-budget // MESSAGE_COST))
+    count = min(queue.ready_count + schedule.replay.remaining, selection.deliverable_count(queue, schedule))
+    return min(-(-count // peers), consumer.window - consumer.unacked, -(-budget // DELIVERY_BUDGET_COST))
 
 
 def _park(queue: Queue, order: KeyOrder, lane: Lane, count_max: int) -> int:
@@ -117,9 +123,11 @@ def _park(queue: Queue, order: KeyOrder, lane: Lane, count_max: int) -> int:
         return _park_all(queue, order, count_max)
     count, runs = 0, []
     while (
-        count < count_max and (run := selection.next_keyed(queue, order, lane)) and key_of(run) in order.busy
+        count < count_max
+        and (run := selection.next_run_with_known_key(queue, order, lane))
+        and key_of(run) in order.busy
     ):
-        runs.append(lane.take_new(count_max - count))
+        runs.append(lane.take_undelivered(count_max - count))
         count += runs[-1][COUNT]
     if runs:
         order.parked.extend(runs)
@@ -131,8 +139,8 @@ def _park_all(queue: Queue, order: FairOrder, count_max: int) -> int:
     while count < count_max and (lane := selection.lane_to_park(queue, order)):
         room = max(order.parked.by_key.room(selection.PARKED_KEYS_MAX, count_max - count), 1)
         runs = [] if order.rekeying else lane.take_adjacent(room)
-        while order.rekeying and room and selection.next_keyed(queue, order, lane):
-            runs.append(lane.take_new(room))
+        while order.rekeying and room and selection.next_run_with_known_key(queue, order, lane):
+            runs.append(lane.take_undelivered(room))
             room -= runs[-1][COUNT]
         order.park(runs)
         count += sum(map(count_of, runs))
@@ -142,17 +150,19 @@ def _park_all(queue: Queue, order: FairOrder, count_max: int) -> int:
 # --- each of these takes messages and counts them for their keys, or adds them to `expired` ---
 
 
-def _take_at(queue: Queue, schedule: Schedule, place: Place, now: int, expired: list[Run]) -> list[Run]:
+def _take_at(
+    queue: Queue, schedule: OrderingState, place: MessagePlace, now: int, expired: list[Run]
+) -> list[Run]:
     (source, lane, at), order = place, schedule.order
     if source is Source.REPLAYED:
-        (run,) = feeding.take(queue, schedule.replay, {at: 1})
+        (run,) = feeding.take_from_history(queue, schedule.replay, {at: 1})
         if order.is_ordered:
             order.since[key_of(run)] = now
     else:
         if source is Source.PARKED:
             run = order.parked.take_at(at)
         else:
-            run = lane.take_new(1) if source is Source.NEW else lane.take_returned(at)
+            run = lane.take_undelivered(1) if source is Source.NEW else lane.take_returned(at)
         queue.ready_count -= 1
         queue.ready_bytes -= run[TRAITS][SIZE]
     if run[TRAITS][EXPIRES_AT] and has_expired(run, now):
@@ -162,7 +172,7 @@ def _take_at(queue: Queue, schedule: Schedule, place: Place, now: int, expired: 
     return [run]
 
 
-def _take_head(queue: Queue, schedule: Schedule, count: int, now: int, expired: list[Run]) -> list[Run]:
+def _take_head(queue: Queue, schedule: OrderingState, count: int, now: int, expired: list[Run]) -> list[Run]:
     if schedule.replay.remaining:
         others = queue.ready_count
         feeding.feed(queue, schedule.replay, count)

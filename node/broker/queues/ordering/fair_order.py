@@ -30,9 +30,9 @@ from node.sizes import NUMBER_BYTES, PAIR_BYTES
 
 CURSORS_MAX: Final = 64
 """Among keys with more messages in work, the lowest hash goes first. One message more hardly changes their shares."""
-STALE_MIN = 256
+STALE_ITEMS_ALLOWED = 256
 """So many outdated items may stay in an index, and as many more as it has valid ones."""
-EXPIRED_MAX: Final = 256
+EXPIRED_PER_TAKE_MAX: Final = 256
 """After so many expired messages at once, the keys that have met one lose their turn."""
 
 
@@ -42,23 +42,31 @@ class FairOrder(KeyOrder):
     Messages also expire or are dropped, and nobody reports that. So each item of an index is checked when it is next.
     """
 
-    __slots__ = ("_limits", "_ranks", "_refills", "_returned_by_key", "_returned_count", "_throttled_keys")
+    __slots__ = (
+        "_limits",
+        "_ranks",
+        "_returned_by_key",
+        "_returned_count",
+        "_throttled_keys",
+        "_token_refill_heap",
+    )
 
     def __init__(self, limits: Limits, *, is_ordered: bool) -> None:
         super().__init__(is_ordered=is_ordered)
         self._limits = limits
-        self._clear({})
+        self._clear_indexes({})
 
-    def _clear(self, cursors: dict[int, int]) -> None:
+    def _clear_indexes(self, cursors: dict[int, int]) -> None:
         self._ranks = Ranks({}, [], cursors)
         self._throttled_keys: set[int] = set()
-        self._refills: list[tuple[int, int]] = []  # a heap: when each of those has a token, and the key
+        # A heap: when each of those has a token, and the key.
+        self._token_refill_heap: list[tuple[int, int]] = []
         self._returned_by_key: dict[int, list[Run]] = {}  # a heap for each key
         self._returned_count = 0
 
     def __contains__(self, key: object) -> bool:
         """Whether a limit of its own holds a key back."""
-        return isinstance(key, int) and bool(self._limits.holding_key(key, self.busy.get(key, 0)))
+        return isinstance(key, int) and bool(self._limits.key_hold_reason(key, self.busy.get(key, 0)))
 
     # --- what happens to messages ---
 
@@ -68,17 +76,17 @@ class FairOrder(KeyOrder):
         self._index_ready(queue)
 
     def _index_ready(self, queue: Queue) -> None:
-        self._list_all(self.parked.by_key.keys)
+        self._schedule_keys(self.parked.by_key.keys)
         for lane in queue.in_order:
             self.returned(lane.returned[::-1])
 
     def park(self, runs: list[Run]) -> None:
-        self._list_all(set(self.parked.extend(runs)).difference(self._ranks.by_key))
+        self._schedule_keys(set(self.parked.extend(runs)).difference(self._ranks.by_key))
 
     def unpark(self, queue: Queue) -> None:
         """Put all parked messages back into their lane. The queue has only one, no returned run, and no key rate."""
         queue.base.put_back(self.parked.take_all())
-        self._clear(self._ranks.cursors)
+        self._clear_indexes(self._ranks.cursors)
 
     def delivered(self, run: Run, now: int) -> None:
         self.delivered_all([run], now)
@@ -90,7 +98,7 @@ class FairOrder(KeyOrder):
             super().delivered(run, now)
         for key in keys if self._limits.key_rate else ():
             self._limits.charge_key(key)
-        self._list_all(keys)
+        self._schedule_keys(keys)
 
     def lock(self, run: Run) -> None:
         if self.is_counting:
@@ -102,7 +110,7 @@ class FairOrder(KeyOrder):
             super().unlock(runs)
         else:
             keys = loops.count_keys(self.busy, runs, -1)
-            self._list_all(set(keys) - self._throttled_keys if self._throttled_keys else keys)
+            self._schedule_keys(set(keys) - self._throttled_keys if self._throttled_keys else keys)
 
     def returned(self, runs: list[Run]) -> None:
         if self.is_counting:
@@ -111,12 +119,12 @@ class FairOrder(KeyOrder):
             for key, run in zip(keys := list(map(key_of, runs)), runs, strict=True):
                 heappush(self._returned_by_key.setdefault(key, []), run)
             self._returned_count += len(runs)
-            self._list_all(set(keys).difference(self._ranks.by_key) - self._throttled_keys)
+            self._schedule_keys(set(keys).difference(self._ranks.by_key) - self._throttled_keys)
 
     def _list(self, key: int) -> None:
-        self._list_all((key,))
+        self._schedule_keys((key,))
 
-    def _list_all(self, keys: Collection[int]) -> None:
+    def _schedule_keys(self, keys: Collection[int]) -> None:
         """Restore the invariant for some keys."""
         limits, states, waiting = self._limits, self._limits.buckets.states, self.parked.by_key.keys
         if self._returned_by_key or states:
@@ -124,7 +132,7 @@ class FairOrder(KeyOrder):
             waiting = {key for key in ready if states.get(key, 0) <= limits.now_ns}
             for key in ready - waiting - self._throttled_keys:
                 self._throttled_keys.add(key)
-                heappush(self._refills, (states[key], key))
+                heappush(self._token_refill_heap, (states[key], key))
         loops.rank_keys(self._ranks, keys, waiting, self.busy, limits.key_unacked_max)
 
     def refresh(self, queue: Queue) -> None:
@@ -132,80 +140,89 @@ class FairOrder(KeyOrder):
         super().refresh(queue)
         if not (queue.ready_count or self.busy):  # an emptied dict keeps its room
             self.busy.clear()
-            self._clear(self._ranks.cursors)
+            self._clear_indexes(self._ranks.cursors)
             return
         (ranks, heap, cursors), refilled = self._ranks, []
-        while self._refills and self._refills[0][0] <= self._limits.now_ns:
-            refilled.append(heappop(self._refills)[1])
-            if len(refilled) > STALE_MIN + len(self._refills) // 8:  # then a look at each is faster
-                refilled += [key for at_ns, key in self._refills if at_ns <= self._limits.now_ns]
-                self._refills = [each for each in self._refills if each[0] > self._limits.now_ns]
-                heapify(self._refills)
+        while self._token_refill_heap and self._token_refill_heap[0][0] <= self._limits.now_ns:
+            refilled.append(heappop(self._token_refill_heap)[1])
+            if (
+                len(refilled) > STALE_ITEMS_ALLOWED + len(self._token_refill_heap) // 8
+            ):  # then a look at each is faster
+                refilled += [key for at_ns, key in self._token_refill_heap if at_ns <= self._limits.now_ns]
+                self._token_refill_heap = [
+                    each for each in self._token_refill_heap if each[0] > self._limits.now_ns
+                ]
+                heapify(self._token_refill_heap)
         if refilled:
             self._throttled_keys.difference_update(refilled)
-            self._list_all(refilled)
-        if len(heap) > 2 * len(ranks) + STALE_MIN:
+            self._schedule_keys(refilled)
+        if len(heap) > 2 * len(ranks) + STALE_ITEMS_ALLOWED:
             heap[:] = ranks.values()
             heapify(heap)
         valid = len(self.parked.by_key) + 2 * sum([len(lane.returned) for lane in queue.in_order])
-        if len(ranks) + len(self._throttled_keys) + self._returned_count > 2 * valid + STALE_MIN:
-            self._clear(cursors)
+        if len(ranks) + len(self._throttled_keys) + self._returned_count > 2 * valid + STALE_ITEMS_ALLOWED:
+            self._clear_indexes(cursors)
             self._index_ready(queue)
 
     # --- whose turn it is ---
 
-    def has_turn(self, queue: Queue) -> bool:
+    def has_deliverable_key(self, queue: Queue) -> bool:
         """Whether a message may go. Its key then has the first rank in the heap."""
         ranks, heap, _ = self._ranks
         while heap:
             if ranks.get(key := heap[0] % ROUND) == heap[0]:
-                if self._is_waiting(queue, key):
+                if self._has_ready_messages(queue, key):
                     return True
                 del ranks[key]
             heappop(heap)
         return False
 
-    def take_turns(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
+    def take_round_robin(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
         """Take the messages that go next, and count them. Expired ones go to `expired`, which is empty."""
         runs: list[Run] = []
-        while len(runs) < count_max and len(expired) < EXPIRED_MAX and self.has_turn(queue):
+        while (
+            len(runs) < count_max and len(expired) < EXPIRED_PER_TAKE_MAX and self.has_deliverable_key(queue)
+        ):
             index = self.parked.by_key
-            is_exact = index.are_keys_exact and not self._returned_by_key
-            is_waiting = index.keys.__contains__ if is_exact else partial(self._is_waiting, queue)
+            is_exact = index.is_pruned and not self._returned_by_key
+            is_waiting = index.keys.__contains__ if is_exact else partial(self._has_ready_messages, queue)
             turns = loops.pop_equals(self._ranks, count_max - len(runs), is_waiting)
             if (last := next(reversed(turns.values()))) >> BUSY_SHIFT < CURSORS_MAX:
                 self._ranks.cursors[last >> BUSY_SHIFT] = last
-            runs += self._take_firsts(queue, list(turns), now, expired)
+            runs += self._take_one_per_key(queue, list(turns), now, expired)
         queue.ready_count -= len(runs) + len(expired)
         queue.ready_bytes -= size_of(runs + expired)
         return runs
 
-    def _take_firsts(self, queue: Queue, keys: list[int], now: int, expired: list[Run]) -> list[Run]:
+    def _take_one_per_key(self, queue: Queue, keys: list[int], now: int, expired: list[Run]) -> list[Run]:
         """One message for each key."""
         taken: list[Run] = []
-        while keys and len(expired) < EXPIRED_MAX:
+        while keys and len(expired) < EXPIRED_PER_TAKE_MAX:
             returned = {
                 key: place[0].take_returned(place[1])
                 for key in filter(self._returned_by_key.__contains__, keys)
                 if (place := self._first_returned(queue, key))
             }
-            runs = [*returned.values(), *self.parked.take_firsts(filterfalse(returned.__contains__, keys))]
+            runs = [
+                *returned.values(),
+                *self.parked.take_oldest_per_key(filterfalse(returned.__contains__, keys)),
+            ]
             late = [run for run in runs if has_expired(run, now)] if queue.is_timed else []
             taken += [run for run in runs if not has_expired(run, now)] if late else runs
             expired += late
-            keys = [key for key in map(key_of, late) if self._is_waiting(queue, key)]
+            keys = [key for key in map(key_of, late) if self._has_ready_messages(queue, key)]
         self.delivered_all(taken, now)
         if keys:
-            self._list_all(keys)
+            self._schedule_keys(keys)
         return taken
 
     def next_refill_ns(self, queue: Queue) -> int:
         """When the next key with ready messages gets a token. 0: none waits for one."""
-        while self._refills and not self._is_waiting(queue, self._refills[0][1]):
-            self._throttled_keys.remove(heappop(self._refills)[1])
-        return self._refills[0][0] if self._refills else 0
+        while self._token_refill_heap and not self._has_ready_messages(queue, self._token_refill_heap[0][1]):
+            self._throttled_keys.remove(heappop(self._token_refill_heap)[1])
+        return self._token_refill_heap[0][0] if self._token_refill_heap else 0
 
-    def _is_waiting(self, queue: Queue, key: int) -> bool:
+    def _has_ready_messages(self, queue: Queue, key: int) -> bool:
         return self.parked.by_key.first_of(key) >= 0 or self._first_returned(queue, key) is not None
 
     def _first_returned(self, queue: Queue, key: int) -> tuple[Lane, int] | None:
@@ -229,12 +246,12 @@ class FairOrder(KeyOrder):
         return {count: rank % ROUND for count, rank in sorted(self._ranks.cursors.items())}
 
     def restore_cursors(self, cursors: dict[int, int]) -> None:
-        self._clear({count: count << BUSY_SHIFT | key for count, key in cursors.items()})
+        self._clear_indexes({count: count << BUSY_SHIFT | key for count, key in cursors.items()})
 
     @property
     def memory_bytes(self) -> int:
         numbers = sum(map(len, self._ranks)) + self._returned_count
-        pairs = len(self._refills) + len(self._returned_by_key)
+        pairs = len(self._token_refill_heap) + len(self._returned_by_key)
         return (
             super().memory_bytes
             + sum(map(getsizeof, self._ranks))

@@ -101,7 +101,7 @@ class KeyOrder:
             returned = {key_of(run) for lane in lanes for run in lane.returned}
             self.since = {key: ts for key, ts in self.since.items() if key in self.busy or key in returned}
 
-    def next_parked(self) -> int:
+    def next_free_parked_position(self) -> int:
         """The position of the oldest parked message whose key is not busy. -1: there is none."""
         free = self._free_key_heap
         while free:

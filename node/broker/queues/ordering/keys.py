@@ -13,7 +13,7 @@ from node.message import codec
 from node.message.content_header import find_app_id
 from node.message.reference import RECORD_HEAD
 
-_TEXTS, _SIGNED_TAGS, _UNSIGNED_TAGS = b"Sx", b"bsIlL", b"Bui"
+_STRING_TAGS, _SIGNED_TAGS, _UNSIGNED_TAGS = b"Sx", b"bsIlL", b"Bui"
 
 
 def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count: int) -> list[bytes]:
@@ -26,7 +26,7 @@ def read_keys(order_by: str, data: bytes, command_offset: int, first: int, count
     if order_by.startswith(BY_HEADER):
         name = order_by.removeprefix(BY_HEADER).encode("utf-8", "surrogateescape")
         values = codec.header_values(data, offset, count, name)
-        return [each[5:] if not each or each[0] in _TEXTS else _as_key(each) for each in values]
+        return [each[5:] if not each or each[0] in _STRING_TAGS else _as_key(each) for each in values]
     keys = []
     for _ in range(count):
         head_bytes, body_bytes = RECORD_HEAD.unpack_from(data, offset)

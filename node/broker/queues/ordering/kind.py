@@ -2,7 +2,7 @@
 
 from itertools import chain
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply, QueueFlow
 from node.broker.queue_arguments import Settings
@@ -56,10 +56,10 @@ class KeyedKind(FifoKind):
     def finish(self, queue: Queue) -> bool:
         if not self.order.busy:  # an empty queue may move, and must have no rows of its order
             self.order.refresh(queue)
-        return selection.is_unfinished(queue, self)
+        return selection.has_dispatch_work(queue, self)
 
     def is_unfinished(self, queue: Queue) -> bool:
-        return selection.is_unfinished(queue, self)
+        return selection.has_dispatch_work(queue, self)
 
     def next_due(self, queue: Queue) -> int:
         due = super().next_due(queue)
@@ -67,10 +67,17 @@ class KeyedKind(FifoKind):
         return refill_ts if refill_ts and not 0 < due < refill_ts else due
 
     def get(
-        self, queue: Queue, engine: Engine, holder: Consumer, meta: Meta, *, request_id: int, more: int
+        self,
+        queue: Queue,
+        engine: Engine,
+        holder: Consumer,
+        meta: ApplyContext,
+        *,
+        request_id: int,
+        more: int,
     ) -> None:
         """The search for a free key may take several entries."""
-        basic_get.wait(queue, holder, request_id, engine)
+        basic_get.defer_reply(queue, holder, request_id, engine)
 
     @property
     def pending(self) -> PendingSupply:
@@ -83,7 +90,7 @@ class KeyedKind(FifoKind):
 
     def flow(self, queue: Queue, settled: int) -> QueueFlow | None:
         """Only a fair queue without limits has one: its backlog waits for nothing but the consumers."""
-        if self.replay.remaining or not queue.settings.is_merely_fair:
+        if self.replay.remaining or not queue.settings.is_fifo_but_for_fairness:
             return None
         return QueueFlow(settled, queue.ready_count, bool(queue.consumers.with_credit))
 
@@ -123,16 +130,16 @@ class KeyedKind(FifoKind):
 
     def count_keys(self, queue: Queue, now: int) -> None:
         """Once the messages that are out have their keys, they make them busy."""
-        self._index(queue)
+        self._index_keys(queue)
         if self.order.is_ordered:
             self.order.since = dict.fromkeys(self.order.busy, now) | self.order.since
 
-    def _index(self, queue: Queue) -> None:
+    def _index_keys(self, queue: Queue) -> None:
         self.order.is_counting = False
         if queue.settings.key_by and self.order.rekeying in (KeyBackfill.DONE, KeyBackfill.AHEAD):
             self.order.index(queue)
 
-    def keep_keys(self, before: KeyOrder) -> None:
+    def inherit_key_state(self, before: KeyOrder) -> None:
         order = self.order
         order.parked, order.rekeying, self.parked = before.parked, before.rekeying, (before.parked,)
         order.since = before.since if order.is_ordered else {}
@@ -149,12 +156,12 @@ class KeyedKind(FifoKind):
         return (*super().checksum_numbers(), *own)
 
     def blocks(self, version: int) -> Blocks:
-        values = rows.values_of(self.order, self.limits)
-        return values | rows.index_of(self.order) if version >= Behaviour.RELEASE_1_0 else values
+        values = rows.state_blocks(self.order, self.limits)
+        return values | rows.key_index_blocks(self.order) if version >= Behaviour.RELEASE_1_0 else values
 
     def restore_blocks(self, queue: Queue) -> Steps[None]:
         yield from rows.restore(queue, self.order, self.limits)
-        self._index(queue)
+        self._index_keys(queue)
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         super().count_memory(uid, sizes)
@@ -170,12 +177,14 @@ def order_of(queue: Queue | None) -> KeyOrder | None:
 
 def _knows_next_keys(queue: Queue) -> bool:
     """Whether the backfill has passed the head of each lane, and all messages that were ever delivered."""
-    heads = [run for lane in queue.in_order if (run := lane.next_new())]
+    heads = [run for lane in queue.in_order if (run := lane.peek_undelivered())]
     runs = chain(heads, *[lane.returned for lane in queue.in_order], queue.outstanding_runs())
     return not any(selection.awaits_backfill(queue, run) for run in runs)
 
 
-def reschedule(queue: Queue, before: Settings, now: int, version: int, *, has_messages: bool) -> None:
+def apply_ordering_change(
+    queue: Queue, before: Settings, now: int, version: int, *, has_messages: bool
+) -> None:
     """Follow a changed `Settings.schedule`.
 
     Under another key, parked messages go back to the front, and a backfill gives all their new keys.
@@ -186,15 +195,15 @@ def reschedule(queue: Queue, before: Settings, now: int, version: int, *, has_me
     has_same_keys = settings.key_by == before.key_by
     if isinstance(old, KeyedKind):
         old.limits.follow(settings, has_same_keys=has_same_keys)
-        if settings.is_scheduled and settings.key_schedule == before.key_schedule:
+        if settings.has_keys_or_throttles and settings.key_settings == before.key_settings:
             return
     for parked in () if has_same_keys else old.parked:
         if blocks := [block.runs for block in parked.all_blocks().values()]:
             next((lane for lane in queue.in_order if not lane.is_empty), queue.base).prepend(blocks)
-    if settings.is_scheduled:
+    if settings.has_keys_or_throttles:
         queue.kind = new = KeyedKind(settings, old)
         if isinstance(old, KeyedKind) and has_same_keys:
-            new.keep_keys(old.order)
+            new.inherit_key_state(old.order)
         elif settings.key_by and has_messages:
             new.order.rekeying = (
                 KeyBackfill.AS_ONE_KEY if version >= Behaviour.RELEASE_1_1 else KeyBackfill.PAUSED

@@ -4,7 +4,7 @@ from collections import OrderedDict
 from typing import Final
 
 from cluster.token_bucket import UNLIMITED, Rate
-from node.broker.queue_arguments import Settings, interval_ns
+from node.broker.queue_arguments import Settings, rate_interval_ns
 from node.broker.queues.state import columns
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 
@@ -39,7 +39,7 @@ class KeyBuckets:
             self._tail = {}
 
     @property
-    def next_full_ns(self) -> int:
+    def next_eviction_ns(self) -> int:
         """When `evict` will have work. There must be a bucket."""
         for block in self._blocks.values():
             return columns.bounds(block, 1)[1] + BURST_NS
@@ -47,7 +47,7 @@ class KeyBuckets:
 
     def evict(self, now_ns: int, blocks_max: int) -> None:
         for _ in range(blocks_max):
-            if not self.states or self.next_full_ns > now_ns:
+            if not self.states or self.next_eviction_ns > now_ns:
                 return
             if self._blocks:
                 for key, state in _records_of(self._blocks.popitem(last=False)[1]).items():
@@ -139,7 +139,7 @@ class Limits:
         if self.key_rate:
             self.buckets.set(key, self.key_rate.after(self.buckets.states.get(key, 0), 1, self.now_ns))
 
-    def holding_queue(self, unacked: int) -> str:
+    def queue_hold_reason(self, unacked: int) -> str:
         """The argument that held all messages back when the queue was last served. Empty: none."""
         if self.allowance(unacked) > 0:
             return ""
@@ -147,8 +147,8 @@ class Limits:
             return "x-max-unacked"
         return "x-delivery-rate" if self.state > self.now_ns else "x-key-delivery-rate"
 
-    def holding_key(self, key: int, unacked: int) -> str:
-        """Like `holding_queue`, for the limits of one key. Order counts as a limit of one."""
+    def key_hold_reason(self, key: int, unacked: int) -> str:
+        """Like `queue_hold_reason`, for the limits of one key. Order counts as a limit of one."""
         if unacked >= self.key_unacked_max:
             return "x-key-max-unacked"
         return "x-key-delivery-rate" if self.buckets.states.get(key, 0) > self.now_ns else ""
@@ -159,4 +159,4 @@ class Limits:
 
 
 def _rate_of(text: str) -> Rate | None:
-    return Rate(interval_ns(text), BURST_NS) if text else None
+    return Rate(rate_interval_ns(text), BURST_NS) if text else None

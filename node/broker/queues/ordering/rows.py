@@ -3,8 +3,8 @@
 import struct
 
 from cluster.replication.steps import Steps
-from node.broker.queues.checkpoint.blocks import checked, count_ready
-from node.broker.queues.checkpoint.layout import ORDER
+from node.broker.queues.checkpoint.blocks import add_to_ready_counts, validated_block
+from node.broker.queues.checkpoint.layout import KEY_ORDER
 from node.broker.queues.kind import Blocks
 from node.broker.queues.ordering.fair_order import FairOrder
 from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder
@@ -13,24 +13,28 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.parked_reference import Block
 from node.broker.queues.state.queue import Queue
 
-HEAD, SINCE, PARKED_RUNS, PARKED_SLOTS, KEY_SPANS, KEY_SEGMENTS = [(ORDER, part) for part in range(6)]
-CURSORS, CLOCK, BUCKETS = [(ORDER, part) for part in range(6, 9)]
+HEAD_PART, BUSY_SINCE_PART, PARKED_RUNS_PART, PARKED_SLOTS_PART, KEY_SPANS_PART, KEY_SEGMENTS_PART = [
+    (KEY_ORDER, part) for part in range(6)
+]
+CURSORS_PART, RATE_CLOCK_PART, BUCKETS_PART = [(KEY_ORDER, part) for part in range(6, 9)]
 HEAD_VALUE = struct.Struct(">QB")  # the next parked position, `KeyBackfill`
 CLOCK_VALUE = struct.Struct(">QQQ")  # of `Limits`: `now_ns`, `served_ts`, `state`
 
 
-def values_of(order: KeyOrder, limits: Limits) -> Blocks:
+def state_blocks(order: KeyOrder, limits: Limits) -> Blocks:
     blocks = order.parked.all_blocks()
     return {
-        HEAD: {0: HEAD_VALUE.pack(order.parked.end, order.rekeying)} if blocks or order.is_rekeying else {},
-        SINCE: _encode_table(order.since),
-        CURSORS: _encode_table(order.cursors) if isinstance(order, FairOrder) else {},
-        CLOCK: {0: CLOCK_VALUE.pack(limits.now_ns, limits.served_ts, limits.state)}
+        HEAD_PART: {0: HEAD_VALUE.pack(order.parked.end, order.rekeying)}
+        if blocks or order.is_rekeying
+        else {},
+        BUSY_SINCE_PART: _encode_table(order.since),
+        CURSORS_PART: _encode_table(order.cursors) if isinstance(order, FairOrder) else {},
+        RATE_CLOCK_PART: {0: CLOCK_VALUE.pack(limits.now_ns, limits.served_ts, limits.state)}
         if limits.served_ts
         else {},
-        BUCKETS: limits.buckets.pack(),
-        PARKED_RUNS: {number: block.runs for number, block in blocks.items()},
-        PARKED_SLOTS: {number: block.slots for number, block in blocks.items()},
+        BUCKETS_PART: limits.buckets.pack(),
+        PARKED_RUNS_PART: {number: block.runs for number, block in blocks.items()},
+        PARKED_SLOTS_PART: {number: block.slots for number, block in blocks.items()},
     }
 
 
@@ -40,35 +44,38 @@ def _encode_table(table: dict[int, int]) -> dict[int, bytes]:
 
 
 def _decode_table(values: dict[int, bytes] | None) -> dict[int, int]:
-    return dict(zip(*columns.decode(checked(values[0], 2), 2), strict=True)) if values else {}
+    return dict(zip(*columns.decode(validated_block(values[0], 2), 2), strict=True)) if values else {}
 
 
-def index_of(order: KeyOrder) -> Blocks:
-    """Like `values_of`, for the index of parked messages. It follows from the other rows, and replicas may differ."""
+def key_index_blocks(order: KeyOrder) -> Blocks:
+    """Like `state_blocks`, for the index of parked messages.
+
+    It follows from the other rows, and replicas may differ.
+    """
     if not order.parked.count:
         return {}
     spans, segments = order.parked.by_key.pack()
-    return {KEY_SPANS: {0: spans}, KEY_SEGMENTS: segments}
+    return {KEY_SPANS_PART: {0: spans}, KEY_SEGMENTS_PART: segments}
 
 
 def restore(queue: Queue, order: KeyOrder, limits: Limits) -> Steps[None]:
     saved = queue.saved_blocks
-    for value in saved.get(HEAD, {}).values():
+    for value in saved.get(HEAD_PART, {}).values():
         order.parked.end, rekeying = HEAD_VALUE.unpack(value)
         order.rekeying = KeyBackfill(rekeying)
-    order.since = _decode_table(saved.get(SINCE))
+    order.since = _decode_table(saved.get(BUSY_SINCE_PART))
     if isinstance(order, FairOrder):
-        order.restore_cursors(_decode_table(saved.get(CURSORS)))
-    for value in saved.get(CLOCK, {}).values():
+        order.restore_cursors(_decode_table(saved.get(CURSORS_PART)))
+    for value in saved.get(RATE_CLOCK_PART, {}).values():
         limits.now_ns, limits.served_ts, limits.state = CLOCK_VALUE.unpack(value)
-    for number, block in sorted(saved.get(BUCKETS, {}).items()):
-        limits.buckets.restore(number, checked(block, 2))
+    for number, block in sorted(saved.get(BUCKETS_PART, {}).items()):
+        limits.buckets.restore(number, validated_block(block, 2))
         yield
-    runs, slots = saved.get(PARKED_RUNS, {}), saved.get(PARKED_SLOTS, {})
+    runs, slots = saved.get(PARKED_RUNS_PART, {}), saved.get(PARKED_SLOTS_PART, {})
     for block in runs.values():
-        count_ready(queue, checked(block, packed.FIELDS))
+        add_to_ready_counts(queue, validated_block(block, packed.RUN_COLUMN_COUNT))
         yield
-    if any(columns.length(runs[number]) != len(slots.get(number, b"")) for number in runs):
+    if any(columns.record_count(runs[number]) != len(slots.get(number, b"")) for number in runs):
         raise ValueError(f"queue {queue.uid} has parked runs without their positions")
-    index = (saved[KEY_SPANS][0], saved[KEY_SEGMENTS]) if KEY_SPANS in saved else None
+    index = (saved[KEY_SPANS_PART][0], saved[KEY_SEGMENTS_PART]) if KEY_SPANS_PART in saved else None
     order.parked.restore({number: Block(runs[number], slots[number]) for number in runs}, index)

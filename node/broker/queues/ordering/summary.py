@@ -12,7 +12,7 @@ from node.broker.queues.state.consumer import ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, Run, count_of, key_of, returns_of
 
-LIMITS: Final = ("x-delivery-rate", "x-max-unacked", "x-key-delivery-rate", "x-key-max-unacked")
+LIMIT_HOLD_REASONS: Final = ("x-delivery-rate", "x-max-unacked", "x-key-delivery-rate", "x-key-max-unacked")
 """The results of `held_by` that someone has asked for, and that more consumers would not change."""
 
 
@@ -46,7 +46,7 @@ class BusyKey(NamedTuple):
 def held_by(queue: Queue, now: int, key: int | None = None) -> str | None:
     """Why the ready messages of a queue, or of one key, do not go now. None: they are about to, or there are none.
 
-    It is one of `LIMITS`, or x-order-by, paused, no_consumer, no_credit or reading_keys.
+    It is one of `LIMIT_HOLD_REASONS`, or x-order-by, paused, no_consumer, no_credit or reading_keys.
     """
     kind, consumers = queue.kind, queue.consumers
     if not isinstance(kind, KeyedKind) or not (queue.ready_count or kind.replay.remaining):
@@ -57,12 +57,12 @@ def held_by(queue: Queue, now: int, key: int | None = None) -> str | None:
     if limits.served_ts and not consumers.with_credit:  # no timer refills the buckets then
         limits = copy(limits)
         limits.now_ns += max(now - limits.served_ts, 0) * NS_PER_MS
-    reason = limits.holding_queue(queue.unacked_count)
+    reason = limits.queue_hold_reason(queue.unacked_count)
     lacks_credit = consumers.attached_count and not consumers.with_credit
     if key is None and not (reason or lacks_credit or order.is_rekeying):
         key = _oldest_key(queue)  # if no key may go, the oldest stands for all
     if key is not None and order.is_counting:
-        reason = limits.holding_key(key, order.busy.get(key, 0)) or reason
+        reason = limits.key_hold_reason(key, order.busy.get(key, 0)) or reason
     if reason:
         return "x-order-by" if order.is_ordered and reason == "x-key-max-unacked" else reason
     if not consumers.with_credit:

@@ -3,12 +3,13 @@
 import struct
 from typing import Final, NamedTuple
 
-from node.broker.queues.commands.admin import USER_BYTES_MAX
+from node.broker.queues.commands.admin import USER_NAME_BYTES_MAX
 from node.broker.queues.commands.framing import U64_PAIR, CommandKind, Parts, frame
 from node.limits import NEVER_MS
 
-REPLAY: Final = struct.Struct(">QQQQQ?")  # request id, uid, a `Period`, token, whether it is a dry run
-DROP: Final = struct.Struct(">QQQ")  # request id, uid, the end of a `Period`
+# Request id, uid, a `Period`, token, whether it is a dry run.
+START_REPLAY_LAYOUT: Final = struct.Struct(">QQQQQ?")
+DROP_HISTORY_LAYOUT: Final = struct.Struct(">QQQ")  # request id, uid, the end of a `Period`
 
 
 class Period(NamedTuple):
@@ -25,8 +26,10 @@ def start_replay(
 
     A command with the `token` of the queue's last replay gets the same reply, and changes nothing.
     """
-    name = by.encode("utf-8", "replace")[:USER_BYTES_MAX]
-    return frame(CommandKind.START_REPLAY, REPLAY.pack(request_id, uid, *period, token, is_dry_run) + name)
+    name = by.encode("utf-8", "replace")[:USER_NAME_BYTES_MAX]
+    return frame(
+        CommandKind.START_REPLAY, START_REPLAY_LAYOUT.pack(request_id, uid, *period, token, is_dry_run) + name
+    )
 
 
 def cancel_replay(request_id: int, uid: int) -> Parts:
@@ -39,4 +42,4 @@ def drop_history(request_id: int, uid: int, period: Period) -> Parts:
 
     The reply is the number of messages or a `Rejection`.
     """
-    return frame(CommandKind.DROP_HISTORY, DROP.pack(request_id, uid, period.until_ms))
+    return frame(CommandKind.DROP_HISTORY, DROP_HISTORY_LAYOUT.pack(request_id, uid, period.until_ms))

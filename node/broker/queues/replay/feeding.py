@@ -32,7 +32,7 @@ def serve(queue: Queue, replay: Replay, engine: Engine, *, allow_read_ahead: boo
         reads_ahead = allow_read_ahead and read_ahead.is_worthwhile(
             queue, queue.ready_count + replay.remaining
         )
-        if not (credit := _credit(queue, reads_ahead=reads_ahead)):
+        if not (credit := _total_consumer_credit(queue, reads_ahead=reads_ahead)):
             break
         others, lane = queue.ready_count, queue.top() if queue.ready_count else queue.base
         behind = len(lane.returned)
@@ -49,7 +49,7 @@ def serve(queue: Queue, replay: Replay, engine: Engine, *, allow_read_ahead: boo
                 break
 
 
-def _credit(queue: Queue, *, reads_ahead: bool) -> int:
+def _total_consumer_credit(queue: Queue, *, reads_ahead: bool) -> int:
     consumers = queue.consumers
     if consumers.with_credit or not reads_ahead:
         return sum([each.window - each.unacked for each in chain(*consumers.with_credit.values())])
@@ -57,7 +57,7 @@ def _credit(queue: Queue, *, reads_ahead: bool) -> int:
     return sum([each.window + each.read_ahead - each.unacked for each in chain(*rotations)])
 
 
-def feed_get(queue: Queue, replay: Replay, more: int) -> int:
+def feed_for_basic_get(queue: Queue, replay: Replay, more: int) -> int:
     """Prepare for a basic.get that asks for `more` as read-ahead. Returns how many of these it may take."""
     others = queue.ready_count
     if queue.consumers.pause is None:
@@ -67,14 +67,14 @@ def feed_get(queue: Queue, replay: Replay, more: int) -> int:
 
 def feed(queue: Queue, replay: Replay, count_max: int) -> int:
     """Make up to `count_max` messages ready, as far as they go before all ready ones. Returns the number of runs."""
-    top, extents = queue.top() if queue.ready_count else None, pending(replay, FED_RUNS_MAX)
+    top, extents = queue.top() if queue.ready_count else None, next_extents(replay, FED_RUNS_MAX)
     counts: dict[int, int] = {}
     for extent in extents:
         if not count_max or (top is not None and not _precedes(queue, extent.run, top)):
             break
         counts[extent.start] = min(extent.run[COUNT], count_max)
         count_max -= counts[extent.start]
-    runs = take(queue, replay, counts) if counts else []
+    runs = take_from_history(queue, replay, counts) if counts else []
     queue.make_ready_again(sorted(runs))
     return len(runs)
 
@@ -82,11 +82,11 @@ def feed(queue: Queue, replay: Replay, count_max: int) -> int:
 def _precedes(queue: Queue, run: Run, lane: Lane) -> bool:
     priority = run[TRAITS][PRIORITY] & PRIORITY_MASK
     if priority != lane.priority:
-        return queue.urgency(priority) > queue.urgency(lane.priority)
+        return queue.lane_rank(priority) > queue.lane_rank(lane.priority)
     return not lane.returned or run < lane.returned[-1]
 
 
-def pending(replay: Replay, count_max: int) -> list[Extent]:
+def next_extents(replay: Replay, count_max: int) -> list[Extent]:
     """The next extents of the replay, at least one.
 
     Unless the replay is ranked, a later ack may have extended the last beyond its end.
@@ -102,11 +102,13 @@ def pending(replay: Replay, count_max: int) -> list[Extent]:
     return replay.upcoming[:count_max]
 
 
-def take(queue: Queue, replay: Replay, counts: dict[int, int]) -> list[Run]:
-    """Remove messages of `pending` extents from the history: by the `start` of each, how many of its first ones."""
+def take_from_history(queue: Queue, replay: Replay, counts: dict[int, int]) -> list[Run]:
+    """Remove messages of `next_extents` extents from the history: by the `start` of each, how many of its
+    first ones.
+    """
     history = replay.history
     if replay.is_ranked:
-        runs = [with_rank(extent.run, extent.start) for extent in history.take_fronts(counts)]
+        runs = [with_rank(extent.run, extent.start) for extent in history.take_extent_prefixes(counts)]
         _forget_upcoming(replay, counts)
     else:  # they are neighbours
         stop = min(max(counts) + counts[max(counts)], replay.stop)

@@ -11,13 +11,21 @@ from node.broker.queues import retention
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Kind
 from node.broker.queues.replay.replay import NO_REPLAY, Replay
-from node.broker.queues.state.history import ACKED, History
+from node.broker.queues.state.history import ACKED_MEASURE, History
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.rewrite import Rewrite
-from node.broker.queues.state.runs import EXPIRES_AT, PLAIN, RANKED, RUN_BYTES, TRAITS, Run, join_adjacent
+from node.broker.queues.state.rewrite import BackfillStep
+from node.broker.queues.state.runs import (
+    EXPIRES_AT,
+    PLAIN_TRAITS,
+    REPLAY_RANK_RANGE,
+    RUN_MEMORY_BYTES,
+    TRAITS,
+    Run,
+    join_adjacent,
+)
 from node.sizes import PAIR_BYTES, Holder, Sizes, shallow_bytes
 
-_REPLAY: Final = struct.Struct(">6Q")
+_REPLAY_LAYOUT: Final = struct.Struct(">6Q")
 """In the head of the history, if there was a replay. Its user follows."""
 
 
@@ -25,49 +33,52 @@ class ReplayableKind(Kind[Queue, Engine]):
     """The history begins with the first message that it keeps.
 
     Attributes:
-        kept_ms: how long the history keeps its messages since x-retain-acked was removed. 0: they go at once.
+        former_retention_ms: how long the history keeps its messages since x-retain-acked was removed. 0: they go at
+            once.
     """
 
-    __slots__ = ("history", "kept_ms", "replay")
+    __slots__ = ("former_retention_ms", "history", "replay")
 
     def __init__(self, before: "ReplayableKind | None" = None) -> None:
         """`before`: the kind that the queue has had so far."""
         self.history = before.history if before else None
         self.replay: Replay = before.replay if before else NO_REPLAY
-        self.kept_ms: int = before.kept_ms if before else 0
+        self.former_retention_ms: int = before.former_retention_ms if before else 0
 
     def keep(self, queue: Queue, runs: list[Run], now: int) -> None:
         """Take acknowledged runs. Without x-retain-acked, it takes back only those that it has replayed."""
         if self.history is None:
             self.history = History()
         for run in runs:
-            if queue.keeps_acked or run[TRAITS][EXPIRES_AT] in RANKED:
-                self.history.append_joined(as_acked(run), now)
+            if queue.keeps_acked or run[TRAITS][EXPIRES_AT] in REPLAY_RANK_RANGE:
+                self.history.append_joined(as_history_run(run), now)
             else:
                 queue.gone += (run,)
         if queue.counts_bytes:
-            self._enforce_bytes(queue)
+            self._enforce_history_size(queue)
 
     def begin_replay(self, replay: Replay) -> None:
         self.replay = replay
 
     def truncate(self, queue: Queue, history: History, position: int) -> int:
         """Drop the messages before a position, and return their number."""
-        self.replay.lose_before(position)
+        self.replay.discount_dropped_before(position)
         count = retention.truncate(queue, history, position, None)
         if not history.count:
-            self.kept_ms = 0
+            self.former_retention_ms = 0
         return count
 
-    def _enforce_bytes(self, queue: Queue) -> None:
+    def _enforce_history_size(self, queue: Queue) -> None:
         """The limit does not wait for a replay, which loses messages. Or a tenant could hold it off."""
         history, bytes_max = self.history, queue.settings.history_bytes_max
-        if history is not None and 0 <= bytes_max < history.acked_bytes and not queue.awaits_sizes:
-            self.truncate(queue, history, history.position_behind(history.acked_bytes - bytes_max, ACKED))
+        if history is not None and 0 <= bytes_max < history.acked_bytes and not queue.awaits_size_backfill:
+            self.truncate(
+                queue, history, history.position_after_bytes(history.acked_bytes - bytes_max, ACKED_MEASURE)
+            )
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         if (replay := self.replay) is not NO_REPLAY:
-            upcoming_bytes = (RUN_BYTES + PAIR_BYTES) * len(replay.upcoming)
+            upcoming_bytes = (RUN_MEMORY_BYTES + PAIR_BYTES) * len(replay.upcoming)
             sizes.add(Holder.MESSAGE_INDEX, shallow_bytes(replay) + upcoming_bytes, uid=uid)
 
     # --- time: the messages of a running replay stay whatever their age ---
@@ -76,13 +87,13 @@ class ReplayableKind(Kind[Queue, Engine]):
         if self.history is None:
             return 0
         end = self.replay.start if self.replay.remaining else self.history.end
-        return retention.next_due(self.history, queue.settings.retention_ms or self.kept_ms, end)
+        return retention.next_due(self.history, queue.settings.retention_ms or self.former_retention_ms, end)
 
     def on_timer(self, queue: Queue, now: int) -> None:
         if (history := self.history) is not None:
             end = self.replay.start if self.replay.remaining else history.end
-            if position := retention.expired_until(
-                history, queue.settings.retention_ms or self.kept_ms, end, now
+            if position := retention.expired_end_position(
+                history, queue.settings.retention_ms or self.former_retention_ms, end, now
             ):
                 self.truncate(queue, history, position)
 
@@ -91,19 +102,19 @@ class ReplayableKind(Kind[Queue, Engine]):
     def follow_settings(self, queue: Queue, before: Settings) -> None:
         """The history outlives its setting: another policy may have displaced that by accident."""
         if queue.settings.retain_acked:
-            self.kept_ms = 0
+            self.former_retention_ms = 0
         elif before.retain_acked and self.keeps_messages:
-            self.kept_ms = before.retention_ms
-        self._enforce_bytes(queue)
+            self.former_retention_ms = before.retention_ms
+        self._enforce_history_size(queue)
 
-    def rewrite(self, step: Rewrite) -> None:
+    def rewrite(self, step: BackfillStep) -> None:
         if self.history is not None:
             self.history.rewrite(
-                step._replace(change=lambda run: join_adjacent([*map(as_acked, step.change(run))]))
+                step._replace(change=lambda run: join_adjacent([*map(as_history_run, step.change(run))]))
             )
 
     def on_backfilled(self, queue: Queue, now: int) -> None:
-        self._enforce_bytes(queue)
+        self._enforce_history_size(queue)
 
     # --- checksums and rows ---
 
@@ -121,23 +132,28 @@ class ReplayableKind(Kind[Queue, Engine]):
             replay.undelivered,
             replay.started_ts,
         )
-        rest = _REPLAY.pack(*numbers) + replay.by if replay is not NO_REPLAY else b""
-        return (self.kept_ms, replay.is_ranked), rest
+        rest = _REPLAY_LAYOUT.pack(*numbers) + replay.by if replay is not NO_REPLAY else b""
+        return (self.former_retention_ms, replay.is_ranked), rest
 
     def read_history_head(self, queue: Queue, extension: tuple[int, int], rest: bytes) -> None:
         queue.is_timed = True  # without x-retain-acked too: its timer drops what is left
-        self.kept_ms, is_ranked = extension
+        self.former_retention_ms, is_ranked = extension
         if rest:
-            fields = (self.history, *_REPLAY.unpack_from(rest), rest[_REPLAY.size :], bool(is_ranked))
+            fields = (
+                self.history,
+                *_REPLAY_LAYOUT.unpack_from(rest),
+                rest[_REPLAY_LAYOUT.size :],
+                bool(is_ranked),
+            )
             self.replay = Replay(*fields)
             if self.replay.start >= self.replay.stop:
                 self.replay.end()
 
 
-def as_acked(run: Run) -> Run:
+def as_history_run(run: Run) -> Run:
     """A run as a replay delivers it: redelivered, without failures, and without its time of expiry."""
     index, offset, first, count, _, _, (priority, stamp, size) = run
-    stamp = stamp if stamp in RANKED else 0
+    stamp = stamp if stamp in REPLAY_RANK_RANGE else 0
     return (
         index,
         offset,
@@ -145,5 +161,5 @@ def as_acked(run: Run) -> Run:
         count,
         1,
         0,
-        (priority, stamp, size) if priority or stamp or size else PLAIN,
+        (priority, stamp, size) if priority or stamp or size else PLAIN_TRAITS,
     )

@@ -39,7 +39,7 @@ class Replay:
     def undelivered(self) -> int:
         return self.remaining + self.cancelled
 
-    def lose_before(self, position: int) -> None:
+    def discount_dropped_before(self, position: int) -> None:
         """Call this before the history drops the messages before a position."""
         if self.remaining and self.start < position:
             lost = self.history.count_between(self.start, min(position, self.stop))

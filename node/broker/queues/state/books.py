@@ -3,7 +3,8 @@
 From `Behaviour.RELEASE_1_0` on they are replicated state, and two equations hold between any two commands:
 
     opening + received + replayed = `Queue.held_count` + all exits from the queue
-    opening_outbox + the exits that were `SENT` = the messages in the outbox + all exits from the outbox
+    opening_outbox + the exits that were `OUTBOX_ACCOUNT_OFFSET` = the messages in the outbox + all exits from the
+    outbox
 """
 
 import struct
@@ -49,26 +50,26 @@ class Exit(IntEnum):
 
 
 ACKED: Final = Exit.ACKED  # enum attribute access is slow
-SENT: Final = 64
+OUTBOX_ACCOUNT_OFFSET: Final = 64
 """Added to an `Exit`, it is the account of the messages that went into the outbox for that reason."""
-TO_OUTBOX: Final = frozenset([each + SENT for each in Exit if each < Exit.FORWARDED])
-FROM_QUEUE: Final = TO_OUTBOX.union([each for each in Exit if each < Exit.FORWARDED])
-FROM_OUTBOX: Final[frozenset[int]] = frozenset([each for each in Exit if each >= Exit.FORWARDED])
-LOSSES: Final = (FROM_OUTBOX - {Exit.FORWARDED}).union(
+EXITS_TO_OUTBOX: Final = frozenset([each + OUTBOX_ACCOUNT_OFFSET for each in Exit if each < Exit.FORWARDED])
+EXITS_FROM_QUEUE: Final = EXITS_TO_OUTBOX.union([each for each in Exit if each < Exit.FORWARDED])
+EXITS_FROM_OUTBOX: Final[frozenset[int]] = frozenset([each for each in Exit if each >= Exit.FORWARDED])
+LOSS_EXITS: Final = (EXITS_FROM_OUTBOX - {Exit.FORWARDED}).union(
     [Exit.REJECTED, Exit.EXPIRED, Exit.MAXLEN, Exit.DELIVERY_LIMIT, Exit.REFUSED]
 )
 """The accounts of messages that are gone although no consumer has finished them, and nobody has removed them."""
-RECENT_MS: Final = 300_000
+LOSS_PERIOD_MS: Final = 300_000
 """A loss is recent in its own period of this length, and in the next."""
 
-_NAMES: Final = {each.value: each.name.lower() for each in Exit}
-_HEAD: Final = struct.Struct(">9QB")
-_ACCOUNT: Final = struct.Struct(">BQ")
+_EXIT_NAMES: Final = {each.value: each.name.lower() for each in Exit}
+_HEAD_LAYOUT: Final = struct.Struct(">9QB")
+_ACCOUNT_LAYOUT: Final = struct.Struct(">BQ")
 
 
-def name_of(account: int) -> str:
+def exit_name_of(account: int) -> str:
     """The public name of its reason."""
-    return _NAMES[account % SENT]
+    return _EXIT_NAMES[account % OUTBOX_ACCOUNT_OFFSET]
 
 
 @dataclass(slots=True)
@@ -80,7 +81,7 @@ class Books:
         opening, opening_outbox: what the queue and its outbox held then.
         received: also the messages that the queue did not take.
         replayed: acknowledged messages that came back from the history.
-        lost_now, lost_before: the losses in the period of `last_lost_ms`, and in the one before it.
+        lost_this_period, lost_last_period: the losses in the period of `last_lost_ms`, and in the one before it.
         odd_bytes: what the mean size of the last command's messages has left over. The next command gets them.
         acked, others: together they are `left`. Most queues have no other account, and so need no table.
     """
@@ -91,46 +92,52 @@ class Books:
     received: int = 0
     replayed: int = 0
     last_lost_ms: int = 0
-    lost_now: int = 0
-    lost_before: int = 0
+    lost_this_period: int = 0
+    lost_last_period: int = 0
     odd_bytes: int = 0
     acked: int = 0
     others: dict[int, int] = EMPTY_DICT
 
     @property
     def left(self) -> Mapping[int, int]:
-        """By account: an `Exit`, perhaps with `SENT`. No count is 0."""
+        """By account: an `Exit`, perhaps with `OUTBOX_ACCOUNT_OFFSET`. No count is 0."""
         return {ACKED: self.acked, **self.others} if self.acked else self.others
 
     def note_loss(self, count: int, now: int) -> None:
-        if periods := now // RECENT_MS - self.last_lost_ms // RECENT_MS:
-            self.lost_now, self.lost_before = 0, self.lost_now if periods == 1 else 0
+        if periods := now // LOSS_PERIOD_MS - self.last_lost_ms // LOSS_PERIOD_MS:
+            self.lost_this_period, self.lost_last_period = 0, self.lost_this_period if periods == 1 else 0
         self.last_lost_ms = now
-        self.lost_now += count
+        self.lost_this_period += count
 
     def lost_recently(self, now: int) -> int:
-        periods = now // RECENT_MS - self.last_lost_ms // RECENT_MS
-        return self.lost_now + self.lost_before if periods <= 0 else self.lost_now if periods == 1 else 0
+        periods = now // LOSS_PERIOD_MS - self.last_lost_ms // LOSS_PERIOD_MS
+        return (
+            self.lost_this_period + self.lost_last_period
+            if periods <= 0
+            else self.lost_this_period
+            if periods == 1
+            else 0
+        )
 
     def encode(self) -> bytes:
         if self.others:
-            accounts = b"".join(starmap(_ACCOUNT.pack, sorted(self.left.items())))
+            accounts = b"".join(starmap(_ACCOUNT_LAYOUT.pack, sorted(self.left.items())))
         else:
-            accounts = _ACCOUNT.pack(ACKED, self.acked) if self.acked else b""
-        head = _HEAD.pack(
+            accounts = _ACCOUNT_LAYOUT.pack(ACKED, self.acked) if self.acked else b""
+        head = _HEAD_LAYOUT.pack(
             self.since_ms, self.opening, self.opening_outbox, self.received, self.replayed, self.last_lost_ms,
-            self.lost_now, self.lost_before, self.odd_bytes, len(accounts) // _ACCOUNT.size,
+            self.lost_this_period, self.lost_last_period, self.odd_bytes, len(accounts) // _ACCOUNT_LAYOUT.size,
         )  # fmt: skip
         return head + accounts
 
     @staticmethod
     def decode(value: bytes, at: int) -> "tuple[Books, int]":
         """Returns the books, and the offset behind them."""
-        *numbers, count = _HEAD.unpack_from(value, at)
-        books, start = Books(*numbers), at + _HEAD.size
-        stop = start + count * _ACCOUNT.size
+        *numbers, count = _HEAD_LAYOUT.unpack_from(value, at)
+        books, start = Books(*numbers), at + _HEAD_LAYOUT.size
+        stop = start + count * _ACCOUNT_LAYOUT.size
         if count:
-            left = dict(_ACCOUNT.iter_unpack(value[start:stop]))
+            left = dict(_ACCOUNT_LAYOUT.iter_unpack(value[start:stop]))
             books.acked = left.pop(ACKED, 0)
             books.others = left or EMPTY_DICT
         return books, stop
@@ -160,21 +167,21 @@ class ExitObservers(Generic[Q]):
     Attributes:
         now: the time of the present entry.
         by_reason: a reason that nobody watches is missing, and costs no call.
-        unswept: the uids of the queues that await `Engine.sweep`.
+        unswept_queue_uids: the uids of the queues that await `Engine.sweep`.
     """
 
-    __slots__ = ("_reasons", "by_reason", "now", "unswept")
+    __slots__ = ("_reasons_by_observer", "by_reason", "now", "unswept_queue_uids")
 
     def __init__(self) -> None:
         self.now = 0
-        self.unswept: dict[int, None] = {}
+        self.unswept_queue_uids: dict[int, None] = {}
         self.by_reason: dict[Exit, list[Callable[[Q, Departure], None]]] = {}
-        self._reasons: dict[Callable[[Q, Departure], None], Collection[Exit]] = {}
+        self._reasons_by_observer: dict[Callable[[Q, Departure], None], Collection[Exit]] = {}
 
     def watch(self, observer: Callable[[Q, Departure], None], reasons: Collection[Exit]) -> None:
         """Replace the reasons for which an observer is called."""
-        self._reasons[observer] = reasons
+        self._reasons_by_observer[observer] = reasons
         self.by_reason = {}
-        for each, wanted in self._reasons.items():
+        for each, wanted in self._reasons_by_observer.items():
             for reason in wanted:
                 self.by_reason.setdefault(reason, []).append(each)

@@ -17,7 +17,7 @@ from typing import NamedTuple
 
 _HEAD = struct.Struct(">IB")
 _VALUE = struct.Struct(">Q")
-_CODES = {1: "B", 2: "H", 4: "I", 8: "Q"}
+_STRUCT_CODES = {1: "B", 2: "H", 4: "I", 8: "Q"}
 _WIDTHS = (0, 1, 2, 4, 4, 8, 8, 8, 8)  # by the bytes that a distance needs
 _ALL_WIDTHS = bytes(_WIDTHS)
 
@@ -26,13 +26,13 @@ class _Layout(NamedTuple):
     """Where the parts of a block are.
 
     Args:
-        lows: reads the lowest values, which begin at `lows_at`.
+        minimums_struct: reads the lowest values, which begin at `minimums_offset`.
         start: offset of the first column.
         stored: for each column that takes bytes: its width, and the sum of the widths before it.
     """
 
-    lows: struct.Struct
-    lows_at: int
+    minimums_struct: struct.Struct
+    minimums_offset: int
     start: int
     stored: dict[int, tuple[int, int]]
 
@@ -49,12 +49,12 @@ def encode(columns: Sequence[Sequence[int]]) -> bytes:
         highs.append(high)
         widths.append(width)
         if width:
-            parts.append(struct.pack(f">{count}{_CODES[width]}", *[value - low for value in values]))
+            parts.append(struct.pack(f">{count}{_STRUCT_CODES[width]}", *[value - low for value in values]))
     limits = struct.pack(f">{2 * len(columns)}Q", *lows, *highs)
     return b"".join([_HEAD.pack(count, len(columns)), bytes(widths), limits, *parts])
 
 
-def length(block: bytes) -> int:
+def record_count(block: bytes) -> int:
     return int.from_bytes(block[:4])
 
 
@@ -68,7 +68,7 @@ def is_valid(block: bytes, columns: int) -> bool:
     widths = block[_HEAD.size : _HEAD.size + columns]
     if len(widths) != columns or block[4] != columns or widths.strip(_ALL_WIDTHS):
         return False
-    count = length(block)
+    count = record_count(block)
     return count > 0 and len(block) == _layout(widths).start + count * sum(widths)
 
 
@@ -83,14 +83,14 @@ def _bounds_layout(columns: int, field: int) -> struct.Struct:
 
 
 def column(block: bytes, field: int) -> list[int]:
-    low, distances = _distances(block, field)
-    return [low + distance for distance in distances] if distances else [low] * length(block)
+    low, distances = _base_and_deltas(block, field)
+    return [low + distance for distance in distances] if distances else [low] * record_count(block)
 
 
 def decode(block: bytes, field_count: int) -> list[list[int]]:
     """Return the first columns."""
     lows, lows_at, start, stored = _layout_of(block)
-    count, found = length(block), []
+    count, found = record_count(block), []
     for field, low in enumerate(lows.unpack_from(block, lows_at)[:field_count]):
         if field in stored:
             width, before = stored[field]
@@ -101,19 +101,19 @@ def decode(block: bytes, field_count: int) -> list[list[int]]:
     return found
 
 
-def total(block: bytes, field: int) -> int:
+def column_sum(block: bytes, field: int) -> int:
     """Return the sum of a column."""
     count, low, high = _summary_layout(block[4], field).unpack_from(block)
     result: int = low * count
-    return result + sum(_distances(block, field)[1]) if low < high else result
+    return result + sum(_base_and_deltas(block, field)[1]) if low < high else result
 
 
-def weighted_total(block: bytes, field: int, factor: int) -> tuple[int, int]:
+def sum_and_weighted_sum(block: bytes, field: int, factor: int) -> tuple[int, int]:
     """Return the sum of a column, and the sum of its products with the column `factor`."""
     count, low, high = _summary_layout(block[4], field).unpack_from(block)
-    distances = _distances(block, field)[1] if low < high else ()
+    distances = _base_and_deltas(block, field)[1] if low < high else ()
     result = low * count + (sum(distances) if distances else 0)
-    factor_low, factors = _distances(block, factor)
+    factor_low, factors = _base_and_deltas(block, factor)
     spread = low * sum(factors) if factors else 0
     if factors and distances:
         spread += sum(map(mul, distances, factors))
@@ -124,9 +124,9 @@ def positions_within(block: bytes, field: int, first: int, last: int) -> Sequenc
     """Return the positions of the records whose value is in a range."""
     low, high = bounds(block, field)
     if first <= low and high <= last:
-        return range(length(block))
+        return range(record_count(block))
     first, last = first - low, last - low
-    return [at for at, distance in enumerate(_distances(block, field)[1]) if first <= distance <= last]
+    return [at for at, distance in enumerate(_base_and_deltas(block, field)[1]) if first <= distance <= last]
 
 
 def lowest_from(block: bytes, field: int, first: int) -> int | None:
@@ -135,11 +135,11 @@ def lowest_from(block: bytes, field: int, first: int) -> int | None:
     if first <= low or high < first:
         return low if first <= low else None
     first -= low
-    later = [distance for distance in _distances(block, field)[1] if distance >= first]
+    later = [distance for distance in _base_and_deltas(block, field)[1] if distance >= first]
     return low + min(later) if later else None
 
 
-def _distances(block: bytes, field: int) -> tuple[int, Sequence[int]]:
+def _base_and_deltas(block: bytes, field: int) -> tuple[int, Sequence[int]]:
     """The lowest value of a column, and the distance of each from it. There are none if all values are equal."""
     count, low, high = _summary_layout(block[4], field).unpack_from(block)
     if low == high:
@@ -158,12 +158,12 @@ def _summary_layout(columns: int, field: int) -> struct.Struct:
 
 @lru_cache(maxsize=1024)
 def _column_layout(count: int, width: int) -> struct.Struct:
-    return struct.Struct(f">{count}{_CODES[width]}")
+    return struct.Struct(f">{count}{_STRUCT_CODES[width]}")
 
 
 def record(block: bytes, position: int) -> list[int]:
     lows, lows_at, start, stored = _layout_of(block)
-    values, count = list(lows.unpack_from(block, lows_at)), length(block)
+    values, count = list(lows.unpack_from(block, lows_at)), record_count(block)
     for field, (width, before) in stored.items():
         at = start + count * before + position * width
         values[field] += int.from_bytes(block[at : at + width])
@@ -172,7 +172,7 @@ def record(block: bytes, position: int) -> list[int]:
 
 def select(block: bytes, ranges: Sequence[tuple[int, int]]) -> bytes:
     """Make a block of the records in some ranges [start, stop), without decoding them. There must be a record."""
-    layout, count = _layout_of(block), length(block)
+    layout, count = _layout_of(block), record_count(block)
     parts = [sum([stop - start for start, stop in ranges]).to_bytes(4), block[4 : layout.start]]
     for width, before in layout.stored.values():
         at = layout.start + count * before
@@ -182,27 +182,27 @@ def select(block: bytes, ranges: Sequence[tuple[int, int]]) -> bytes:
 
 def with_values(block: bytes, field: int, values: Mapping[int, int]) -> bytes:
     """Give some records, by position, another value in one column. The other columns are not decoded."""
-    layout, count, columns = _layout_of(block), length(block), block[4]
-    low, old = _distances(block, field)
+    layout, count, columns = _layout_of(block), record_count(block), block[4]
+    low, old = _base_and_deltas(block, field)
     distances = list(old) or [0] * count
     for position, value in values.items():
         distances[position] = value - low
     if shift := min(distances):
         low, distances = low + shift, [distance - shift for distance in distances]
     spread = max(distances)
-    width, widths = _WIDTHS[(spread.bit_length() + 7) >> 3], block[_HEAD.size : layout.lows_at]
+    width, widths = _WIDTHS[(spread.bit_length() + 7) >> 3], block[_HEAD.size : layout.minimums_offset]
     changed, at = bytearray(block), layout.start + count * sum(widths[:field])
     changed[at : at + count * widths[field]] = _column_layout(count, width).pack(*distances) if width else b""
     changed[_HEAD.size + field] = width
-    _VALUE.pack_into(changed, layout.lows_at + field * _VALUE.size, low)
-    _VALUE.pack_into(changed, layout.lows_at + (columns + field) * _VALUE.size, low + spread)
+    _VALUE.pack_into(changed, layout.minimums_offset + field * _VALUE.size, low)
+    _VALUE.pack_into(changed, layout.minimums_offset + (columns + field) * _VALUE.size, low + spread)
     return bytes(changed)
 
 
 def with_record(block: bytes, values: Sequence[int]) -> bytes | None:
     """Add a record without decoding the block. None: it does not fit the lowest values and the widths."""
     limits, lows_at, start, stored = _layout_of(block)
-    count, highs_at = length(block), lows_at + limits.size
+    count, highs_at = record_count(block), lows_at + limits.size
     distances = list(map(sub, values, limits.unpack_from(block, lows_at)))
     parts: list[bytes] = []
     if len(values) != block[4]:

@@ -9,7 +9,7 @@ from operator import itemgetter
 from typing import NamedTuple
 
 from node.broker.queues.commands.links import Sequences
-from node.broker.queues.state.runs import COUNT, PLAIN, Run, count_of, first_part, last_part
+from node.broker.queues.state.runs import COUNT, PLAIN_TRAITS, Run, count_of, first_part, last_part
 from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
 from node.sizes import CountedByOwner
 
@@ -22,7 +22,7 @@ HELD_SHIFT = 10
 """The deliveries of a consumer are kept and saved in chunks of 2 ** HELD_SHIFT delivery ids. So to settle one of a
 million deliveries changes one chunk only."""
 
-_NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN)
+_NO_RUN: Run = (-1, 0, 0, 0, 0, 0, PLAIN_TRAITS)
 _run_of: Callable[[HeldRun], Run] = itemgetter(1)
 
 
@@ -79,7 +79,7 @@ class Consumer(CountedByOwner):
     is_pinned: bool = False  # it is cancelled before its stream begins another incarnation
     is_dated: bool = False  # it gets the times of its messages
     member: Member | None = None  # its name is that of a group
-    returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
+    first_returned_id: int = 0  # the first delivery that a named reader has returned; 0: none
     prepared_id: int = 0  # a delivery that a running commit will settle. Until then there is no timeout
     # Ascending numbers, each list ascending ids.
     chunks: dict[int, list[HeldRun]] = field(default_factory=dict)
@@ -146,7 +146,7 @@ class Consumer(CountedByOwner):
                 del held[:stop]
                 if not held:
                     del chunks[number]
-            elif part := _cut(held, first, last, stop):
+            elif part := _cut_out_id_range(held, first, last, stop):
                 released += part
             else:
                 continue
@@ -155,7 +155,7 @@ class Consumer(CountedByOwner):
             self.unacked -= run[COUNT]
         return released
 
-    def first_held(self, first: int) -> int:
+    def first_unacked_id(self, first: int) -> int:
         """The lowest id from `first` on that it holds. 0: there is none."""
         for number, chunk in self.chunks.items():
             if number >= first >> HELD_SHIFT:
@@ -172,7 +172,7 @@ class Consumer(CountedByOwner):
         index, offset, first = run[:COUNT]
         return index, offset, first + delivery_id - first_id
 
-    def set_back(self, next_id: int) -> None:
+    def rewind_next_id(self, next_id: int) -> None:
         """Use the ids from `next_id` on again. It must hold none of them."""
         self.next_id = next_id
         while self.assigned_at and self.assigned_at[-1][0] >= next_id:
@@ -208,7 +208,7 @@ def read_ahead_count(consumers: Iterable[Consumer]) -> int:
     return sum([min(consumer.unacked - consumer.window, consumer.read_ahead) for consumer in consumers])
 
 
-def _cut(held: list[HeldRun], first: int, last: int, stop: int) -> list[Run]:
+def _cut_out_id_range(held: list[HeldRun], first: int, last: int, stop: int) -> list[Run]:
     """Remove the ids `first..last` from a chunk, and return their runs. Runs that are only partly in it are cut.
 
     The runs from index `stop` on begin after `last`. The chunk must keep something.

@@ -8,13 +8,13 @@ from typing import NamedTuple, Protocol
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.unused import EMPTY_DICT
 
-RoundRobin = dict[int, list[Consumer]]
+ConsumersByPriority = dict[int, list[Consumer]]
 """Consumers by priority. Those of one priority are served in rotation. No list is empty."""
 
 _number_of = attrgetter("number")
 
 
-class TurnListener(Protocol):
+class ActivationListener(Protocol):
     def notify_active(self, consumer: Consumer, *, is_active: bool) -> None: ...
 
 
@@ -52,8 +52,8 @@ class ConsumerSet:
     is_single_active: bool = False
     active: Consumer | None = None  # the single active consumer
     pause: Pause | None = None
-    with_credit: RoundRobin = EMPTY_DICT
-    with_read_ahead_credit: RoundRobin = EMPTY_DICT
+    with_credit: ConsumersByPriority = EMPTY_DICT
+    with_read_ahead_credit: ConsumersByPriority = EMPTY_DICT
     reading_ahead: dict[ConsumerKey, Consumer] = EMPTY_DICT  # hold more than their window
     pending_gets: dict[ConsumerKey, Consumer] = EMPTY_DICT  # holders whose basic.get waits
     dirty: dict[ConsumerKey, None] = EMPTY_DICT  # changed since the last checkpoint
@@ -99,13 +99,13 @@ class ConsumerSet:
             self.by_key, self.with_credit, self.dirty = {}, {}, {}
         self.by_key[consumer.key] = consumer
 
-    def attach(self, consumer: Consumer, listener: TurnListener | None = None) -> None:
+    def attach(self, consumer: Consumer, listener: ActivationListener | None = None) -> None:
         self.attached_ever += 1
         consumer.number = self.attached_ever
         self.add(consumer)
         self.attached_count += 1
         self.dirty[consumer.key] = None
-        self._add_name(consumer)
+        self._index_by_name(consumer)
         if self._candidates is not None:
             heappush(self._candidates, (-consumer.priority, consumer.number, consumer))
         self.activate_next(listener)
@@ -117,14 +117,14 @@ class ConsumerSet:
         """Build what is not stored, after a restore."""
         for consumer in sorted(self.by_key.values(), key=_number_of):
             if consumer.name or consumer.read_ahead:
-                self._add_name(consumer)
+                self._index_by_name(consumer)
                 self.update_reading_ahead(consumer)
-        self._candidates = self._rank() if self.is_single_active else None
+        self._candidates = self._ranked_candidates() if self.is_single_active else None
 
-    def _rank(self) -> list[tuple[int, int, Consumer]]:
+    def _ranked_candidates(self) -> list[tuple[int, int, Consumer]]:
         return sorted([(-each.priority, each.number, each) for each in self.by_key.values() if each.attached])
 
-    def _add_name(self, consumer: Consumer) -> None:
+    def _index_by_name(self, consumer: Consumer) -> None:
         if consumer.name:
             self.by_name |= {}
             self.by_name.setdefault(consumer.name, []).append(consumer)
@@ -204,12 +204,12 @@ class ConsumerSet:
         elif self.reading_ahead:
             self.reading_ahead.pop(consumer.key, None)
 
-    def activate_next(self, listener: TurnListener | None) -> None:
+    def activate_next(self, listener: ActivationListener | None) -> None:
         """Choose the single active consumer if there is none: the highest priority, and of those the oldest."""
         if not self.is_single_active or self.active is not None:
             return
         if self._candidates is None:
-            self._candidates = self._rank()
+            self._candidates = self._ranked_candidates()
         while self._candidates and not self._candidates[0][2].attached:
             heappop(self._candidates)
         if self._candidates:
@@ -241,7 +241,7 @@ class ConsumerSet:
             consumer.exclusive for consumer in self.by_key.values() if consumer.attached
         )
 
-    def sole(self) -> ConsumerKey | None:
+    def sole_consumer_key(self) -> ConsumerKey | None:
         """The single active consumer, or the exclusive one."""
         if self.active is not None:
             return self.active.key
@@ -271,7 +271,7 @@ class ConsumerSet:
             _leave_rotation(self.with_read_ahead_credit, consumer)
 
 
-def _leave_rotation(rotations: RoundRobin, consumer: Consumer) -> None:
+def _leave_rotation(rotations: ConsumersByPriority, consumer: Consumer) -> None:
     rotation = rotations[consumer.priority]
     rotation.remove(consumer)
     if not rotation:

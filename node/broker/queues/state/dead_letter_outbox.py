@@ -15,9 +15,9 @@ from typing import Final, NamedTuple
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, last_part
 
-BLOCK_DEAD_LETTERS = 256
+RUNS_PER_BLOCK = 256
 """Runs of dead letters in one block."""
-FIELDS: Final = packed.FIELDS + 3
+COLUMN_COUNT: Final = packed.RUN_COLUMN_COUNT + 3
 """The columns of a block: those of the runs, then reason, time and target."""
 
 
@@ -72,7 +72,7 @@ class DeadLetterOutbox:
             yield from _unpack(first, block)
         yield from self._tail
 
-    def from_number(self, number: int) -> Iterator[NumberedDeadLetter]:
+    def runs_from_number(self, number: int) -> Iterator[NumberedDeadLetter]:
         """The runs that end with this number or later. Earlier blocks stay packed."""
         passed = max(bisect_right(self.blocks, number, key=itemgetter(0)) - 1, 0)
         in_blocks = chain.from_iterable(starmap(_unpack, islice(self.blocks, passed, None)))
@@ -109,14 +109,14 @@ class DeadLetterOutbox:
         self.run_count += 1
         self.size_bytes += dead_letter.run[COUNT] * dead_letter.run[TRAITS][SIZE]
         self._tail.append((first, dead_letter))
-        if len(self._tail) >= BLOCK_DEAD_LETTERS:
+        if len(self._tail) >= RUNS_PER_BLOCK:
             self._pack_tail()
 
     def add_block(self, first: int, block: bytes, size_bytes: int) -> None:
         """Like `add`, for a packed block."""
         assert self is not NO_OUTBOX
         self._pack_tail()
-        self.run_count += columns.length(block)
+        self.run_count += columns.record_count(block)
         self.size_bytes += size_bytes
         self.blocks.append((first, block))
 
@@ -145,10 +145,10 @@ class DeadLetterOutbox:
 
     def take_untargeted_block(self) -> bytes | None:
         """Remove and return the block that is next, if all its runs go by the dead letter exchange."""
-        if self._front or not self.blocks or columns.bounds(self.blocks[0][1], FIELDS - 1)[1]:
+        if self._front or not self.blocks or columns.bounds(self.blocks[0][1], COLUMN_COUNT - 1)[1]:
             return None
         _, block = self.blocks.popleft()
-        self.run_count -= columns.length(block)
+        self.run_count -= columns.record_count(block)
         self.size_bytes -= packed.size_of(block)
         return block
 
@@ -165,7 +165,7 @@ class DeadLetterOutbox:
 
 
 NO_OUTBOX: Final = DeadLetterOutbox()
-"""Shared by the queues that have never had a dead letter; see `Queue.own_outbox`."""
+"""Shared by the queues that have never had a dead letter; see `Queue.ensure_outbox`."""
 
 
 def _pack(dead_letters: Sequence[NumberedDeadLetter]) -> tuple[int, bytes]:
@@ -174,7 +174,9 @@ def _pack(dead_letters: Sequence[NumberedDeadLetter]) -> tuple[int, bytes]:
 
 
 def _unpack(first: int, block: bytes) -> list[NumberedDeadLetter]:
-    reasons, times, targets = [columns.column(block, field) for field in range(packed.FIELDS, FIELDS)]
+    reasons, times, targets = [
+        columns.column(block, field) for field in range(packed.RUN_COLUMN_COUNT, COLUMN_COUNT)
+    ]
     dead_letters = []
     for reason, ts, run, target in zip(reasons, times, packed.unpack(block), targets, strict=True):
         dead_letters.append((first, DeadLetter(DeathReason(reason), ts, run, target)))

@@ -13,12 +13,12 @@ from itertools import compress
 from typing import Final
 
 from node.broker.queue_arguments import Settings, age_ms
-from node.broker.queues.dedup_summary import IDS_MAX, TIMED_IDS_MAX, DedupSummary
+from node.broker.queues.dedup_summary import IDS_MAX, IDS_WITH_WINDOW_MAX, DedupSummary
 from node.broker.queues.state.digest_log import (
-    CHUNK_IDS,
+    CHUNK_OVERHEAD_BYTES,
     CHUNK_SHIFT,
     DIGEST_BYTES,
-    OBJECT_BYTES,
+    IDS_PER_CHUNK,
     PACKED_CHUNK_PREFIX,
     PREFIX_BYTES,
     DigestLog,
@@ -27,7 +27,7 @@ from node.broker.queues.state.digest_log import (
 TIMER_STEP_MS: Final = 1000
 """The timers of all queues fire together. They only free memory: a publish does not wait for them."""
 
-_STAMP: Final = struct.Struct(">QB")
+_ARRIVAL_STAMP: Final = struct.Struct(">QB")
 """A time, and the place in its chunk of the first id that has come then."""
 
 
@@ -68,34 +68,34 @@ class DedupWindow:
     Before `Behaviour.RELEASE_1_1` the rows have the whole ids, so such a window keeps its rows too, until `pack`.
 
     Attributes:
-        stamps: by the number of a chunk, when its ids have come; see `_STAMP`.
+        stamps: by the number of a chunk, when its ids have come; see `_ARRIVAL_STAMP`.
         due_ts: see `IdTimers`.
-        saved_low, saved_high: the chunks [saved_low, saved_high) are in the store.
-        saved_tail: the position after the last id that is saved. -1: no saved chunk is true any more.
+        saved_chunk_start, saved_chunk_stop: the chunks [saved_low, saved_high) are in the store.
+        saved_end_position: the position after the last id that is saved. -1: no saved chunk is true any more.
     """
 
     __slots__ = (
         "_stamps_bytes",
-        "_whole_ids",
+        "_unhashed_id_chunks",
         "due_ts",
         "limits",
         "log",
-        "saved_high",
-        "saved_low",
-        "saved_tail",
+        "saved_chunk_start",
+        "saved_chunk_stop",
+        "saved_end_position",
         "stamps",
         "start",
     )
 
     def __init__(self) -> None:
-        self.saved_low = self.saved_high = self.saved_tail = self.due_ts = 0
+        self.saved_chunk_start = self.saved_chunk_stop = self.saved_end_position = self.due_ts = 0
         self.limits: IdLimits | None = None
-        self._begin()
+        self._reset_ids()
 
-    def _begin(self) -> None:
+    def _reset_ids(self) -> None:
         self.log, self.start, self._stamps_bytes = DigestLog(), 0, 0
         self.stamps: dict[int, bytes] = {}
-        self._whole_ids: list[bytearray] = []
+        self._unhashed_id_chunks: list[bytearray] = []
 
     def __len__(self) -> int:
         return self.log.end - self.start
@@ -105,8 +105,8 @@ class DedupWindow:
         """The memory that its ids take."""
         if not self.log.chunks:
             return 0
-        whole_bytes = sum([OBJECT_BYTES + each.__alloc__() for each in self._whole_ids])
-        stamps_bytes = self._stamps_bytes + OBJECT_BYTES * len(self.stamps) + self.stamps.__sizeof__()
+        whole_bytes = sum([CHUNK_OVERHEAD_BYTES + each.__alloc__() for each in self._unhashed_id_chunks])
+        stamps_bytes = self._stamps_bytes + CHUNK_OVERHEAD_BYTES * len(self.stamps) + self.stamps.__sizeof__()
         return self.log.size_bytes + whole_bytes + stamps_bytes
 
     def summary(self) -> DedupSummary:
@@ -133,11 +133,11 @@ class DedupWindow:
 
     def add(self, digests: list[bytes], whole_ids: Sequence[bytes] = (), *, are_new: bool = False) -> None:
         """Remember those that are neither empty nor known. A group at an old version gives their `whole_ids` too."""
-        assert self is not NO_IDS
+        assert self is not NO_DEDUP_WINDOW
         log, limits, begin = self.log, self.limits, self.log.end
         is_default = limits is None or not limits.ids_max
         if not are_new:
-            if is_default and digests[1:] and len(self) + len(digests) > IDS_MAX + CHUNK_IDS:
+            if is_default and digests[1:] and len(self) + len(digests) > IDS_MAX + IDS_PER_CHUNK:
                 half = len(digests) // 2  # a duplicate is remembered anew if an id before it evicts its like
                 self.add(digests[:half], whole_ids[:half])
                 self.add(digests[half:], whole_ids[half:])
@@ -145,28 +145,28 @@ class DedupWindow:
             digests = [
                 each if is_new else b"" for each, is_new in zip(digests, self.are_new(digests), strict=True)
             ]
-        if whole_ids and limits is None and (self._whole_ids or not log.chunks):
-            self._keep_whole_ids(compress(whole_ids, digests))
+        if whole_ids and limits is None and (self._unhashed_id_chunks or not log.chunks):
+            self._keep_unhashed_ids(compress(whole_ids, digests))
         log.extend(digests)
         if limits is not None and limits.window_ms and log.end > begin:
-            self._stamp(begin, limits.clock_ms)
-        if not is_default or log.end - self.start >= IDS_MAX + CHUNK_IDS:
+            self._record_arrival(begin, limits.clock_ms)
+        if not is_default or log.end - self.start >= IDS_MAX + IDS_PER_CHUNK:
             self._evict_excess()
             self.free_chunks(1 + (log.end - begin >> CHUNK_SHIFT))
 
-    def _keep_whole_ids(self, ids: Iterable[bytes]) -> None:
+    def _keep_unhashed_ids(self, ids: Iterable[bytes]) -> None:
         for position, each in enumerate(ids, self.log.end):
-            if not position % CHUNK_IDS:
-                self._whole_ids.append(bytearray())
-            self._whole_ids[-1] += bytes((len(each),)) + each
+            if not position % IDS_PER_CHUNK:
+                self._unhashed_id_chunks.append(bytearray())
+            self._unhashed_id_chunks[-1] += bytes((len(each),)) + each
 
-    def _stamp(self, begin: int, at_ms: int) -> None:
-        for position in (begin, *range((begin | CHUNK_IDS - 1) + 1, self.log.end, CHUNK_IDS)):
-            stamp, number = _STAMP.pack(at_ms, position % CHUNK_IDS), position >> CHUNK_SHIFT
-            if self.stamps.get(number, b"")[-_STAMP.size : -1] != stamp[:-1]:
-                self.add_stamps(number, stamp)
+    def _record_arrival(self, begin: int, at_ms: int) -> None:
+        for position in (begin, *range((begin | IDS_PER_CHUNK - 1) + 1, self.log.end, IDS_PER_CHUNK)):
+            stamp, number = _ARRIVAL_STAMP.pack(at_ms, position % IDS_PER_CHUNK), position >> CHUNK_SHIFT
+            if self.stamps.get(number, b"")[-_ARRIVAL_STAMP.size : -1] != stamp[:-1]:
+                self.add_arrival_stamps(number, stamp)
 
-    def add_stamps(self, number: int, stamps: bytes) -> None:
+    def add_arrival_stamps(self, number: int, stamps: bytes) -> None:
         self.stamps[number] = self.stamps.get(number, b"") + stamps
         self._stamps_bytes += len(stamps)
 
@@ -174,9 +174,10 @@ class DedupWindow:
         """It never falls from one id to the next."""
         assert self.limits is not None
         stamps = self.stamps.get(position >> CHUNK_SHIFT, b"")
-        count = bisect_right(stamps[_STAMP.size - 1 :: _STAMP.size], position % CHUNK_IDS)
+        count = bisect_right(stamps[_ARRIVAL_STAMP.size - 1 :: _ARRIVAL_STAMP.size], position % IDS_PER_CHUNK)
         return max(
-            _STAMP.unpack_from(stamps, (count - 1) * _STAMP.size)[0] if count else 0, self.limits.since_ms
+            _ARRIVAL_STAMP.unpack_from(stamps, (count - 1) * _ARRIVAL_STAMP.size)[0] if count else 0,
+            self.limits.since_ms,
         )
 
     # --- forgetting ---
@@ -184,7 +185,7 @@ class DedupWindow:
     def follow(self, settings: Settings, now: int) -> None:
         """Put the queue's arguments into effect. No id comes back that the former ones have ended."""
         window_ms, limits = age_ms(settings.dedup_window), self.limits or IdLimits()
-        ids_max = settings.dedup_ids_max or (TIMED_IDS_MAX if window_ms else 0)
+        ids_max = settings.dedup_ids_max or (IDS_WITH_WINDOW_MAX if window_ms else 0)
         if (window_ms, ids_max) == (limits.window_ms, limits.ids_max):
             return
         self.pack()
@@ -212,7 +213,7 @@ class DedupWindow:
     def _evict_excess(self) -> None:
         limits = self.limits
         if limits is None or not limits.ids_max:
-            self.start = max(self.start, self.log.end - IDS_MAX & -CHUNK_IDS)
+            self.start = max(self.start, self.log.end - IDS_MAX & -IDS_PER_CHUNK)
         elif (excess := len(self) - limits.ids_max) > 0:
             self.start += excess
             if limits.window_ms:
@@ -223,9 +224,11 @@ class DedupWindow:
     def free_chunks(self, count_max: int) -> None:
         for _ in range(min(count_max, (self.start >> CHUNK_SHIFT) - self.log.first)):
             self._stamps_bytes -= len(self.stamps.pop(self.log.first, b""))
-            self.log.drop_chunk()
-            del self._whole_ids[:1]
-            if self.stamps.__sizeof__() > 4 * OBJECT_BYTES * (1 + len(self.stamps)):  # a dict does not shrink
+            self.log.drop_oldest_chunk()
+            del self._unhashed_id_chunks[:1]
+            if self.stamps.__sizeof__() > 4 * CHUNK_OVERHEAD_BYTES * (
+                1 + len(self.stamps)
+            ):  # a dict does not shrink
                 self.stamps = dict(self.stamps)
 
     def next_due(self) -> int:
@@ -242,29 +245,33 @@ class DedupWindow:
         """Forget all ids, and return their number."""
         count = len(self)
         if self.log.chunks:
-            self._begin()
-            self.saved_tail = -1
+            self._reset_ids()
+            self.saved_end_position = -1
         return count
 
     # --- rows ---
 
     def pack(self) -> bool:
         """Keep only the digests from now on. Returns whether that changes the rows."""
-        if not self._whole_ids:
+        if not self._unhashed_id_chunks:
             return False
-        self._whole_ids, self.saved_tail = [], -1
+        self._unhashed_id_chunks, self.saved_end_position = [], -1
         return True
 
     def chunks(self, start: int = 0) -> Iterator[tuple[int, bytes]]:
         """The number and the row of each chunk from the number `start` on."""
         skipped = max(start - self.log.first, 0)
-        rows = map(bytes, self._whole_ids[skipped:]) if self._whole_ids else self.log.chunks[skipped:]
+        rows = (
+            map(bytes, self._unhashed_id_chunks[skipped:])
+            if self._unhashed_id_chunks
+            else self.log.chunks[skipped:]
+        )
         return enumerate(rows, self.log.first + skipped)
 
     def read_chunk(self, number: int, value: bytes) -> None:
         """Restore a chunk from its row. Chunks must come in the order of their numbers."""
         if not value.startswith(PACKED_CHUNK_PREFIX):
-            self._whole_ids.append(bytearray(value))
+            self._unhashed_id_chunks.append(bytearray(value))
             value = PACKED_CHUNK_PREFIX + b"".join(digests_of(_split_ids(value)))
         self.log.put_row(number, value)
         self.start = self.log.first << CHUNK_SHIFT
@@ -272,11 +279,15 @@ class DedupWindow:
     def mark_saved(self) -> None:
         """Record that the store has all chunks."""
         log = self.log
-        self.saved_low, self.saved_high, self.saved_tail = log.first, log.first + len(log.chunks), log.end
+        self.saved_chunk_start, self.saved_chunk_stop, self.saved_end_position = (
+            log.first,
+            log.first + len(log.chunks),
+            log.end,
+        )
 
 
-NO_IDS: Final = DedupWindow()
-"""Shared by the queues that have never had an id; see `Queue.own_dedup_window`."""
+NO_DEDUP_WINDOW: Final = DedupWindow()
+"""Shared by the queues that have never had an id; see `Queue.ensure_dedup_window`."""
 
 
 def _split_ids(value: bytes) -> list[bytes]:

@@ -15,16 +15,16 @@ from typing import Any, Final, NamedTuple
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, RETURNS, SIZE, TRAITS, Run, size_of
 
-Item = tuple[int, Run]
+DueRun = tuple[int, Run]
 """When a run is due, in ms since the epoch, and the run."""
 
 BLOCK_RUNS = 1024
 """Most runs in a block. To sort and pack them takes some 2 ms."""
-DUE_COLUMN: Final = packed.FIELDS
+DUE_COLUMN: Final = packed.RUN_COLUMN_COUNT
 """The column that says when a run is due."""
 
 
-class Remainder(NamedTuple):
+class BlockRemainder(NamedTuple):
     """The runs of a sorted block that still wait: all but the first `taken`. There is at least one."""
 
     block: bytes
@@ -32,28 +32,29 @@ class Remainder(NamedTuple):
 
     @property
     def run_count(self) -> int:
-        return columns.length(self.block) - self.taken
+        return columns.record_count(self.block) - self.taken
 
     def as_block(self) -> bytes:
         """Return a block that has only these runs."""
         if not self.taken:
             return self.block
-        return columns.select(self.block, [(self.taken, columns.length(self.block))])
+        return columns.select(self.block, [(self.taken, columns.record_count(self.block))])
 
-    def items(self) -> list[Item]:
+    def items(self) -> list[DueRun]:
         block = self.as_block()
         return list(zip(columns.column(block, DUE_COLUMN), packed.unpack(block), strict=True))
 
-    def items_from(self, due: int) -> Iterator[Item]:
+    def items_due_from(self, due: int) -> Iterator[DueRun]:
         """Yield those that are due then or later, in order."""
         block = self.block
-        positions = range(self.taken, columns.length(block))
+        positions = range(self.taken, columns.record_count(block))
         skipped = bisect_left(positions, due, key=lambda at: columns.record(block, at)[DUE_COLUMN])
-        return (_item(block, at) for at in positions[skipped:])
+        return (_due_run_at(block, at) for at in positions[skipped:])
 
 
 class DelayedRuns:
-    """Invariant: each run is in `fresh` or in one block, and `_heads` has the first remaining run of each block.
+    """Invariant: each run is in `fresh` or in one block, and `_block_head_heap` has the first remaining run
+    of each block.
 
     Attributes:
         count, size_bytes: messages, and the bytes of their bodies.
@@ -61,22 +62,22 @@ class DelayedRuns:
         blocks: by ascending numbers.
     """
 
-    __slots__ = ("_heads", "_next_number", "blocks", "count", "fresh", "size_bytes")
+    __slots__ = ("_block_head_heap", "_next_block_number", "blocks", "count", "fresh", "size_bytes")
 
     def __init__(self) -> None:
         self.count = self.size_bytes = 0
-        self.fresh: list[Item] = []
-        self.blocks: dict[int, Remainder] = {}
-        self._heads: list[tuple[Item, int]] = []  # a heap of (first run, block number)
-        self._next_number = 0
+        self.fresh: list[DueRun] = []
+        self.blocks: dict[int, BlockRemainder] = {}
+        self._block_head_heap: list[tuple[DueRun, int]] = []  # a heap of (first run, block number)
+        self._next_block_number = 0
 
-    def __iter__(self) -> Iterator[Item]:
+    def __iter__(self) -> Iterator[DueRun]:
         """In no order."""
         yield from self.fresh
         for remainder in self.blocks.values():
             yield from remainder.items()
 
-    def retries(self) -> Iterator[Item]:
+    def retries(self) -> Iterator[DueRun]:
         """Yield the runs that came back from consumers, in no order."""
         yield from [item for item in self.fresh if item[1][RETURNS]]
         for remainder in self.blocks.values():
@@ -103,12 +104,12 @@ class DelayedRuns:
             fresh[at - 1] = equal.setdefault(fresh[at - 1], fresh[at - 1])
             last = last - 1 if at == last else 0
 
-    def restore(self, number: int, remainder: Remainder) -> None:
+    def restore(self, number: int, remainder: BlockRemainder) -> None:
         """Add a block that was saved. Numbers must come in ascending order."""
-        count, size_bytes = packed.weigh(remainder.as_block())
+        count, size_bytes = packed.count_and_bytes(remainder.as_block())
         self.count += count
         self.size_bytes += size_bytes
-        self._next_number = number
+        self._next_block_number = number
         self._add_block(remainder)
 
     def pack(self) -> None:
@@ -121,20 +122,20 @@ class DelayedRuns:
             if self.blocks[number].run_count > min(len(items), BLOCK_RUNS - len(items)):
                 break
             items += self.blocks.pop(number).items()
-        if len(self._heads) > len(self.blocks):
-            self._heads = [head for head in self._heads if head[1] in self.blocks]
-            heapify(self._heads)
+        if len(self._block_head_heap) > len(self.blocks):
+            self._block_head_heap = [head for head in self._block_head_heap if head[1] in self.blocks]
+            heapify(self._block_head_heap)
         dues, runs = zip(*sorted(items), strict=True)
-        self._add_block(Remainder(packed.pack(runs, dues)))
+        self._add_block(BlockRemainder(packed.pack(runs, dues)))
 
     def next_due(self) -> int:
         """When the next run is due, 0: never."""
-        dues = [due for due, _ in self.fresh[:1]] + [due for (due, _), _ in self._heads[:1]]
+        dues = [due for due, _ in self.fresh[:1]] + [due for (due, _), _ in self._block_head_heap[:1]]
         return max(min(dues), 1) if dues else 0
 
-    def take(self, now: int) -> Item | None:
+    def take(self, now: int) -> DueRun | None:
         """Remove and return the run that is due first, if its time has come."""
-        fresh, heads = self.fresh, self._heads
+        fresh, heads = self.fresh, self._block_head_heap
         if fresh and not (heads and heads[0][0] < fresh[0]):
             item = heappop(fresh) if fresh[0][0] <= now else None
         else:
@@ -144,18 +145,18 @@ class DelayedRuns:
             self.size_bytes -= item[1][COUNT] * item[1][TRAITS][SIZE]
         return item
 
-    def take_of(
+    def take_runs_of_entries(
         self,
         indexes: Sequence[int],
         dues: Container[int] | None = None,
         may_match: Callable[[bytes], bool] = bool,
-    ) -> list[Item]:
+    ) -> list[DueRun]:
         """Remove and return the runs of some log entries, in no order.
 
         Args:
             indexes: of the entries, ascending.
             dues: only runs that are due at one of these times. None: at any time.
-            may_match: false of a `Remainder.as_block` that is known to have none of them.
+            may_match: false of a `BlockRemainder.as_block` that is known to have none of them.
         """
         index_set = set(indexes)  # never iterated: its order differs between replicas
 
@@ -165,58 +166,60 @@ class DelayedRuns:
         matches = [item for item in self.fresh if is_match(item[0], item[1][LOG_INDEX])]
         self.fresh = [item for item in self.fresh if not is_match(item[0], item[1][LOG_INDEX])]
         heapify(self.fresh)
-        heads = {number: item for item, number in self._heads}
+        heads = {number: item for item, number in self._block_head_heap}
         for number, remainder in list(self.blocks.items()):
             if not packed.may_have_entries(indexes, remainder.block):
                 continue
             block = remainder.as_block()
             of_block = columns.column(block, LOG_INDEX) if may_match(block) else ()
-            found = {at: _item(block, at) for at, index in enumerate(of_block) if index in index_set}
+            found = {at: _due_run_at(block, at) for at, index in enumerate(of_block) if index in index_set}
             if positions := [at for at, (due, run) in found.items() if is_match(due, run[LOG_INDEX])]:
                 matches += [found[at] for at in positions]
-                if rest := _without(block, positions):
-                    self.blocks[number], heads[number] = Remainder(rest), _item(rest, 0)
+                if rest := _without_records(block, positions):
+                    self.blocks[number], heads[number] = BlockRemainder(rest), _due_run_at(rest, 0)
                 else:
                     del self.blocks[number], heads[number]
-        self._heads = [(item, number) for number, item in heads.items()]
-        heapify(self._heads)
+        self._block_head_heap = [(item, number) for number, item in heads.items()]
+        heapify(self._block_head_heap)
         self.count -= sum([run[COUNT] for _, run in matches])
         self.size_bytes -= size_of([run for _, run in matches])
         return matches
 
-    def _add_block(self, remainder: Remainder) -> None:
-        self.blocks[self._next_number] = remainder
-        heappush(self._heads, (_item(remainder.block, remainder.taken), self._next_number))
-        self._next_number += 1
+    def _add_block(self, remainder: BlockRemainder) -> None:
+        self.blocks[self._next_block_number] = remainder
+        heappush(
+            self._block_head_heap, (_due_run_at(remainder.block, remainder.taken), self._next_block_number)
+        )
+        self._next_block_number += 1
 
-    def _take_head(self) -> Item:
-        item, number = self._heads[0]
+    def _take_head(self) -> DueRun:
+        item, number = self._block_head_heap[0]
         remainder = self.blocks[number]
         block, taken = remainder.block, remainder.taken + 1
-        size = columns.length(block)
+        size = columns.record_count(block)
         if taken == size:
             del self.blocks[number]
-            heappop(self._heads)
+            heappop(self._block_head_heap)
             return item
         if taken * 2 >= size:
             # So the memory follows what still waits, and all copies together are no larger than the block.
             block, taken = columns.select(block, [(taken, size)]), 0
-        self.blocks[number] = Remainder(block, taken)
-        heapreplace(self._heads, (_item(block, taken), number))
+        self.blocks[number] = BlockRemainder(block, taken)
+        heapreplace(self._block_head_heap, (_due_run_at(block, taken), number))
         return item
 
 
 NO_DELAYED: Final = DelayedRuns()
-"""Shared by the queues that have never had a delayed run; see `Queue.own_delayed`."""
+"""Shared by the queues that have never had a delayed run; see `Queue.ensure_delayed`."""
 
 
-def _item(block: bytes, position: int) -> Item:
+def _due_run_at(block: bytes, position: int) -> DueRun:
     values = columns.record(block, position)
     return values[DUE_COLUMN], packed.run_of(values)
 
 
-def _without(block: bytes, positions: list[int]) -> bytes:
+def _without_records(block: bytes, positions: list[int]) -> bytes:
     """Return the block without the records at some ascending positions; empty if none is left."""
-    gaps = zip([-1, *positions], [*positions, columns.length(block)], strict=True)
+    gaps = zip([-1, *positions], [*positions, columns.record_count(block)], strict=True)
     ranges = [(before + 1, after) for before, after in gaps if before + 1 < after]
     return columns.select(block, ranges) if ranges else b""

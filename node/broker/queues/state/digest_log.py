@@ -5,19 +5,19 @@ from collections.abc import Iterable
 from typing import Final
 
 CHUNK_SHIFT: Final = 8
-CHUNK_IDS: Final = 1 << CHUNK_SHIFT
+IDS_PER_CHUNK: Final = 1 << CHUNK_SHIFT
 DIGEST_BYTES: Final = 12
 """A new id matches one of a million with a chance of 1 in 10 ** 23."""
 PACKED_CHUNK_PREFIX: Final = b"\0"
 """Begins a chunk. A row of whole ids begins with the length of the first, which is never 0."""
 PREFIX_BYTES: Final = 4
-OBJECT_BYTES: Final = 64
+CHUNK_OVERHEAD_BYTES: Final = 64
 """What a chunk takes beside its content."""
 
 _DIGEST: Final = struct.Struct(f"{DIGEST_BYTES}s")
-_ENTRY_BYTES: Final = PREFIX_BYTES + 2
+_INDEX_ENTRY_BYTES: Final = PREFIX_BYTES + 2
 _CHUNKS_MAX: Final = 1 << 16
-_BUCKET_IDS: Final = 128
+_IDS_PER_BUCKET: Final = 128
 """On average. Each lookup searches one bucket."""
 _BUCKETS_MAX: Final = 1 << 16
 _BUCKET_BYTES: Final = 96
@@ -30,14 +30,14 @@ class DigestLog:
     The index is local to a replica. It grows by linear hashing, so one bucket is split at a time.
 
     Attributes:
-        chunks: each is a row of the store. All but the last have `CHUNK_IDS` digests.
+        chunks: each is a row of the store. All but the last have `IDS_PER_CHUNK` digests.
         first: the number of the first chunk.
         end: the position after the last digest.
         buckets: by the first two bytes of a digest and `mask`. One that is not split yet is here twice. Its entries are
             in the order of their arrival: the prefix of a digest, and the low bytes of the number of its chunk.
     """
 
-    __slots__ = ("_bucket_count", "_tag", "buckets", "chunks", "end", "first", "mask")
+    __slots__ = ("_bucket_count", "_chunk_number_suffix", "buckets", "chunks", "end", "first", "mask")
 
     def __init__(self) -> None:
         self.reset()
@@ -45,20 +45,20 @@ class DigestLog:
     def reset(self, first: int = 0) -> None:
         self.chunks: list[bytes] = []
         self.first, self.end = first, first << CHUNK_SHIFT
-        self.buckets, self.mask, self._bucket_count, self._tag = [bytearray()], 0, 1, b""
+        self.buckets, self.mask, self._bucket_count, self._chunk_number_suffix = [bytearray()], 0, 1, b""
 
     @property
     def size_bytes(self) -> int:
         """Buckets have spare room, of about two bytes for each entry."""
-        ids_bytes = (DIGEST_BYTES + _ENTRY_BYTES + 2) * (self.end - (self.first << CHUNK_SHIFT))
-        return ids_bytes + OBJECT_BYTES * len(self.chunks) + _BUCKET_BYTES * (self._bucket_count - 1)
+        ids_bytes = (DIGEST_BYTES + _INDEX_ENTRY_BYTES + 2) * (self.end - (self.first << CHUNK_SHIFT))
+        return ids_bytes + CHUNK_OVERHEAD_BYTES * len(self.chunks) + _BUCKET_BYTES * (self._bucket_count - 1)
 
     def position_of(self, digest: bytes) -> int:
         """The last one, or -1."""
         bucket, prefix = self.buckets[(digest[0] | digest[1] << 8) & self.mask], digest[:PREFIX_BYTES]
         at = bucket.rfind(prefix)
         while at >= 0:
-            if not at % _ENTRY_BYTES:
+            if not at % _INDEX_ENTRY_BYTES:
                 place = (
                     (bucket[at + PREFIX_BYTES] << 8 | bucket[at + PREFIX_BYTES + 1]) - self.first
                 ) % _CHUNKS_MAX
@@ -72,17 +72,19 @@ class DigestLog:
         buckets, chunks, end = self.buckets, self.chunks, self.end
         for digest in digests:
             if digest:
-                if not end % CHUNK_IDS:
+                if not end % IDS_PER_CHUNK:
                     self._begin_chunk()
                 chunks[-1] += digest
-                buckets[(digest[0] | digest[1] << 8) & self.mask] += digest[:PREFIX_BYTES] + self._tag
+                buckets[(digest[0] | digest[1] << 8) & self.mask] += (
+                    digest[:PREFIX_BYTES] + self._chunk_number_suffix
+                )
                 end += 1
         self.end = end
 
     def _begin_chunk(self) -> None:
-        while self._bucket_count < min(len(self.chunks) * CHUNK_IDS // _BUCKET_IDS, _BUCKETS_MAX):
+        while self._bucket_count < min(len(self.chunks) * IDS_PER_CHUNK // _IDS_PER_BUCKET, _BUCKETS_MAX):
             self._split_bucket()
-        self._tag = ((self.first + len(self.chunks)) % _CHUNKS_MAX).to_bytes(2)
+        self._chunk_number_suffix = ((self.first + len(self.chunks)) % _CHUNKS_MAX).to_bytes(2)
         self.chunks.append(PACKED_CHUNK_PREFIX)
 
     def _split_bucket(self) -> None:
@@ -91,33 +93,33 @@ class DigestLog:
             self.mask = len(self.buckets) - 1
         high, bit = self._bucket_count, len(self.buckets) // 2
         both, halves = bytes(self.buckets[high]), [bytearray(), bytearray()]
-        for at in range(0, len(both), _ENTRY_BYTES):
-            halves[(both[at] | both[at + 1] << 8) & bit > 0] += both[at : at + _ENTRY_BYTES]
+        for at in range(0, len(both), _INDEX_ENTRY_BYTES):
+            halves[(both[at] | both[at + 1] << 8) & bit > 0] += both[at : at + _INDEX_ENTRY_BYTES]
         self.buckets[high - bit], self.buckets[high] = halves
         self._bucket_count += 1
 
-    def drop_chunk(self) -> None:
+    def drop_oldest_chunk(self) -> None:
         """The first."""
         chunks, buckets, mask = self.chunks, self.buckets, self.mask
         chunk = chunks.pop(0)
         self.first += 1
-        if len(chunks) * CHUNK_IDS <= min(_REINDEXED_IDS_MAX, self._bucket_count * _BUCKET_IDS // 4):
+        if len(chunks) * IDS_PER_CHUNK <= min(_REINDEXED_IDS_MAX, self._bucket_count * _IDS_PER_BUCKET // 4):
             self.reset(self.first)  # most buckets are no longer needed
             for number, each in enumerate(chunks, self.first):
                 self.put_row(number, each)
             return
         for low, high in zip(chunk[1::DIGEST_BYTES], chunk[2::DIGEST_BYTES], strict=True):
-            del buckets[(low | high << 8) & mask][:_ENTRY_BYTES]
+            del buckets[(low | high << 8) & mask][:_INDEX_ENTRY_BYTES]
 
     def put_row(self, number: int, row: bytes | None) -> None:
         """Follow the rows of another log, as it grows and drops chunks. A row out of turn begins it anew."""
         if row is None:
             if self.chunks and number == self.first:
-                self.drop_chunk()
+                self.drop_oldest_chunk()
         elif row.startswith(PACKED_CHUNK_PREFIX) and len(row) - 1 in range(
-            DIGEST_BYTES, DIGEST_BYTES * CHUNK_IDS + 1, DIGEST_BYTES
+            DIGEST_BYTES, DIGEST_BYTES * IDS_PER_CHUNK + 1, DIGEST_BYTES
         ):
-            known = self.chunks[-1] if self.end % CHUNK_IDS else PACKED_CHUNK_PREFIX
+            known = self.chunks[-1] if self.end % IDS_PER_CHUNK else PACKED_CHUNK_PREFIX
             if number != self.end >> CHUNK_SHIFT or not row.startswith(known):
                 self.reset(number)
                 known = PACKED_CHUNK_PREFIX

@@ -13,28 +13,30 @@ from typing import Any, Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
 from node.broker.queues.state.lane import BLOCK_RUNS
-from node.broker.queues.state.rewrite import Rewrite
+from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FIRST,
     LOG_INDEX,
-    RUN_BYTES,
+    RUN_MEMORY_BYTES,
     SIZE,
     TRAITS,
     Run,
+    are_joinable,
     first_part,
-    follows,
     last_part,
     rank_of,
 )
 from node.sizes import PAIR_BYTES, shallow_bytes
 
-START, TS, BYTES, IS_EVEN, HEAD_BYTES = range(packed.FIELDS, packed.FIELDS + 5)
+START_COLUMN, TS_COLUMN, BODY_BYTES_COLUMN, EQUAL_SIZES_COLUMN, HEAD_BYTES_COLUMN = range(
+    packed.RUN_COLUMN_COUNT, packed.RUN_COLUMN_COUNT + 5
+)
 """The columns of a block behind those of the runs. The last one is left out if it is 0 throughout."""
-OPEN_BLOCKS: Final = 4
+UNPACKED_TAIL_BLOCKS: Final = 4
 """So many blocks at the end stay unpacked between checkpoints: readers and merges work there."""
-_PACKED_EVERY: Final = 16
+_REPACK_EVERY_MESSAGES: Final = 16
 """Messages. Retention may open a block again with each one."""
 
 
@@ -81,7 +83,7 @@ class Extent(NamedTuple):
         )
 
 
-class Measure(NamedTuple):
+class ByteMeasure(NamedTuple):
     """A way to count the bytes of a history.
 
     Args:
@@ -93,21 +95,23 @@ class Measure(NamedTuple):
 
 
 def _size_of(block: bytes) -> int:
-    return sum(columns.column(block, BYTES))
+    return sum(columns.column(block, BODY_BYTES_COLUMN))
 
 
-def has_heads(block: bytes) -> bool:
-    """Whether it has the column `HEAD_BYTES`."""
-    return columns.is_valid(block, HEAD_BYTES + 1)
+def has_head_bytes_column(block: bytes) -> bool:
+    """Whether it has the column `HEAD_BYTES_COLUMN`."""
+    return columns.is_valid(block, HEAD_BYTES_COLUMN + 1)
 
 
 def _head_bytes_of(block: bytes) -> int:
-    return sum(columns.column(block, HEAD_BYTES)) if has_heads(block) else 0
+    return sum(columns.column(block, HEAD_BYTES_COLUMN)) if has_head_bytes_column(block) else 0
 
 
-BODIES: Final = Measure(_size_of, attrgetter("size_bytes", "is_even"))
-HEADS: Final = Measure(_head_bytes_of, lambda extent: (extent.head_bytes, True))
-ACKED: Final = Measure(packed.size_of, lambda extent: (extent.run[COUNT] * extent.run[TRAITS][SIZE], True))
+BODY_MEASURE: Final = ByteMeasure(_size_of, attrgetter("size_bytes", "is_even"))
+HEAD_MEASURE: Final = ByteMeasure(_head_bytes_of, lambda extent: (extent.head_bytes, True))
+ACKED_MEASURE: Final = ByteMeasure(
+    packed.size_of, lambda extent: (extent.run[COUNT] * extent.run[TRAITS][SIZE], True)
+)
 
 
 _Block = bytes | list[Extent]
@@ -122,15 +126,24 @@ class History:
     Attributes:
         end: the position of the next message.
         count: messages.
-        size_bytes, head_bytes: of a stream's messages; the measures `BODIES` and `HEADS`.
-        acked_bytes: of the bodies of a queue's messages, as far as their runs know them; the measure `ACKED`.
+        size_bytes, head_bytes: of a stream's messages; the measures `BODY_MEASURE` and `HEAD_MEASURE`.
+        acked_bytes: of the bodies of a queue's messages, as far as their runs know them; the measure `ACKED_MEASURE`.
         rewrites: how often `rewrite` was called on this replica.
         saved: the blocks in the last checkpoint, by their first position.
     """
 
     __slots__ = (
-        "_blocks", "_counts", "_starts", "_stays_packed", "acked_bytes", "count", "end", "head_bytes", "rewrites",
-        "saved", "size_bytes",
+        "_block_starts",
+        "_blocks",
+        "_counts",
+        "_stays_packed",
+        "acked_bytes",
+        "count",
+        "end",
+        "head_bytes",
+        "rewrites",
+        "saved",
+        "size_bytes",
     )  # fmt: skip
 
     def __init__(self, end: int = 0) -> None:
@@ -139,7 +152,7 @@ class History:
         self.rewrites = 0
         self.saved: dict[int, bytes] = {}
         self._blocks: list[_Block] = []
-        self._starts: list[int] = []
+        self._block_starts: list[int] = []
         self._stays_packed = False  # see `keep_packed`
         self._counts: list[int] = []  # the messages of each block: a replay leaves gaps between positions
 
@@ -148,7 +161,7 @@ class History:
     @property
     def start(self) -> int:
         """The position of the oldest message, or `end` if there is none."""
-        return self._starts[0] if self._starts else self.end
+        return self._block_starts[0] if self._block_starts else self.end
 
     @property
     def first_ts(self) -> int:
@@ -156,7 +169,7 @@ class History:
         if not self._blocks:
             return 0
         block = self._blocks[0]
-        return block[0].ts if isinstance(block, list) else columns.bounds(block, TS)[0]
+        return block[0].ts if isinstance(block, list) else columns.bounds(block, TS_COLUMN)[0]
 
     @property
     def last_ts(self) -> int:
@@ -164,7 +177,7 @@ class History:
 
     def extents(self, position: int) -> Iterator[Extent]:
         """Yield the extents that end behind a position. The history must not change meanwhile."""
-        for number in range(max(bisect_right(self._starts, position) - 1, 0), len(self._blocks)):
+        for number in range(max(bisect_right(self._block_starts, position) - 1, 0), len(self._blocks)):
             for extent in _extents_from(self._blocks[number], position):
                 if extent.end > position:
                     yield extent
@@ -172,7 +185,9 @@ class History:
     def window(self, start: int, stop: int, count_max: int) -> list[Extent]:
         """The first extents that begin in [start, stop). Their blocks stay open, for one who looks again and again."""
         found: list[Extent] = []
-        for number in range(max(bisect_right(self._starts, start) - 1, 0), bisect_left(self._starts, stop)):
+        for number in range(
+            max(bisect_right(self._block_starts, start) - 1, 0), bisect_left(self._block_starts, stop)
+        ):
             block = self._open(number)
             found += block[bisect_left(block, start, key=_start_of) : bisect_left(block, stop, key=_start_of)]
             if len(found) >= count_max:
@@ -184,7 +199,9 @@ class History:
 
         It looks at each block in the range, so ask for many at once.
         """
-        numbers = range(max(bisect_right(self._starts, start) - 1, 0), bisect_left(self._starts, stop))
+        numbers = range(
+            max(bisect_right(self._block_starts, start) - 1, 0), bisect_left(self._block_starts, stop)
+        )
         found: list[Extent] = []
         for rank, number in sorted([(self._lowest_rank(number), number) for number in numbers]):
             if len(found) == count_max and found[-1].rank < rank:
@@ -199,9 +216,9 @@ class History:
         block = self._blocks[number]
         if isinstance(block, list):
             return min([rank_of(extent.run, extent.start) for extent in block])
-        return _lowest_packed_rank(block, self._starts[number])
+        return _lowest_packed_rank(block, self._block_starts[number])
 
-    def position_at(self, ts: int) -> int:
+    def position_at_time(self, ts: int) -> int:
         """The position of the first extent of this time or a later one, or `end`."""
         number = bisect_left(self._blocks, ts, key=_last_ts)
         if number == len(self._blocks):
@@ -209,9 +226,9 @@ class History:
         block = self._blocks[number]
         if isinstance(block, list):
             return block[bisect_left(block, ts, key=_ts_of)].start
-        return columns.record(block, bisect_left(columns.column(block, TS), ts))[START]
+        return columns.record(block, bisect_left(columns.column(block, TS_COLUMN), ts))[START_COLUMN]
 
-    def position_behind(self, excess: int, measure: Measure) -> int:
+    def position_after_bytes(self, excess: int, measure: ByteMeasure) -> int:
         """The lowest position before which the messages are sure to take `excess` bytes, which is above 0. Or `end`."""
         for block in self._blocks:
             if isinstance(block, bytes) and (whole := measure.of_block(block)) < excess:
@@ -230,7 +247,7 @@ class History:
         return max(self._count_before(stop) - self._count_before(start), 0)
 
     def _count_before(self, position: int) -> int:
-        number = bisect_left(self._starts, position) - 1
+        number = bisect_left(self._block_starts, position) - 1
         if number < 0:
             return 0
         extents = _extents_from(self._blocks[number], 0)
@@ -238,16 +255,16 @@ class History:
         return sum(self._counts[:number]) + sum(inside)
 
     def unpacked_runs(self) -> list[Run]:
-        return [extent.run for extent in self.open_extents()]
+        return [extent.run for extent in self.unpacked_extents()]
 
-    def open_extents(self) -> Iterator[Extent]:
+    def unpacked_extents(self) -> Iterator[Extent]:
         return chain.from_iterable([block for block in self._blocks if isinstance(block, list)])
 
     @property
     def unpacked_bytes(self) -> int:
         """Its memory beside `blocks` and `saved`."""
         extents = sum([len(block) for block in self._blocks if isinstance(block, list)])
-        return shallow_bytes(self) + (RUN_BYTES + PAIR_BYTES) * extents
+        return shallow_bytes(self) + (RUN_MEMORY_BYTES + PAIR_BYTES) * extents
 
     def blocks(self) -> list[bytes]:
         """The blocks with all other runs."""
@@ -258,14 +275,14 @@ class History:
     def append(self, run: Run, now: int, size_bytes: int, *, is_even: bool, head_bytes: int = 0) -> None:
         extent = Extent(run, self.end, max(now, self.last_ts), size_bytes, is_even, head_bytes)
         blocks = self._blocks
-        if blocks and _length(blocks[-1]) < BLOCK_RUNS:
+        if blocks and _extent_count(blocks[-1]) < BLOCK_RUNS:
             if not (self._stays_packed and self._append_packed(extent)):
                 self._open(-1).append(extent)
         else:
-            if len(blocks) > OPEN_BLOCKS:
-                blocks[-OPEN_BLOCKS] = _pack_extents(blocks[-OPEN_BLOCKS])
+            if len(blocks) > UNPACKED_TAIL_BLOCKS:
+                blocks[-UNPACKED_TAIL_BLOCKS] = _pack_extents(blocks[-UNPACKED_TAIL_BLOCKS])
             blocks.append([extent])
-            self._starts.append(self.end)
+            self._block_starts.append(self.end)
             self._counts.append(0)
         self._counts[-1] += run[COUNT]
         self.end += run[COUNT]
@@ -287,8 +304,8 @@ class History:
         """Trade time for memory, up to the next append. Streams at different offsets cannot share their extents."""
         self._stays_packed = True
         last = self._blocks[-1] if self._blocks else None
-        if isinstance(last, list) and self.end % _PACKED_EVERY < last[-1].run[COUNT]:
-            self._blocks[-OPEN_BLOCKS:] = map(_pack_extents, self._blocks[-OPEN_BLOCKS:])
+        if isinstance(last, list) and self.end % _REPACK_EVERY_MESSAGES < last[-1].run[COUNT]:
+            self._blocks[-UNPACKED_TAIL_BLOCKS:] = map(_pack_extents, self._blocks[-UNPACKED_TAIL_BLOCKS:])
 
     def share_newest(self, equal: dict[Any, Any]) -> None:
         """Replace the last extent by the one in `equal`, or add it to that."""
@@ -300,7 +317,7 @@ class History:
         if self._blocks:
             block = self._open(-1)
             last = block[-1]
-            if follows(last.run, run) and last.end == self.end and last.ts // 1000 == now // 1000:
+            if are_joinable(last.run, run) and last.end == self.end and last.ts // 1000 == now // 1000:
                 whole = first_part(last.run, last.run[COUNT] + run[COUNT])
                 block[-1] = Extent(whole, last.start, max(now, last.ts), 0, is_even=False)
                 self._counts[-1] += run[COUNT]
@@ -310,30 +327,30 @@ class History:
                 return
         self.append(run, now, 0, is_even=False)
 
-    def rewrite(self, step: Rewrite) -> None:
+    def rewrite(self, step: BackfillStep) -> None:
         """Replace the runs of a backfill's step by their parts."""
         self.rewrites += 1
         for number, block in reversed(list(enumerate(self._blocks))):
             if isinstance(block, list):
-                self._cut_up(number, [step.change(extent.run) for extent in block])
+                self._split_block_extents(number, [step.change(extent.run) for extent in block])
             elif step.may_change(block):
                 changed = step.apply(block)
                 if isinstance(changed, bytes):
                     self.acked_bytes += packed.size_of(changed) - packed.size_of(block)
                     self._blocks[number] = changed
                 else:
-                    self._cut_up(number, changed)
+                    self._split_block_extents(number, changed)
 
-    def _cut_up(self, number: int, runs_by_extent: list[list[Run]]) -> None:
+    def _split_block_extents(self, number: int, runs_by_extent: list[list[Run]]) -> None:
         parts = []
         for extent, runs in zip(self._open(number), runs_by_extent, strict=True):
             rest = extent
             for run in runs:
                 part, rest = rest.split(rest.start + run[COUNT])
                 parts.append(part._replace(run=run))
-        self._count(self._open(number), -1)
-        self._count(parts, 1)
-        self._put(number, number + 1, parts)
+        self._adjust_totals(self._open(number), -1)
+        self._adjust_totals(parts, 1)
+        self._replace_blocks(number, number + 1, parts)
         for at in range(number, number - (-len(parts) // BLOCK_RUNS)):
             self._blocks[at] = _pack_extents(self._blocks[at])
 
@@ -341,38 +358,40 @@ class History:
         """Remove the messages before a position. Returns their runs, and blocks with more of them."""
         if position <= self.start:
             return [], []
-        whole = len(self._blocks) if position >= self.end else bisect_right(self._starts, position) - 1
+        whole = len(self._blocks) if position >= self.end else bisect_right(self._block_starts, position) - 1
         blocks = [block for block in self._blocks[:whole] if isinstance(block, bytes)]
         dropped = [extent for block in self._blocks[:whole] if isinstance(block, list) for extent in block]
         self.count -= sum([self._counts[at] for at in range(whole) if isinstance(self._blocks[at], bytes)])
         self.size_bytes -= sum(map(_size_of, blocks)) if self.size_bytes else 0
         self.head_bytes -= sum(map(_head_bytes_of, blocks)) if self.head_bytes else 0
         self.acked_bytes -= sum(map(packed.size_of, blocks)) if self.acked_bytes else 0
-        del self._blocks[:whole], self._starts[:whole], self._counts[:whole]
+        del self._blocks[:whole], self._block_starts[:whole], self._counts[:whole]
         if self._blocks:
             front, rest = _split(self._open(0), position)
             dropped += front
-            self._put(0, 1, rest)
-        self._count(dropped, -1)
+            self._replace_blocks(0, 1, rest)
+        self._adjust_totals(dropped, -1)
         return [extent.run for extent in dropped], blocks
 
     def replace(self, start: int, stop: int, extents: list[Extent]) -> list[Extent]:
         """Put extents, or none, in place of the positions [start, stop). Returns those that were there."""
-        low = max(bisect_right(self._starts, start) - 1, 0)
-        if low and _length(self._blocks[low - 1]) < BLOCK_RUNS:  # or shrinking would leave many small blocks
+        low = max(bisect_right(self._block_starts, start) - 1, 0)
+        if (
+            low and _extent_count(self._blocks[low - 1]) < BLOCK_RUNS
+        ):  # or shrinking would leave many small blocks
             low -= 1
-        high = max(bisect_left(self._starts, stop), low)
+        high = max(bisect_left(self._block_starts, stop), low)
         before, rest = _split([extent for at in range(low, high) for extent in self._open(at)], start)
         replaced, behind = _split(rest, stop)
-        self._put(low, high, before + extents + behind)
-        self._count(replaced, -1)
-        self._count(extents, 1)
+        self._replace_blocks(low, high, before + extents + behind)
+        self._adjust_totals(replaced, -1)
+        self._adjust_totals(extents, 1)
         return replaced
 
-    def take_fronts(self, counts: Mapping[int, int]) -> list[Extent]:
+    def take_extent_prefixes(self, counts: Mapping[int, int]) -> list[Extent]:
         """Remove and return the first messages of extents. `counts` has their number by the extent's `start`."""
         taken: list[Extent] = []
-        for number in sorted({bisect_right(self._starts, start) - 1 for start in counts}, reverse=True):
+        for number in sorted({bisect_right(self._block_starts, start) - 1 for start in counts}, reverse=True):
             left = []
             for extent in self._open(number):
                 if extent.start not in counts:
@@ -381,8 +400,8 @@ class History:
                 front, rest = extent.split(extent.start + counts[extent.start])
                 taken.append(front)
                 left += [rest] if rest.run[COUNT] else []
-            self._put(number, number + 1, left)
-        self._count(taken, -1)
+            self._replace_blocks(number, number + 1, left)
+        self._adjust_totals(taken, -1)
         return taken
 
     def _open(self, number: int) -> list[Extent]:
@@ -391,15 +410,15 @@ class History:
             block = self._blocks[number] = list(_unpack_extents(block))
         return block
 
-    def _put(self, low: int, high: int, extents: list[Extent]) -> None:
+    def _replace_blocks(self, low: int, high: int, extents: list[Extent]) -> None:
         cuts = range(0, len(extents), BLOCK_RUNS)
         self._blocks[low:high] = [extents[at : at + BLOCK_RUNS] for at in cuts]
-        self._starts[low:high] = [extents[at].start for at in cuts]
+        self._block_starts[low:high] = [extents[at].start for at in cuts]
         self._counts[low:high] = [
             sum([each.run[COUNT] for each in extents[at : at + BLOCK_RUNS]]) for at in cuts
         ]
 
-    def _count(self, extents: Iterable[Extent], sign: int) -> None:
+    def _adjust_totals(self, extents: Iterable[Extent], sign: int) -> None:
         for extent in extents:
             self.count += sign * extent.run[COUNT]
             self.size_bytes += sign * extent.size_bytes
@@ -412,12 +431,12 @@ class History:
         """Pack all blocks, and return them in the form of `saved`."""
         blocks = [block if isinstance(block, bytes) else _pack_extents(block) for block in self._blocks]
         self._blocks[:] = blocks
-        return dict(zip(self._starts, blocks, strict=True))
+        return dict(zip(self._block_starts, blocks, strict=True))
 
     def restore(self, start: int, block: bytes) -> None:
         """Add the next block of a checkpoint."""
         self._blocks.append(block)
-        self._starts.append(start)
+        self._block_starts.append(start)
         self._counts.append(packed.message_count(block))
         self.count += self._counts[-1]
         self.size_bytes += _size_of(block)
@@ -425,12 +444,12 @@ class History:
         self.acked_bytes += packed.size_of(block)
 
 
-def _length(block: _Block) -> int:
-    return len(block) if isinstance(block, list) else columns.length(block)
+def _extent_count(block: _Block) -> int:
+    return len(block) if isinstance(block, list) else columns.record_count(block)
 
 
 def _last_ts(block: _Block) -> int:
-    return block[-1].ts if isinstance(block, list) else columns.bounds(block, TS)[1]
+    return block[-1].ts if isinstance(block, list) else columns.bounds(block, TS_COLUMN)[1]
 
 
 def _pack_extents(block: _Block) -> bytes:
@@ -440,17 +459,17 @@ def _pack_extents(block: _Block) -> bytes:
     return packed.pack(runs, *more, heads) if any(heads) else packed.pack(runs, *more)
 
 
-@lru_cache(maxsize=OPEN_BLOCKS)  # the streams of a fanout open equal blocks, and share their extents
+@lru_cache(maxsize=UNPACKED_TAIL_BLOCKS)  # the streams of a fanout open equal blocks, and share their extents
 def _unpack_extents(block: bytes) -> tuple[Extent, ...]:
-    more = [columns.column(block, field) for field in (START, TS, BYTES)]
-    evens = map(bool, columns.column(block, IS_EVEN))
-    heads = [columns.column(block, HEAD_BYTES)] if has_heads(block) else []
+    more = [columns.column(block, field) for field in (START_COLUMN, TS_COLUMN, BODY_BYTES_COLUMN)]
+    evens = map(bool, columns.column(block, EQUAL_SIZES_COLUMN))
+    heads = [columns.column(block, HEAD_BYTES_COLUMN)] if has_head_bytes_column(block) else []
     return tuple(map(Extent, packed.unpack(block), *more, evens, *heads))
 
 
 def _lowest_packed_rank(block: bytes, start: int) -> int:
     """That of a run with the lowest value of each column. A run without a rank has 0 in that of the expiry."""
-    low, high = packed.expiries(block)
+    low, high = packed.expiry_bounds(block)
     if not high:
         return start
     if not low:
@@ -463,16 +482,16 @@ def _extents_from(block: _Block, position: int) -> Iterator[Extent]:
     if isinstance(block, list):
         yield from block[max(bisect_right(block, position, key=_start_of) - 1, 0) :]
         return
-    starts = columns.column(block, START)
+    starts = columns.column(block, START_COLUMN)
     for at in range(max(bisect_right(starts, position) - 1, 0), len(starts)):
         values = columns.record(block, at)
         yield Extent(
             packed.run_of(values),
-            values[START],
-            values[TS],
-            values[BYTES],
-            bool(values[IS_EVEN]),
-            *values[HEAD_BYTES:],
+            values[START_COLUMN],
+            values[TS_COLUMN],
+            values[BODY_BYTES_COLUMN],
+            bool(values[EQUAL_SIZES_COLUMN]),
+            *values[HEAD_BYTES_COLUMN:],
         )
 
 

@@ -3,7 +3,7 @@
 from collections import OrderedDict
 
 from node.broker.effects import Inbound
-from node.broker.queues.commands import INBOX, MessageOptions
+from node.broker.queues.commands import INBOX_TARGET_BIT, MessageOptions
 from node.broker.queues.commands.publishing import enqueue_layout
 from node.broker.queues.state.sequence_window import SequenceWindow
 from node.message import codec
@@ -20,7 +20,7 @@ class Inbox:
         self, uids: tuple[int, ...], data: bytes, command_offset: int, options: MessageOptions | None
     ) -> tuple[int, list[Inbound]]:
         """Return how many of an enqueue command's `uids` name the inbox, and the effects for its new messages."""
-        vhosts = [uid - INBOX for uid in uids if INBOX <= uid < 2 * INBOX]
+        vhosts = [uid - INBOX_TARGET_BIT for uid in uids if INBOX_TARGET_BIT <= uid < 2 * INBOX_TARGET_BIT]
         if not vhosts:
             return 0, []
         offset, count = enqueue_layout(data, command_offset)
@@ -28,14 +28,14 @@ class Inbox:
             parts = [(offset, count)]
         else:
             base = options.source_seq
-            new = self._source(options.source_uid).accept(options.source_low, base, count)
+            new = self._sequence_window_of(options.source_uid).accept(options.source_low, base, count)
             try:
                 parts = [(codec.skip(data, offset, first - base), last - first + 1) for first, last in new]
             except ValueError:  # damaged records
                 parts = []
         return len(vhosts), [Inbound(vhost, data, *part) for vhost in vhosts for part in parts]
 
-    def _source(self, uid: int) -> SequenceWindow:
+    def _sequence_window_of(self, uid: int) -> SequenceWindow:
         source = self.sources.get(uid)
         if source is None:
             source = self.sources[uid] = SequenceWindow()

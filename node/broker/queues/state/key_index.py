@@ -21,60 +21,72 @@ from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
 SEGMENT_POSITIONS = 32_768
 """A change moves up to 320 KiB in memory, and a search may ask each segment."""
 _STEP_RECORDS: Final = 256
-TAKEN_MAX = 64
+PENDING_REMOVALS_MAX = 64
 """So many records leave a segment together."""
 _RECORD_BYTES: Final = 10
 _SPAN_BYTES: Final = 24
 
 
 class KeyIndex:
-    """Invariant: it has exactly the parked messages from `_start` on, those in `_taken_keys`, and maybe some before.
+    """Invariant: it has exactly the parked messages from `_start` on, those in `_pending_removals`, and maybe
+    some before.
 
-    The messages of a key lie between its `_firsts` and `_lasts`. The first is exact unless it is before `_start`.
-    No segment is empty.
+    The messages of a key lie between its `_first_position_by_key` and `_last_position_by_key`. The first is exact
+    unless it is before `_start`. No segment is empty.
     """
 
-    __slots__ = ("_firsts", "_lasts", "_numbers", "_pruned", "_segments", "_start", "_taken_keys")
+    __slots__ = (
+        "_first_position_by_key",
+        "_last_position_by_key",
+        "_pending_removals",
+        "_pruned_position",
+        "_segment_numbers",
+        "_segments",
+        "_start",
+    )
 
     def __init__(self) -> None:
-        self._start = self._pruned = 0
-        self._firsts: dict[int, int] = {}
-        self._lasts: dict[int, int] = {}  # in the same order
+        self._start = self._pruned_position = 0
+        self._first_position_by_key: dict[int, int] = {}
+        self._last_position_by_key: dict[int, int] = {}  # in the same order
         self._segments: dict[int, bytes | tuple[array[int], array[int]]] = {}  # open if it has changed
-        self._numbers: list[int] = []  # of the segments, ascending
-        self._taken_keys: dict[int, dict[int, int]] = {}  # keys by segment and slot, each before its first
+        self._segment_numbers: list[int] = []  # of the segments, ascending
+        # Keys by segment and slot, each before its first.
+        self._pending_removals: dict[int, dict[int, int]] = {}
 
     def __iter__(self) -> Iterator[int]:
         """The keys, in no order. The messages of some may have left by `drop_before`."""
-        return iter(list(self._firsts))
+        return iter(list(self._first_position_by_key))
 
     def __len__(self) -> int:
         """Of those keys. Replicas may differ in it; see `room`."""
-        return len(self._firsts)
+        return len(self._first_position_by_key)
 
     @property
     def keys(self) -> Collection[int]:
         """The same keys, without a copy."""
-        return self._firsts
+        return self._first_position_by_key
 
     @property
-    def are_keys_exact(self) -> bool:
+    def is_pruned(self) -> bool:
         """Whether each of them has messages, and knows its first."""
-        return self._pruned >= self._start
+        return self._pruned_position >= self._start
 
     def room(self, keys_max: int, wanted: int) -> int:
         """How many of `wanted` more keys it can take, if at most `keys_max` may have messages."""
-        if len(self._firsts) + wanted > keys_max and self._pruned < (start := self._start):
-            self._pruned = start
-            for key in [key for key, first in self._firsts.items() if first < start]:
-                self._seek(key, start)
-        return min(keys_max - len(self._firsts), wanted)
+        if len(self._first_position_by_key) + wanted > keys_max and self._pruned_position < (
+            start := self._start
+        ):
+            self._pruned_position = start
+            for key in [key for key, first in self._first_position_by_key.items() if first < start]:
+                self._advance_first_position(key, start)
+        return min(keys_max - len(self._first_position_by_key), wanted)
 
     @property
     def memory_bytes(self) -> int:
-        size_bytes = shallow_bytes(self) + 3 * NUMBER_BYTES * len(self._firsts)
+        size_bytes = shallow_bytes(self) + 3 * NUMBER_BYTES * len(self._first_position_by_key)
         size_bytes += sum(
-            [getsizeof(each) + 2 * NUMBER_BYTES * len(each) for each in self._taken_keys.values()]
+            [getsizeof(each) + 2 * NUMBER_BYTES * len(each) for each in self._pending_removals.values()]
         )
         for segment in self._segments.values():
             size_bytes += PAIR_BYTES + (
@@ -84,19 +96,19 @@ class KeyIndex:
 
     def first_of(self, key: int) -> int:
         """The position of the oldest message of a key. -1: it has none."""
-        first = self._firsts.get(key, -1)
-        return self._seek(key, self._start) if 0 <= first < self._start else first
+        first = self._first_position_by_key.get(key, -1)
+        return self._advance_first_position(key, self._start) if 0 <= first < self._start else first
 
     def count_of(self, key: int) -> int:
         first = self.first_of(key)
-        return sum([count for _, count in self._find(key, first)]) if first >= 0 else 0
+        return sum([count for _, count in self._matches_per_segment(key, first)]) if first >= 0 else 0
 
     def count_all(self) -> Steps[Counter[int]]:
         """The `count_of` each key. The index may change between the steps: a segment counts as it is at its first."""
         counts = Counter[int]()
-        for number in self._numbers[:]:
-            if number in self._taken_keys:
-                self._remove_taken([number])
+        for number in self._segment_numbers[:]:
+            if number in self._pending_removals:
+                self._apply_removals([number])
             segment = self._segments.get(number, b"")
             keys, slots = _columns_of(segment if isinstance(segment, bytes) else b"".join(segment))
             at, first_slot = 0, self._start - number * SEGMENT_POSITIONS
@@ -117,25 +129,30 @@ class KeyIndex:
     def extend(self, keys: list[int], position: int) -> None:
         """Add messages with consecutive positions, which must be behind all others."""
         for at, key in enumerate(keys, position):
-            if key not in self._firsts:
-                self._firsts[key] = at
-            self._lasts[key] = at
+            if key not in self._first_position_by_key:
+                self._first_position_by_key[key] = at
+            self._last_position_by_key[key] = at
         while keys:
             number, slot = divmod(position, SEGMENT_POSITIONS)
             loops.add_records(*self._open(number), keys[: SEGMENT_POSITIONS - slot], slot)
             keys, position = keys[SEGMENT_POSITIONS - slot :], position + SEGMENT_POSITIONS - slot
 
     def remove(self, key: int, position: int) -> None:
-        if position == self._firsts[key]:
-            self.pop_firsts((key,))
+        if position == self._first_position_by_key[key]:
+            self.pop_oldest_per_key((key,))
         else:
             number, slot = divmod(position, SEGMENT_POSITIONS)
-            self._taken_keys.setdefault(number, {})[slot] = key
-            self._remove_taken([number])
+            self._pending_removals.setdefault(number, {})[slot] = key
+            self._apply_removals([number])
 
-    def pop_firsts(self, keys: Iterable[int]) -> list[int]:
+    def pop_oldest_per_key(self, keys: Iterable[int]) -> list[int]:
         """Remove the oldest message of each key, and return their positions."""
-        firsts, lasts, find_slot, positions = self._firsts, self._lasts, loops.find_slot, []
+        firsts, lasts, find_slot, positions = (
+            self._first_position_by_key,
+            self._last_position_by_key,
+            loops.find_slot,
+            [],
+        )
         base, numbers, taken = -SEGMENT_POSITIONS, set(), dict[int, int]()
         segment: tuple[Sequence[int], Sequence[int]] = ((), ())
         for key in keys:
@@ -144,7 +161,7 @@ class KeyIndex:
                 number, slot = divmod(position, SEGMENT_POSITIONS)
                 base, taken, segment = (
                     position - slot,
-                    self._taken_keys.setdefault(number, {}),
+                    self._pending_removals.setdefault(number, {}),
                     self._open(number),
                 )
                 numbers.add(number)
@@ -154,45 +171,47 @@ class KeyIndex:
             elif (slot := find_slot(segment[0], segment[1], key, slot + 1)) >= 0:
                 firsts[key] = base + slot
             else:
-                self._seek(key, base + SEGMENT_POSITIONS)
-        self._remove_taken([number for number in numbers if len(self._taken_keys[number]) >= TAKEN_MAX])
+                self._advance_first_position(key, base + SEGMENT_POSITIONS)
+        self._apply_removals(
+            [number for number in numbers if len(self._pending_removals[number]) >= PENDING_REMOVALS_MAX]
+        )
         return positions
 
-    def _remove_taken(self, numbers: list[int]) -> None:
+    def _apply_removals(self, numbers: list[int]) -> None:
         for number in numbers:
             keys, slots = self._open(number)
-            loops.remove_records(keys, slots, self._taken_keys.pop(number))
+            loops.remove_records(keys, slots, self._pending_removals.pop(number))
             if not keys:
-                del self._segments[number], self._numbers[bisect_left(self._numbers, number)]
+                del self._segments[number], self._segment_numbers[bisect_left(self._segment_numbers, number)]
 
     def drop_before(self, position: int) -> None:
         """Remove all messages before a position, without looking at them."""
         self._start = position
-        while self._numbers and self._numbers[0] < position // SEGMENT_POSITIONS:
-            self._taken_keys.pop(self._numbers[0], None)
-            del self._segments[self._numbers.pop(0)]
+        while self._segment_numbers and self._segment_numbers[0] < position // SEGMENT_POSITIONS:
+            self._pending_removals.pop(self._segment_numbers[0], None)
+            del self._segments[self._segment_numbers.pop(0)]
 
-    def _seek(self, key: int, position: int) -> int:
+    def _advance_first_position(self, key: int, position: int) -> int:
         """Like `first_of`, for a key that has no message before a position any more."""
-        numbers, last = self._numbers, self._lasts[key]
+        numbers, last = self._segment_numbers, self._last_position_by_key[key]
         at = bisect_left(numbers, position // SEGMENT_POSITIONS)
         while position <= last and at < len(numbers) and (base := numbers[at] * SEGMENT_POSITIONS) <= last:
             segment = self._segments[numbers[at]]
             keys, slots = _columns_of(segment) if isinstance(segment, bytes) else segment
             slot = loops.find_slot(keys, slots, key, position - base)
             if slot >= 0:
-                self._firsts[key] = base + slot
+                self._first_position_by_key[key] = base + slot
                 return base + slot
             at += 1
-        del self._firsts[key], self._lasts[key]
+        del self._first_position_by_key[key], self._last_position_by_key[key]
         return -1
 
-    def _find(self, key: int, position: int) -> Iterator[tuple[int, int]]:
+    def _matches_per_segment(self, key: int, position: int) -> Iterator[tuple[int, int]]:
         """For each segment with messages of a key from a position on: the first one's position, and their number."""
-        numbers = self._numbers
+        numbers = self._segment_numbers
         for at in range(
             bisect_left(numbers, position // SEGMENT_POSITIONS),
-            bisect_right(numbers, self._lasts[key] // SEGMENT_POSITIONS),
+            bisect_right(numbers, self._last_position_by_key[key] // SEGMENT_POSITIONS),
         ):
             segment, base = self._segments[numbers[at]], numbers[at] * SEGMENT_POSITIONS
             keys, slots = _columns_of(segment) if isinstance(segment, bytes) else segment
@@ -206,7 +225,7 @@ class KeyIndex:
         segment = self._segments.get(number, b"")
         if isinstance(segment, bytes):
             if not segment:
-                self._numbers.append(number)
+                self._segment_numbers.append(number)
             cut = len(segment) // _RECORD_BYTES * 8
             segment = self._segments[number] = array("Q", segment[:cut]), array("H", segment[cut:])
         return segment
@@ -215,13 +234,20 @@ class KeyIndex:
 
     def pack(self) -> tuple[bytes, dict[int, bytes]]:
         """Return the keys with their first and last positions, and the segments by number."""
-        self._remove_taken(list(self._taken_keys))
+        self._apply_removals(list(self._pending_removals))
         segments = {
             number: segment if isinstance(segment, bytes) else b"".join(segment)
             for number, segment in self._segments.items()
         }
         self._segments.update(segments)
-        return array("Q", [*self._firsts, *self._firsts.values(), *self._lasts.values()]).tobytes(), segments
+        return array(
+            "Q",
+            [
+                *self._first_position_by_key,
+                *self._first_position_by_key.values(),
+                *self._last_position_by_key.values(),
+            ],
+        ).tobytes(), segments
 
     def restore(self, spans: bytes, segments: Mapping[int, bytes], start: int) -> None:
         """Take what `pack` has returned. `start` is the position of the oldest message."""
@@ -231,10 +257,12 @@ class KeyIndex:
             raise ValueError("a row of the index of parked messages is cut short")
         values, count = array("Q", spans), len(spans) // _SPAN_BYTES
         keys = values[:count].tolist()
-        self._firsts = dict(zip(keys, values[count : 2 * count], strict=True))
-        self._lasts = dict(zip(keys, values[2 * count :], strict=True))
-        self._segments, self._numbers, self._start = dict(segments), sorted(segments), start
-        self._pruned = start if min(self._firsts.values(), default=start) >= start else 0
+        self._first_position_by_key = dict(zip(keys, values[count : 2 * count], strict=True))
+        self._last_position_by_key = dict(zip(keys, values[2 * count :], strict=True))
+        self._segments, self._segment_numbers, self._start = dict(segments), sorted(segments), start
+        self._pruned_position = (
+            start if min(self._first_position_by_key.values(), default=start) >= start else 0
+        )
 
     def build(self, blocks: Iterable[tuple[Sequence[int], Sequence[int]]]) -> None:
         """Like `extend` for the keys and positions of each block, in an empty index, but faster."""
@@ -255,11 +283,13 @@ class KeyIndex:
         order = sorted(range(len(keys)), key=keys.__getitem__)
         slots = array("H", [positions[at] % SEGMENT_POSITIONS for at in order])
         self._segments[number] = array("Q", map(keys.__getitem__, order)), slots
-        self._numbers.append(number)
+        self._segment_numbers.append(number)
         lasts = dict(zip(keys, positions, strict=True))
         firsts = dict(zip(reversed(keys), reversed(positions), strict=True))
-        self._firsts.update({key: firsts[key] for key in lasts if key not in self._firsts})
-        self._lasts.update(lasts)
+        self._first_position_by_key.update(
+            {key: firsts[key] for key in lasts if key not in self._first_position_by_key}
+        )
+        self._last_position_by_key.update(lasts)
 
 
 def _columns_of(segment: bytes) -> tuple[Sequence[int], Sequence[int]]:

@@ -13,19 +13,19 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 from node.broker.queues.state import columns, packed
-from node.broker.queues.state.rewrite import Rewrite
+from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
     EXPIRES_AT,
     FIRST,
     LOG_INDEX,
     OFFSET,
-    RUN_BYTES,
+    RUN_MEMORY_BYTES,
     TRAITS,
     Run,
+    are_joinable,
     attempted,
     first_part,
-    follows,
     join_adjacent,
     last_part,
 )
@@ -33,15 +33,15 @@ from node.broker.queues.state.unused import EMPTY_LIST, as_fifo
 
 BLOCK_RUNS = 256
 """Runs in a block. Blocks are small, because each checkpoint of a busy queue writes the first and the last one."""
-_CHECKED_TAKES: Final = 64
+_DEQUE_CHECK_INTERVAL: Final = 64
 """Once in so many runs, a lane looks whether `ready` has grown too long for a list."""
 
 
 class SavedLane(NamedTuple):
     """Which rows of ready runs the store has, before version 18. A checkpoint writes only what differs from them."""
 
-    ready_low: int = 0  # chunk numbers [ready_low, ready_high)
-    ready_high: int = 0
+    ready_chunk_start: int = 0  # chunk numbers [ready_low, ready_high)
+    ready_chunk_stop: int = 0
     tail: int = 0  # the position after the last ready run that is saved
 
 
@@ -67,9 +67,9 @@ class Lane:
     head: int = 0
     returned: list[Run] = EMPTY_LIST  # newest first, so that the next is popped from the end
     is_head_taken: bool = False  # runs have left `ready` since the last checkpoint
-    changed_end: int = 0  # runs before this position may have changed since then
-    returned_kept: int = 0  # returned[:returned_kept] has not changed since the last checkpoint
-    returned_saved: int = 0  # the length of `returned` at that checkpoint
+    dirty_end_position: int = 0  # runs before this position may have changed since then
+    returned_unchanged_count: int = 0  # returned[:returned_kept] has not changed since the last checkpoint
+    returned_saved_count: int = 0  # the length of `returned` at that checkpoint
     saved: SavedLane = NOTHING_SAVED
 
     def __post_init__(self) -> None:
@@ -104,7 +104,7 @@ class Lane:
         if not self.packed:
             self.tail = []
         self.packed += ((number, block),)
-        self.packed_count += columns.length(block)
+        self.packed_count += columns.record_count(block)
 
     def pack(self) -> None:
         """Pack all runs that were never delivered."""
@@ -117,28 +117,28 @@ class Lane:
         runs, start = tuple(self.tail), 0
         self.tail.clear()
         number = self.packed[-1][0] + 1 if self.packed else self.ready_number
-        if self.packed and columns.length(self.packed[-1][1]) < BLOCK_RUNS:
+        if self.packed and columns.record_count(self.packed[-1][1]) < BLOCK_RUNS:
             number, block = self.packed.pop()
-            self.packed_count -= columns.length(block)
-            start = BLOCK_RUNS - columns.length(block)
+            self.packed_count -= columns.record_count(block)
+            start = BLOCK_RUNS - columns.record_count(block)
             self.put_packed(number, packed.pack_shared(block, runs[:start]))
             number += 1
         for each, at in enumerate(range(start, len(runs), BLOCK_RUNS), number):
             self.put_packed(each, packed.pack_shared(b"", runs[at : at + BLOCK_RUNS]))
 
-    def _unpack(self) -> None:
+    def _unpack_next_block(self) -> None:
         """Fill `ready`, which is empty, with the runs that come next."""
         self.ready.extend(packed.unpack_shared(self._pop_block()))
-        self._join_ends()
+        self._merge_tail_into_ready()
 
     def _pop_block(self) -> bytes:
         self.packed = as_fifo(self.packed)
         self.ready_number, block = self.packed[0]
         del self.packed[0]
-        self.packed_count -= columns.length(block)
+        self.packed_count -= columns.record_count(block)
         return block
 
-    def _join_ends(self) -> None:
+    def _merge_tail_into_ready(self) -> None:
         """Make `ready` and `tail` one object if the last block between them has just gone."""
         if not self.packed:
             self.ready.extend(self.tail)
@@ -147,8 +147,8 @@ class Lane:
     def repack(self, blocks: Iterable[tuple[int, bytes]]) -> None:
         """Replace the blocks. The lane must have had some."""
         self.packed = list(blocks)
-        self.packed_count = sum([columns.length(block) for _, block in self.packed])
-        self._join_ends()
+        self.packed_count = sum([columns.record_count(block) for _, block in self.packed])
+        self._merge_tail_into_ready()
 
     def next_block(self) -> bytes | None:
         """Return the block that begins with the next run. None: the next run is not packed, or there is none."""
@@ -159,7 +159,7 @@ class Lane:
         before = self.packed_count
         block = self._pop_block()
         if not self.packed:
-            self._join_ends()
+            self._merge_tail_into_ready()
         self.head += before - self.packed_count
         self.is_head_taken = True
         return block
@@ -172,7 +172,7 @@ class Lane:
         """
         if removed >= 0 and last - self.head < self.end + removed - first:
             self.head += removed
-            self.changed_end = max(self.changed_end, last + 1)
+            self.dirty_end_position = max(self.dirty_end_position, last + 1)
             self.is_head_taken = True
         elif self.saved.tail:
             self.saved = self.saved._replace(tail=min(self.saved.tail, max(first - 1, 0)))
@@ -182,7 +182,7 @@ class Lane:
         if self.returned:
             return self.returned[-1]
         if self.packed and not self.ready:
-            self._unpack()
+            self._unpack_next_block()
         return self.ready[0] if self.ready else None
 
     def take(self, limit: int) -> Run:
@@ -193,36 +193,36 @@ class Lane:
             if run[COUNT] > limit:
                 returned.append(last_part(run, limit))
                 run = first_part(run, limit)
-                self.returned_kept = min(self.returned_kept, len(returned) - 1)
+                self.returned_unchanged_count = min(self.returned_unchanged_count, len(returned) - 1)
             else:
-                self.returned_kept = min(self.returned_kept, len(returned))
+                self.returned_unchanged_count = min(self.returned_unchanged_count, len(returned))
             return run
         self.is_head_taken = True
         if self.packed and not self.ready:
-            self._unpack()
+            self._unpack_next_block()
         run = self.ready[0]
         if run[COUNT] > limit:
             self.ready[0] = last_part(run, limit)
             return first_part(run, limit)
         del self.ready[0]
         self.head += 1
-        if not self.head % _CHECKED_TAKES:
-            self._fit_ready()
+        if not self.head % _DEQUE_CHECK_INTERVAL:
+            self._make_ready_deque_if_long()
         return run
 
-    def _fit_ready(self) -> None:
+    def _make_ready_deque_if_long(self) -> None:
         self.ready = as_fifo(self.ready)
         if not self.packed:
             self.tail = self.ready
 
-    def next_new(self) -> Run | None:
+    def peek_undelivered(self) -> Run | None:
         """Like `next_run`, without the returned runs."""
         if self.packed and not self.ready:
-            self._unpack()
+            self._unpack_next_block()
         return self.ready[0] if self.ready else None
 
-    def take_new(self, limit: int) -> Run:
-        """Like `take`, for the run that `next_new` has returned."""
+    def take_undelivered(self, limit: int) -> Run:
+        """Like `take`, for the run that `peek_undelivered` has returned."""
         self.is_head_taken = True
         run = self.ready[0]
         if run[COUNT] > limit:
@@ -230,8 +230,8 @@ class Lane:
             return first_part(run, limit)
         del self.ready[0]
         self.head += 1
-        if not self.head % _CHECKED_TAKES:
-            self._fit_ready()
+        if not self.head % _DEQUE_CHECK_INTERVAL:
+            self._make_ready_deque_if_long()
         return run
 
     def find_returned(self, run: Run) -> int:
@@ -247,15 +247,15 @@ class Lane:
         """Remove and return the first message of `returned[at]`."""
         run = self.returned[at]
         self.returned[at : at + 1] = [last_part(run, 1)] if run[COUNT] > 1 else []
-        self.returned_kept = min(self.returned_kept, at)
+        self.returned_unchanged_count = min(self.returned_unchanged_count, at)
         return first_part(run, 1)
 
     def put_back(self, runs: list[Run]) -> None:
         """Like `prepend`, for a few runs that are about to be taken."""
         if self.packed and not self.ready:
-            self._unpack()
+            self._unpack_next_block()
         self.ready = [*runs, *self.ready]
-        self._fit_ready()
+        self._make_ready_deque_if_long()
 
     def prepend(self, blocks: list[bytes]) -> None:
         """Put runs before all that were never delivered. All get new positions."""
@@ -266,7 +266,7 @@ class Lane:
         for number, block in enumerate(blocks):
             self.put_packed(number, block)
 
-    def rewrite(self, step: Rewrite) -> None:
+    def rewrite(self, step: BackfillStep) -> None:
         """Replace the runs of a backfill's step by their parts.
 
         All runs get new positions, as if they were taken out and put in again.
@@ -279,7 +279,7 @@ class Lane:
             self.returned[low:high] = [
                 part for run in self.returned[low:high] for part in reversed(step.change(run))
             ]
-            self.returned_kept = min(self.returned_kept, low)
+            self.returned_unchanged_count = min(self.returned_unchanged_count, low)
         self.pack()
         self.head, self.is_head_taken = self.end, True
         blocks, count = list(self.packed), len(self.packed)
@@ -295,7 +295,7 @@ class Lane:
             blocks[at : at + 1] = [
                 (number, packed.pack(runs[cut : cut + size])) for cut in range(0, len(runs), size)
             ]
-            self.packed_count += len(runs) - columns.length(block)
+            self.packed_count += len(runs) - columns.record_count(block)
         for at in range(1, len(blocks)) if len(blocks) > count else ():
             if blocks[at][0] <= blocks[at - 1][0]:
                 blocks[at] = (blocks[at - 1][0] + 1, blocks[at][1])
@@ -327,8 +327,8 @@ class Lane:
         runs: list[Run] = []
         while count and (self.ready or self.packed):
             if not self.ready:
-                self._unpack()
-            runs.append(self.take_new(count))
+                self._unpack_next_block()
+            runs.append(self.take_undelivered(count))
             count -= runs[-1][COUNT]
             whole = 0
             for run in self.ready:
@@ -341,7 +341,7 @@ class Lane:
             else:
                 runs += self.ready[:whole]
                 del self.ready[:whole]
-                self._fit_ready()
+                self._make_ready_deque_if_long()
             self.head += whole
         return runs
 
@@ -350,7 +350,7 @@ class Lane:
         batch = join_adjacent(runs) if len(runs) > 1 else runs
         if not self.returned:
             self.returned += batch[::-1]
-            self.returned_kept = 0
+            self.returned_unchanged_count = 0
             return
         place = _insertion_index(self.returned, batch[-1])
         if len(batch) == 1:
@@ -359,12 +359,12 @@ class Lane:
             tail = self.returned[place:] + batch
             tail.sort(reverse=True)
             self.returned[place:] = tail
-        self.returned_kept = min(self.returned_kept, place)
+        self.returned_unchanged_count = min(self.returned_unchanged_count, place)
 
     def clear(self) -> None:
         self.is_head_taken = True
         self.head = self.end
-        self.returned_kept = self.packed_count = 0
+        self.returned_unchanged_count = self.packed_count = 0
         self.ready.clear()
         self.packed.clear()
         self.tail = self.ready
@@ -388,7 +388,9 @@ class Lane:
     @property
     def unpacked_bytes(self) -> int:
         """The memory of its runs that are not packed."""
-        return RUN_BYTES * (len(self.ready) + (len(self.tail) if self.packed else 0) + len(self.returned))
+        return RUN_MEMORY_BYTES * (
+            len(self.ready) + (len(self.tail) if self.packed else 0) + len(self.returned)
+        )
 
     def blocks(self) -> list[bytes]:
         return list(map(itemgetter(1), self.packed))
@@ -414,16 +416,16 @@ class Lane:
 
     def part(self, start: int, count: int) -> list[Run]:
         """Return up to `count` of the runs that were never delivered, without the first `start` ones."""
-        runs = _part(self.ready, start, count)
+        runs = _slice_runs(self.ready, start, count)
         start = max(start - len(self.ready), 0)
         for _, block in self.packed:
             if len(runs) == count:
                 return runs
-            size = columns.length(block)
+            size = columns.record_count(block)
             if start < size:
                 runs += packed.unpack(columns.select(block, [(start, min(start + count - len(runs), size))]))
             start = max(start - size, 0)
-        return runs + _part(self.tail, start, count - len(runs)) if self.packed else runs
+        return runs + _slice_runs(self.tail, start, count - len(runs)) if self.packed else runs
 
     def returned_from(self, start: tuple[int, int, int], count: int) -> list[Run]:
         """Return about `count` of the runs that came back, in their order.
@@ -442,12 +444,12 @@ class Lane:
         return runs
 
 
-def returned_runs(runs: list[Run], *, failed: bool, returns_max: int) -> list[Run]:
+def with_returns_counted(runs: list[Run], *, failed: bool, returns_max: int) -> list[Run]:
     """Sort runs that have come back, and count one more return for each. If `failed`, count a failure too."""
     return sorted(map(attempted, runs, repeat(failed), repeat(returns_max)))
 
 
-def _part(runs: MutableSequence[Run], start: int, count: int) -> list[Run]:
+def _slice_runs(runs: MutableSequence[Run], start: int, count: int) -> list[Run]:
     """Return up to `count` runs, without the first `start` ones."""
     if not isinstance(runs, deque):
         return list(runs[start : start + count])
@@ -476,10 +478,10 @@ def _insertion_index(descending: list[Run], run: tuple[Any, ...]) -> int:
 def _insert(descending: list[Run], place: int, run: Run) -> int:
     """Insert a run, and join it with its neighbours if possible. Returns the first position that changed."""
     start = stop = place
-    if place and follows(run, descending[place - 1]):
+    if place and are_joinable(run, descending[place - 1]):
         start -= 1
         run = first_part(run, run[COUNT] + descending[start][3])
-    if place < len(descending) and follows(descending[place], run):
+    if place < len(descending) and are_joinable(descending[place], run):
         stop += 1
         run = first_part(descending[place], descending[place][3] + run[COUNT])
     descending[start:stop] = [run]

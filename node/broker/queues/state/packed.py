@@ -3,7 +3,8 @@
 A run as a tuple takes 150 to 300 bytes, and a queue may have millions. So runs stay packed until they are next. This
 module also reads from a block what a queue must know without unpacking it.
 
-The first `FIELDS` columns of a block are those of the runs. Delayed runs and dead letters have more behind them.
+The first `RUN_COLUMN_COUNT` columns of a block are those of the runs. Delayed runs and dead letters have more behind
+them.
 """
 
 from bisect import bisect_left
@@ -13,11 +14,11 @@ from functools import lru_cache
 from typing import Final
 
 from node.broker.queues.state import columns
-from node.broker.queues.state.runs import COUNT, EXPIRES_AT, LOG_INDEX, PLAIN, SIZE, TRAITS, Run
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, LOG_INDEX, PLAIN_TRAITS, SIZE, TRAITS, Run
 
-FIELDS: Final = 9
+RUN_COLUMN_COUNT: Final = 9
 """Log index, command offset, first record, count, returns, failures, then the three traits."""
-_RECORD_COST: Final = 8
+_RANDOM_READ_COST: Final = 8
 """To read one record takes as long as to unpack so many."""
 
 
@@ -28,10 +29,10 @@ def pack(runs: Iterable[Run], *more: Sequence[int]) -> bytes:
 
 
 def unpack(block: bytes) -> list[Run]:
-    if columns.length(block) == 1:
+    if columns.record_count(block) == 1:
         return [first_run(block)]
-    fields = columns.decode(block, FIELDS)
-    traits, shared = list(zip(*fields[TRAITS:], strict=True)), {PLAIN: PLAIN}
+    fields = columns.decode(block, RUN_COLUMN_COUNT)
+    traits, shared = list(zip(*fields[TRAITS:], strict=True)), {PLAIN_TRAITS: PLAIN_TRAITS}
     return list(zip(*fields[:TRAITS], map(shared.setdefault, traits, traits), strict=True))
 
 
@@ -44,11 +45,11 @@ def pack_shared(front: bytes, runs: tuple[Run, ...]) -> bytes:
 @lru_cache(maxsize=4)
 def unpack_shared(block: bytes) -> tuple[Run, ...]:
     """Like `unpack`. The queues of a fanout share the runs, even if their blocks begin with different ones."""
-    return tuple(map(_first_equal, unpack(block)))
+    return tuple(map(_intern_run, unpack(block)))
 
 
 @lru_cache(maxsize=1024)
-def _first_equal(run: Run) -> Run:
+def _intern_run(run: Run) -> Run:
     return run
 
 
@@ -62,7 +63,7 @@ def run_of(values: Sequence[int]) -> Run:
         values[3],
         values[4],
         values[5],
-        PLAIN if traits == PLAIN else traits,
+        PLAIN_TRAITS if traits == PLAIN_TRAITS else traits,
     )
 
 
@@ -71,26 +72,26 @@ def first_run(block: bytes) -> Run:
 
 
 def last_run(block: bytes) -> Run:
-    return run_of(columns.record(block, columns.length(block) - 1))
+    return run_of(columns.record(block, columns.record_count(block) - 1))
 
 
 def message_count(block: bytes) -> int:
     """Return the number of messages in all runs."""
-    return columns.total(block, COUNT)
+    return columns.column_sum(block, COUNT)
 
 
 def size_of(block: bytes) -> int:
     """Return the bytes of all bodies, as far as they were counted."""
-    return weigh(block)[1]
+    return count_and_bytes(block)[1]
 
 
 @lru_cache(maxsize=1)  # a limit weighs a block, and then takes it
-def weigh(block: bytes) -> tuple[int, int]:
+def count_and_bytes(block: bytes) -> tuple[int, int]:
     """Return its `message_count` and its `size_of`."""
-    return columns.weighted_total(block, COUNT, TRAITS + SIZE)
+    return columns.sum_and_weighted_sum(block, COUNT, TRAITS + SIZE)
 
 
-def expiries(block: bytes) -> tuple[int, int]:
+def expiry_bounds(block: bytes) -> tuple[int, int]:
     """Return bounds of the times of expiry. If the first one is 0, some runs may never expire."""
     return columns.bounds(block, TRAITS + EXPIRES_AT)
 
@@ -110,13 +111,13 @@ def may_have_entries(indexes: Sequence[int], block: bytes) -> bool:
 def runs_of_entries(block: bytes, first: int, last: int) -> dict[int, Run]:
     """Return by position the runs of the log entries from `first` to `last`."""
     positions = columns.positions_within(block, LOG_INDEX, first, last)
-    if len(positions) * _RECORD_COST < columns.length(block):
+    if len(positions) * _RANDOM_READ_COST < columns.record_count(block):
         return {at: run_of(columns.record(block, at)) for at in positions}
     runs = unpack(block)
     return {at: runs[at] for at in positions}
 
 
-def references(block: bytes) -> Iterable[tuple[int, int]]:
+def counts_by_log_index(block: bytes) -> Iterable[tuple[int, int]]:
     """Return log indexes, each with a number of messages. An index may come more than once."""
     low, high = columns.bounds(block, LOG_INDEX)
     if low == high:

@@ -13,13 +13,13 @@ from node.broker.queues.state import columns, packed
 from node.broker.queues.state.key_index import KeyIndex
 from node.broker.queues.state.parked_loops import loops
 from node.broker.queues.state.parked_reference import Block
-from node.broker.queues.state.rewrite import Rewrite
+from node.broker.queues.state.rewrite import BackfillStep
 from node.broker.queues.state.runs import (
     COUNT,
     KEY_SHIFT,
     LOG_INDEX,
     PRIORITY,
-    RUN_BYTES,
+    RUN_MEMORY_BYTES,
     TRAITS,
     Run,
     count_of,
@@ -51,7 +51,9 @@ class ParkedRuns:
     def extend(self, runs: list[Run]) -> list[int]:
         """Returns the key of each message."""
         if sum(map(count_of, runs)) > len(runs):
-            runs = [each for run in runs for each in ((run,) if run[COUNT] == 1 else _singles(run))]
+            runs = [
+                each for run in runs for each in ((run,) if run[COUNT] == 1 else _single_message_runs(run))
+            ]
         self.by_key.extend(keys := [run[TRAITS][PRIORITY] >> KEY_SHIFT for run in runs], self.end)
         self.count += len(runs)
         start = self.end
@@ -78,12 +80,12 @@ class ParkedRuns:
         by_key.remove(run[TRAITS][PRIORITY] >> KEY_SHIFT, position)
         return run
 
-    def take_firsts(self, keys: Iterable[int]) -> list[Run]:
+    def take_oldest_per_key(self, keys: Iterable[int]) -> list[Run]:
         """The oldest message of each key. `KeyIndex.first_of` must have found them.
 
         The newest of them comes first, as it is most likely of a quiet key. The others keep the order of the log.
         """
-        runs = self._take(sorted(self.by_key.pop_firsts(keys)))
+        runs = self._take(sorted(self.by_key.pop_oldest_per_key(keys)))
         return runs[-1:] + runs[:-1]
 
     def take_all(self) -> list[Run]:
@@ -141,7 +143,7 @@ class ParkedRuns:
     @property
     def unpacked_bytes(self) -> int:
         """Its memory beside `blocks`."""
-        tail_bytes = (RUN_BYTES + NUMBER_BYTES) * len(self._tail)
+        tail_bytes = (RUN_MEMORY_BYTES + NUMBER_BYTES) * len(self._tail)
         slots_bytes = (BLOCK_POSITIONS + PAIR_BYTES) * len(self.packed)
         return shallow_bytes(self) + tail_bytes + slots_bytes + self.by_key.memory_bytes
 
@@ -155,7 +157,7 @@ class ParkedRuns:
                 positions = [number * BLOCK_POSITIONS + slot for slot in slots]
                 yield from zip(positions, packed.unpack(runs), strict=True)
 
-    def rewrite(self, step: Rewrite) -> None:
+    def rewrite(self, step: BackfillStep) -> None:
         """Like `Lane.rewrite`. The runs keep their positions, and must keep their keys."""
         self._tail = {slot: step.change(run)[0] for slot, run in self._tail.items()}
         numbers = list(self.packed)
@@ -191,6 +193,6 @@ class ParkedRuns:
         return Block(loops.pack_runs(list(self._tail.values())), bytes(self._tail))
 
 
-def _singles(run: Run) -> list[Run]:
+def _single_message_runs(run: Run) -> list[Run]:
     index, offset, first, count, returns, failures, traits = run
     return [(index, offset, record, 1, returns, failures, traits) for record in range(first, first + count)]

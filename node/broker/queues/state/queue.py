@@ -15,15 +15,23 @@ from node.broker.queues.commands import QueueConfig
 from node.broker.queues.kind import Blocks, EndedKind, Kind
 from node.broker.queues.observer import Observer
 from node.broker.queues.state import packed
-from node.broker.queues.state.books import ACKED, FROM_OUTBOX, LOSSES, SENT, Books, Departure, Exit
+from node.broker.queues.state.books import (
+    ACKED,
+    EXITS_FROM_OUTBOX,
+    LOSS_EXITS,
+    OUTBOX_ACCOUNT_OFFSET,
+    Books,
+    Departure,
+    Exit,
+)
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.consumer_set import ConsumerSet, Pause
 from node.broker.queues.state.dead_letter_outbox import NO_OUTBOX, DeadLetter, DeadLetterOutbox, DeathReason
-from node.broker.queues.state.dedup import NO_IDS, DedupWindow
+from node.broker.queues.state.dedup import NO_DEDUP_WINDOW, DedupWindow
 from node.broker.queues.state.delayed import NO_DELAYED, DelayedRuns
-from node.broker.queues.state.lane import BLOCK_RUNS, Lane, returned_runs
+from node.broker.queues.state.lane import BLOCK_RUNS, Lane, with_returns_counted
 from node.broker.queues.state.parked import ParkedRuns
-from node.broker.queues.state.rewrite import Floors
+from node.broker.queues.state.rewrite import BackfillFloors
 from node.broker.queues.state.runs import (
     ATTEMPTS_MAX,
     COUNT,
@@ -35,7 +43,7 @@ from node.broker.queues.state.runs import (
     OFFSET,
     PRIORITY,
     PRIORITY_MASK,
-    RANKED,
+    REPLAY_RANK_RANGE,
     RETURNS,
     RETURNS_MAX,
     SIZE,
@@ -55,8 +63,8 @@ TIME_MAX = (1 << 63) - 1
 DelayedKey = tuple[int, int, int, int]
 """When a delayed run is due, its log index, command offset and first record."""
 
-_EXITS = {reason: Exit(reason) for reason in DeathReason}
-_WITHOUT_IDS: Final = FROM_OUTBOX | {Exit.DUPLICATE}
+_EXIT_BY_DEATH_REASON = {reason: Exit(reason) for reason in DeathReason}
+_EXITS_WITHOUT_UNIQUE_IDS: Final = EXITS_FROM_OUTBOX | {Exit.DUPLICATE}
 _NO_OBSERVER: Final = Observer()
 """Of a queue that is in no engine."""
 
@@ -68,15 +76,15 @@ class Queue(CountedByOwner):
     Only the readers of a stream hold messages that are in the history too, each with a reference of its own.
 
     Whatever leaves the queue or its outbox passes `count_exit`. Runs that nothing needs any more go to `gone` or
-    `gone_blocks`, from where the engine releases them.
+    `blocks_to_release`, from where the engine releases them.
 
-    Most queues are idle, so they share the parts that they do not use: see `unused`, and methods like `own_outbox`.
+    Most queues are idle, so they share the parts that they do not use: see `unused`, and methods like `ensure_outbox`.
     """
 
     uid: int
     config: QueueConfig
     kind: "Kind[Queue, Any]" = field(default_factory=EndedKind)
-    is_in_blocks: bool = False
+    uses_block_format: bool = False
     """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     books: Books = field(default_factory=Books)
     settings: Settings = field(init=False)
@@ -98,7 +106,7 @@ class Queue(CountedByOwner):
     delayed: DelayedRuns = NO_DELAYED
     outbox: DeadLetterOutbox = NO_OUTBOX
     sources: dict[int, SequenceWindow] = EMPTY_DICT  # by the uid of the sending queue
-    dedup_window: DedupWindow = NO_IDS
+    dedup_window: DedupWindow = NO_DEDUP_WINDOW
     unique_ids: UniqueIds | None = None  # only with x-message-deduplication
     has_ended: bool = False  # only its outbox is left; see `Engine.ended`
     is_sealed: bool = False  # see `Engine.sealed`
@@ -109,10 +117,10 @@ class Queue(CountedByOwner):
     has_timeouts: bool = False  # it has or had a consumer with a timeout
     observer: Observer = _NO_OBSERVER  # that of its engine
     gone: list[Run] = EMPTY_LIST
-    gone_blocks: list[bytes] = EMPTY_LIST
+    blocks_to_release: list[bytes] = EMPTY_LIST
     revision: int = 0  # of the arguments; 0: as declared
     backfill_pending: tuple[int, int] = (0, 0)  # first and last log index, see `reconfigure`; (0, 0): none
-    backfill_floors: Floors | None = None
+    backfill_floors: BackfillFloors | None = None
     dirty_dead_letters: dict[int, DeadLetter | None] = EMPTY_DICT
     dirty_sources: dict[int, None] = EMPTY_DICT
     dirty_delayed: dict[DelayedKey, Run | None] = EMPTY_DICT
@@ -148,27 +156,31 @@ class Queue(CountedByOwner):
 
     # --- parts that exist only while they are used ---
 
-    def own_delayed(self) -> DelayedRuns:
+    def ensure_delayed(self) -> DelayedRuns:
         if self.delayed is NO_DELAYED:
             self.delayed = DelayedRuns()
         return self.delayed
 
-    def own_outbox(self) -> DeadLetterOutbox:
+    def ensure_outbox(self) -> DeadLetterOutbox:
         if self.outbox is NO_OUTBOX:
             self.outbox = DeadLetterOutbox()
         return self.outbox
 
-    def own_dedup_window(self) -> DedupWindow:
-        if self.dedup_window is NO_IDS:
+    def ensure_dedup_window(self) -> DedupWindow:
+        if self.dedup_window is NO_DEDUP_WINDOW:
             self.dedup_window = DedupWindow()
         return self.dedup_window
 
     @property
-    def is_bare(self) -> bool:
+    def has_no_message_state(self) -> bool:
         """Whether it has no run, in memory or in blocks of the store, and its kind has no state. Most queues are so."""
         if self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count:
             return False
-        return self.is_in_blocks and self.kind.history is None and not (self.saved_blocks or self.kind.parked)
+        return (
+            self.uses_block_format
+            and self.kind.history is None
+            and not (self.saved_blocks or self.kind.parked)
+        )
 
     @property
     def generation(self) -> int:
@@ -177,7 +189,7 @@ class Queue(CountedByOwner):
 
     def shrink(self) -> None:
         """Give up the parts that are empty. That is local to a replica."""
-        self.gone, self.gone_blocks = self.gone or EMPTY_LIST, self.gone_blocks or EMPTY_LIST
+        self.gone, self.blocks_to_release = self.gone or EMPTY_LIST, self.blocks_to_release or EMPTY_LIST
         self.sources, self.saved_blocks = self.sources or EMPTY_DICT, self.saved_blocks or EMPTY_DICT
         for lane in self.in_order:
             lane.shrink()
@@ -205,7 +217,10 @@ class Queue(CountedByOwner):
         """Count the messages of some runs and blocks as gone, and tell the observers. The caller disposes of them."""
         if not count:
             return
-        account, observers = reason + SENT if is_sent else reason, self.observer.exit_observers
+        account, observers = (
+            reason + OUTBOX_ACCOUNT_OFFSET if is_sent else reason,
+            self.observer.exit_observers,
+        )
         if account is ACKED:
             self.books.acked += count
         elif account in self.books.others:
@@ -213,9 +228,9 @@ class Queue(CountedByOwner):
         else:
             self.books.others |= {account: count}
         ids = self.unique_ids
-        if ids is not None and reason not in _WITHOUT_IDS and ids.free(count, runs, blocks):
-            observers.unswept[self.uid] = None
-        if account in LOSSES:
+        if ids is not None and reason not in _EXITS_WITHOUT_UNIQUE_IDS and ids.free(count, runs, blocks):
+            observers.unswept_queue_uids[self.uid] = None
+        if account in LOSS_EXITS:
             self.books.note_loss(count, observers.now)
         if reason in observers.by_reason:
             departure = Departure(reason, is_sent, observers.now, count, runs, blocks)
@@ -240,7 +255,7 @@ class Queue(CountedByOwner):
 
     def drop_blocks(self, blocks: Sequence[bytes], size_bytes: int) -> None:
         """Dispose of blocks that were booked. The caller knows their bytes, and to weigh thousands would take long."""
-        self.gone_blocks += blocks
+        self.blocks_to_release += blocks
         self.stored_bytes -= size_bytes
 
     def count_deletion(self) -> None:
@@ -274,12 +289,12 @@ class Queue(CountedByOwner):
 
     def _sort_lanes(self) -> None:
         self.in_order = sorted(
-            [self.base, *self.by_priority.values()], key=lambda each: -self.urgency(each.priority)
+            [self.base, *self.by_priority.values()], key=lambda each: -self.lane_rank(each.priority)
         )
         self.is_plain_fifo = False
         self.refresh_ready_sources()
 
-    def urgency(self, priority: int) -> int:
+    def lane_rank(self, priority: int) -> int:
         """Orders the lanes. It is negative for those below `base`; see node/broker/priorities.py."""
         return (
             priority - LANE_COUNT if priority >= FIRST_LOW_LANE and self.settings.has_low_lanes else priority
@@ -405,7 +420,7 @@ class Queue(CountedByOwner):
         if self.uid in self.observer.traced:
             self.observer.returned(self.uid, runs, was_sent=True)
         settings = self.settings
-        runs = returned_runs(runs, failed=failed, returns_max=returns_max)
+        runs = with_returns_counted(runs, failed=failed, returns_max=returns_max)
         if settings.delivery_limit >= 0:
             runs = self._within_delivery_limit(runs, now)
         if due_ms > now:
@@ -430,7 +445,11 @@ class Queue(CountedByOwner):
         """
         if self.uid in self.observer.traced:
             self.observer.returned(self.uid, runs, was_sent=False)
-        runs = returned_runs(runs, failed=False, returns_max=ATTEMPTS_MAX) if as_redelivered else sorted(runs)
+        runs = (
+            with_returns_counted(runs, failed=False, returns_max=ATTEMPTS_MAX)
+            if as_redelivered
+            else sorted(runs)
+        )
         self.make_ready_again(self._within_delivery_limit(runs, now))
 
     def _within_delivery_limit(self, runs: list[Run], now: int) -> list[Run]:
@@ -466,12 +485,12 @@ class Queue(CountedByOwner):
     def delay(self, run: Run, due: int) -> None:
         """Keep a run back until the time `due`."""
         due = min(due, TIME_MAX)
-        self.own_delayed().add(due, run)
+        self.ensure_delayed().add(due, run)
         if self.uid in self.observer.traced:
             self.observer.delayed(self.uid, run, due)
         if run[RETURNS]:
             self.kind.on_retry(run)
-        if not self.is_in_blocks:
+        if not self.uses_block_format:
             self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): run}
         self.is_timed = True
 
@@ -479,7 +498,7 @@ class Queue(CountedByOwner):
         """Record that a run has left `delayed`."""
         if run[RETURNS]:
             self.kind.on_retry_ended(run)
-        if not self.is_in_blocks:
+        if not self.uses_block_format:
             self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): None}
 
     def release_delayed(self, now: int, runs_max: int) -> int:
@@ -547,12 +566,12 @@ class Queue(CountedByOwner):
             if (excess <= 0 and excess_bytes <= 0) or not self.ready_count:
                 break
             if settings.key_by:
-                lane = self._oldest_front()
+                lane = self._oldest_ready_source()
             while lane.is_empty:
                 lane = next(lanes)
             if (
                 excess_bytes > 0
-                and self.awaits_sizes
+                and self.awaits_size_backfill
                 and self.backfill_pending[0] <= lane.first_index <= self.backfill_pending[1]
             ):
                 if excess <= 0:
@@ -578,11 +597,11 @@ class Queue(CountedByOwner):
             self.dead_letter(dropped, DeathReason.MAXLEN, now)
 
     @property
-    def awaits_sizes(self) -> bool:
+    def awaits_size_backfill(self) -> bool:
         """Whether some runs may have a mean size until their backfill. No limit may drop messages by that."""
         return self.backfill_pending[1] > 0 and self.books.since_ms > 0
 
-    def _oldest_front(self) -> Lane | ParkedRuns:
+    def _oldest_ready_source(self) -> Lane | ParkedRuns:
         """The parked messages stand between the returned ones and the rest."""
         returned = [lane for lane in self.in_order if lane.returned]
         return returned[0] if returned else next(front for front in self.ready_sources if not front.is_empty)
@@ -600,7 +619,7 @@ class Queue(CountedByOwner):
         if self.settings.dead_letters:
             self.send(runs, reason, 0, now)
         else:
-            self.drop(runs, _EXITS[reason])
+            self.drop(runs, _EXIT_BY_DEATH_REASON[reason])
 
     def _dead_letter_block(
         self, lane: Lane | ParkedRuns, before: list[Run], reason: DeathReason, now: int
@@ -612,20 +631,20 @@ class Queue(CountedByOwner):
         if before:
             self.dead_letter(before, reason, now)
         block = lane.take_block()
-        count, size_bytes = packed.weigh(block)
+        count, size_bytes = packed.count_and_bytes(block)
         self.ready_count -= count
         self.ready_bytes -= size_bytes
         if not self.settings.dead_letters:
             self.drop_blocks((block,), size_bytes)
-        elif self.is_in_blocks:
-            self.own_outbox().append_block(block, count, size_bytes, reason, now)
+        elif self.uses_block_format:
+            self.ensure_outbox().append_block(block, count, size_bytes, reason, now)
         else:
             self._append_to_outbox(packed.unpack(block), reason, 0, now)
         return count
 
     def send(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
         """Put runs into the outbox; see `DeadLetter` for `target`."""
-        self.count_exit(_EXITS[reason], sum(map(count_of, runs)), runs, is_sent=True)
+        self.count_exit(_EXIT_BY_DEATH_REASON[reason], sum(map(count_of, runs)), runs, is_sent=True)
         self._append_to_outbox(runs, reason, target, now)
 
     def refuse(self, run: Run, now: int, *, is_kept_by_sender: bool, is_dead_letter: bool) -> None:
@@ -637,14 +656,14 @@ class Queue(CountedByOwner):
             self.drop([run], Exit.SENT_BACK if is_kept_by_sender or is_dead_letter else Exit.REFUSED)
 
     def _append_to_outbox(self, runs: list[Run], reason: DeathReason, target: int, now: int) -> None:
-        outbox = self.own_outbox()
+        outbox = self.ensure_outbox()
         for run in runs:
             dead_letter = DeadLetter(reason, now, run, target)
             number = outbox.append(dead_letter)
-            if not self.is_in_blocks:
+            if not self.uses_block_format:
                 self.dirty_dead_letters |= {number: dead_letter}
 
-    def take_outbox(self, other: "Queue") -> None:
+    def inherit_outbox(self, other: "Queue") -> None:
         """Begin with the outbox of another object of this queue, and go on with its numbers."""
         self.outbox, other.outbox = other.outbox, NO_OUTBOX
         self.stored_bytes = self.outbox.size_bytes
@@ -656,7 +675,7 @@ class Queue(CountedByOwner):
             first, dead_letter = dead_letters.peek()
             done = dead_letters.take(last - first + 1)
             runs.append(done)
-            if not self.is_in_blocks:
+            if not self.uses_block_format:
                 self.dirty_dead_letters |= {first: None}
                 if done[COUNT] < dead_letter.run[COUNT]:
                     self.dirty_dead_letters |= {last + 1: dead_letters.peek()[1]}
@@ -666,7 +685,7 @@ class Queue(CountedByOwner):
         """Drop the dead letters at the head of the outbox if the queue no longer has a dead letter exchange."""
         dead_letters = self.outbox
         while dead_letters.run_count and not self.settings.dead_letters:
-            if self.is_in_blocks and (block := dead_letters.take_untargeted_block()) is not None:
+            if self.uses_block_format and (block := dead_letters.take_untargeted_block()) is not None:
                 self.count_exit(Exit.ABANDONED, packed.message_count(block), (), (block,))
                 self.drop_blocks((block,), packed.size_of(block))
                 continue
@@ -689,7 +708,7 @@ class Queue(CountedByOwner):
         for lane in self.ready_sources:
             run = lane.next_run()
             expires_at = run[TRAITS][EXPIRES_AT] if run is not None else 0
-            if expires_at and not 0 < due < expires_at and expires_at not in RANKED:
+            if expires_at and not 0 < due < expires_at and expires_at not in REPLAY_RANK_RANGE:
                 due = expires_at
         if (own := self.kind.next_due(self)) and not 0 < due < own:
             due = own

@@ -25,7 +25,7 @@ PACK_ENTRIES_MIN = 4096
 """A smaller dict is not worth packing."""
 COUNTED_RUNS_MAX = 512
 """One call of `count_more` begins no block after so many runs, which take about a millisecond."""
-DEAD_MAX = 8192
+DEAD_PER_TAKE_MAX = 8192
 """Most indexes that one call of `take_dead` returns."""
 
 _SLOT_MASK = (1 << PAGE_SHIFT) - 1
@@ -33,19 +33,19 @@ _COUNT_BITS = 32 - PAGE_SHIFT
 _COUNT_MAX = (1 << _COUNT_BITS) - 1
 
 
-class Recent(dict[int, int]):
+class UnpackedCounts(dict[int, int]):
     """The counts that are not packed. `recent[index]` moves a packed count here; `get` and `in` do not.
 
     Attributes:
-        partial_until: up to this index, references may be uncounted. So a count may be missing, or negative.
+        uncounted_until_index: up to this index, references may be uncounted. So a count may be missing, or negative.
     """
 
-    __slots__ = ("pages", "partial_until")
+    __slots__ = ("pages", "uncounted_until_index")
 
     def __init__(self) -> None:
         super().__init__()
         self.pages: dict[int, array[int]] = {}
-        self.partial_until = 0
+        self.uncounted_until_index = 0
 
     def __missing__(self, index: int) -> int:
         number, slot = index >> PAGE_SHIFT, index & _SLOT_MASK
@@ -56,7 +56,7 @@ class Recent(dict[int, int]):
                 count = page.pop(at) & _COUNT_MAX
                 if not page:
                     del self.pages[number]
-        if not count and index > self.partial_until:
+        if not count and index > self.uncounted_until_index:
             raise KeyError(index)
         self[index] = count
         return count
@@ -74,7 +74,7 @@ class EntryRefCounts(Mapping[int, int]):
 
     __slots__ = (
         "_has_more_dead",
-        "_pack_at",
+        "_pack_threshold",
         "_uncounted_blocks",
         "_unreleased_blocks",
         "dead",
@@ -83,19 +83,19 @@ class EntryRefCounts(Mapping[int, int]):
     )
 
     def __init__(self, queues: Iterable[Queue] = ()) -> None:
-        recent = self.recent = Recent()
+        recent = self.recent = UnpackedCounts()
         self.dead = array("Q")
-        self._pack_at = PACK_ENTRIES_MIN
+        self._pack_threshold = PACK_ENTRIES_MIN
         self._uncounted_blocks: deque[bytes] = deque()
         self._unreleased_blocks: deque[bytes] = deque()
         self._has_more_dead = False  # the last `take_dead` could not return all
         for queue in queues:
-            if queue.is_bare:
+            if queue.has_no_message_state:
                 continue
             self._uncounted_blocks += queue.blocks()
             for run in queue.unpacked_runs():
                 recent[run[LOG_INDEX]] = recent.get(run[LOG_INDEX], 0) + run[COUNT]
-        recent.partial_until = max(
+        recent.uncounted_until_index = max(
             [columns.bounds(each, LOG_INDEX)[1] for each in self._uncounted_blocks], default=0
         )
         self.is_counting = bool(self._uncounted_blocks)
@@ -109,7 +109,7 @@ class EntryRefCounts(Mapping[int, int]):
 
     def __contains__(self, index: int) -> bool:  # type: ignore[override]  # a check of the type is a call
         recent = self.recent
-        if index in recent or index <= recent.partial_until:
+        if index in recent or index <= recent.uncounted_until_index:
             return True
         return index >> PAGE_SHIFT in recent.pages and self._packed_count(index) > 0
 
@@ -138,7 +138,7 @@ class EntryRefCounts(Mapping[int, int]):
                 found.update([(first | item >> _COUNT_BITS) >> shift for item in page])
         return found
 
-    def of_section(self, shift: int, section: int) -> dict[int, int]:
+    def counts_in_section(self, shift: int, section: int) -> dict[int, int]:
         """The counts of the entries with `index >> shift == section`. A section is no larger than a page."""
         self.count_all()
         recent, start = self.recent, section << shift
@@ -159,7 +159,10 @@ class EntryRefCounts(Mapping[int, int]):
         other.recent.pages = {
             number: page[:] for number, page in self.recent.pages.items() if number >= first
         }
-        other.recent.partial_until, other.is_counting = self.recent.partial_until, self.is_counting
+        other.recent.uncounted_until_index, other.is_counting = (
+            self.recent.uncounted_until_index,
+            self.is_counting,
+        )
         other._uncounted_blocks, other._unreleased_blocks = (
             self._uncounted_blocks.copy(),
             self._unreleased_blocks.copy(),
@@ -207,14 +210,14 @@ class EntryRefCounts(Mapping[int, int]):
             while copies < COUNTED_RUNS_MAX and blocks and blocks[0] == block:
                 blocks.popleft()
                 copies += 1
-            left -= columns.length(block) + copies - 1
-            for index, count in packed.references(block):
+            left -= columns.record_count(block) + copies - 1
+            for index, count in packed.counts_by_log_index(block):
                 recent[index] += sign * copies * count
                 if not recent[index]:
                     del recent[index]
                     self.dead.append(index)
         if not self._uncounted_blocks:
-            recent.partial_until = 0
+            recent.uncounted_until_index = 0
         self.is_counting = bool(self._uncounted_blocks or self._unreleased_blocks)
         self.pack()
 
@@ -223,15 +226,17 @@ class EntryRefCounts(Mapping[int, int]):
             self.count_more()
 
     @property
-    def is_take_due(self) -> bool:
+    def has_dead_to_take(self) -> bool:
         """Whether `take_dead` should be called soon, even if no entry is applied."""
         if self.is_counting:
-            return len(self.dead) >= DEAD_MAX and not self._uncounted_blocks
+            return len(self.dead) >= DEAD_PER_TAKE_MAX and not self._uncounted_blocks
         return self._has_more_dead and bool(self.dead)
 
     def take_dead(self) -> list[int]:
-        """Return up to `DEAD_MAX` indexes that have no live message any more, in the order of their release."""
-        count = 0 if self._uncounted_blocks else DEAD_MAX
+        """Return up to `DEAD_PER_TAKE_MAX` indexes that have no live message any more, in the order of their
+        release.
+        """
+        count = 0 if self._uncounted_blocks else DEAD_PER_TAKE_MAX
         # An index may leave and come back: within its own entry (enqueue, purge, enqueue), or by being counted late.
         live = self if self.recent.pages else self.recent
         dead = [index for index in dict.fromkeys(self.dead[:count]) if index not in live]
@@ -242,7 +247,7 @@ class EntryRefCounts(Mapping[int, int]):
     def pack(self) -> None:
         """Move counts into pages, if the dict has grown enough since the last time. Not while an entry is applied."""
         recent, pages = self.recent, self.recent.pages
-        if len(recent) < self._pack_at:
+        if len(recent) < self._pack_threshold:
             return
         unfit = {}
         for index, count in recent.items():
@@ -257,7 +262,7 @@ class EntryRefCounts(Mapping[int, int]):
                 insort(page, item)
         recent.clear()  # a dict never shrinks otherwise
         recent.update(unfit)
-        self._pack_at = max(PACK_ENTRIES_MIN, 2 * len(unfit))
+        self._pack_threshold = max(PACK_ENTRIES_MIN, 2 * len(unfit))
 
     def _packed_count(self, index: int) -> int:
         page, slot = self.recent.pages.get(index >> PAGE_SHIFT), index & _SLOT_MASK
@@ -272,7 +277,7 @@ class LiveSnapshot(LiveEntries):
 
     def __init__(self, counts: EntryRefCounts, surplus: int = 0, after: int = 0) -> None:
         """`surplus`: so many references stand for no message of their own."""
-        self._surplus = surplus
+        self._surplus_references = surplus
         self._counts = counts.copy(after)
 
     def prepare(self) -> Iterator[None]:
@@ -287,5 +292,5 @@ class LiveSnapshot(LiveEntries):
     def uses(self) -> Iterator[int]:
         self._counts.count_all()
         recent = self._counts.recent
-        yield sum(recent.values()) - self._surplus
+        yield sum(recent.values()) - self._surplus_references
         yield from (item & _COUNT_MAX for page in recent.pages.values() for item in page)

@@ -13,35 +13,35 @@ from node.broker.queues.state.runs import LOG_INDEX, TRAITS, Run
 _NO_INDEX: Final = 1 << 64
 
 
-class Floors:
+class BackfillFloors:
     """For each block, a log index before which it has nothing left to backfill. It is a cache, and not saved."""
 
-    __slots__ = ("_by_block", "_first")
+    __slots__ = ("_first_pending_index", "_floor_by_block")
 
     def __init__(self) -> None:
-        self._by_block: dict[bytes, int] = {}
-        self._first = 0
+        self._floor_by_block: dict[bytes, int] = {}
+        self._first_pending_index = 0
 
     def of(self, blocks: Iterable[bytes], first: int) -> Mapping[bytes, int]:
         """`first` is the first entry that is left. Only the blocks that had runs before it are read again."""
-        known = self._by_block if first >= self._first else {}
-        self._first = first
-        self._by_block = {
+        known = self._floor_by_block if first >= self._first_pending_index else {}
+        self._first_pending_index = first
+        self._floor_by_block = {
             block: floor
             if (floor := known.get(block, -1)) >= first
             else columns.lowest_from(block, LOG_INDEX, first) or _NO_INDEX
             for block in blocks
         }
-        return self._by_block
+        return self._floor_by_block
 
 
-class Rewrite(NamedTuple):
+class BackfillStep(NamedTuple):
     """The entries from `first` to `last` are in the range.
 
     Args:
         change: returns a run in parts with new traits, and any run outside the range as it is. It counts their bytes,
             so it is called only once for a run.
-        floors: see `Floors`. A block that is missing may have any runs.
+        floors: see `BackfillFloors`. A block that is missing may have any runs.
     """
 
     change: Callable[[Run], list[Run]]
@@ -63,7 +63,7 @@ class Rewrite(NamedTuple):
         after = {at: self.change(run) for at, run in before.items()}
         if sum(map(len, after.values())) > len(after):
             return [after.get(at) or [run] for at, run in enumerate(packed.unpack(block))]
-        for trait in range(packed.FIELDS - TRAITS):
+        for trait in range(packed.RUN_COLUMN_COUNT - TRAITS):
             values = {
                 at: run[TRAITS][trait]
                 for at, (run,) in after.items()

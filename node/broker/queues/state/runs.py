@@ -16,7 +16,7 @@ it. Before `Behaviour.RELEASE_1_0` it is 0 then.
 """
 Run = tuple[int, int, int, int, int, int, Traits]
 """Log index, command offset, first record, count, returns, failures, traits. Sorted runs are in publish order."""
-RUN_BYTES: Final = 288
+RUN_MEMORY_BYTES: Final = 288
 """The memory of one that is not packed."""
 
 LOG_INDEX: Final = 0
@@ -35,15 +35,15 @@ KEY_SHIFT: Final = 8
 PRIORITY_MASK: Final = (1 << KEY_SHIFT) - 1
 """In an ordered queue, the bits above the priority are the hash of the key. They stay if the order is removed."""
 
-RANKED: Final = range(0x6000_0000_0000_0000, 0x7000_0000_0000_0000)
+REPLAY_RANK_RANGE: Final = range(0x6000_0000_0000_0000, 0x7000_0000_0000_0000)
 """A message that was replayed never expires. In place of a time it has one of these, which gives its rank: the
 position that it first had in its queue's history."""
-_RANK_ZERO: Final = RANKED.start + (1 << 32)
+_RANK_ZERO: Final = REPLAY_RANK_RANGE.start + (1 << 32)
 
 NO_ENTRY: Final = 0
 """The log index of a run that a stream's reader holds as delivery ids alone; see `streams.overtaking`."""
 
-PLAIN: Traits = (0, 0, 0)
+PLAIN_TRAITS: Traits = (0, 0, 0)
 ATTEMPTS_MAX = 0xFFFF
 """The highest count of returns and of failures. A row has 16 bits for each."""
 POSSIBLE_DUPLICATE: Final = 0x8000
@@ -64,13 +64,15 @@ def returns_of(run: Run) -> int:
 
 def delivery_count_of(run: Run) -> int:
     """The failed deliveries, but at least 1 if a consumer may have processed the messages (AMQP 1.0, 3.2.1)."""
-    return run[FAILURES] or int(run[RETURNS] >= POSSIBLE_DUPLICATE or run[TRAITS][EXPIRES_AT] in RANKED)
+    return run[FAILURES] or int(
+        run[RETURNS] >= POSSIBLE_DUPLICATE or run[TRAITS][EXPIRES_AT] in REPLAY_RANK_RANGE
+    )
 
 
 def expiry_of(run: Run) -> int:
     """When its messages expire. 0: never."""
     expires_at = run[TRAITS][EXPIRES_AT]
-    return 0 if expires_at in RANKED else expires_at
+    return 0 if expires_at in REPLAY_RANK_RANGE else expires_at
 
 
 def has_expired(run: Run, now: int) -> bool:
@@ -81,7 +83,7 @@ def has_expired(run: Run, now: int) -> bool:
 def rank_of(run: Run, position: int) -> int:
     """The rank of the first message of a run that is at this position of a history."""
     stamp = run[TRAITS][EXPIRES_AT]
-    return stamp - _RANK_ZERO + run[FIRST] if stamp in RANKED else position
+    return stamp - _RANK_ZERO + run[FIRST] if stamp in REPLAY_RANK_RANGE else position
 
 
 def with_rank(run: Run, position: int) -> Run:
@@ -108,7 +110,7 @@ def last_part(run: Run, skipped: int) -> Run:
 
 
 def with_traits(run: Run, traits: Traits) -> Run:
-    return (*run[:TRAITS], traits if traits != PLAIN else PLAIN)
+    return (*run[:TRAITS], traits if traits != PLAIN_TRAITS else PLAIN_TRAITS)
 
 
 def as_possible_duplicate(run: Run) -> Run:
@@ -129,7 +131,7 @@ def attempted(run: Run, failed: bool, returns_max: int = RETURNS_MAX) -> Run:
     )
 
 
-def follows(run: Run, later: Run) -> bool:
+def are_joinable(run: Run, later: Run) -> bool:
     """Whether `later` begins where `run` ends, and both have the same returns, failures and traits."""
     return run[:2] == later[:2] and run[FIRST] + run[COUNT] == later[FIRST] and run[4:] == later[4:]
 
@@ -139,7 +141,7 @@ def join_adjacent(runs: list[Run]) -> list[Run]:
     result = [runs[0]]
     for run in runs[1:]:
         last = result[-1]
-        if last[TRAITS] == run[TRAITS] and follows(last, run):  # mostly their traits keep runs apart
+        if last[TRAITS] == run[TRAITS] and are_joinable(last, run):  # mostly their traits keep runs apart
             result[-1] = first_part(last, last[COUNT] + run[COUNT])
         else:
             result.append(run)

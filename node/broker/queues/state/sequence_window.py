@@ -31,7 +31,10 @@ class SequenceWindow:
         """Mark the numbers `first .. first + count - 1` as taken. Returns the new ones among them, as ranges."""
         if low > self.low:
             self.low = low
-            self.taken, self.refused = _from(self.taken, low), _from(self.refused, low)
+            self.taken, self.refused = (
+                _clip_ranges_from(self.taken, low),
+                _clip_ranges_from(self.refused, low),
+            )
         new: list[Range] = []
         at, last = max(first, self.low), first + count - 1
         if at <= last and (not self.taken or self.taken[-1][1] < at):
@@ -52,19 +55,19 @@ class SequenceWindow:
             self.taken = merge_ranges([*self.taken, *new])
         return new
 
-    def are_next(self, first: int) -> bool:
+    def are_new_and_in_order(self, first: int) -> bool:
         """Whether the numbers from `first` on are all new, and have their turn."""
         taken = self.taken
         is_new = first >= self.low and (not taken or taken[-1][1] < first)
         return is_new and not self.refused and len(taken) < RANGES_MAX
 
-    def take_turn(self, first: int, last: int) -> bool:
+    def try_admit_in_order(self, first: int, last: int) -> bool:
         """Whether new messages of a link overtake none that was refused. The one at `low` always has its turn."""
         if first > self.low and (
             (self.refused and self.refused[0][0] < first) or len(self.taken) > RANGES_MAX
         ):
             return False
-        self.refused = _from(self.refused, last + 1)
+        self.refused = _clip_ranges_from(self.refused, last + 1)
         return True
 
     def refuse(self, first: int, last: int, *, is_ordered: bool = False) -> None:
@@ -80,5 +83,5 @@ class SequenceWindow:
                 refused[-2:] = [(refused[-2][0], refused[-1][1])]
 
 
-def _from(ranges: list[Range], low: int) -> list[Range]:
+def _clip_ranges_from(ranges: list[Range], low: int) -> list[Range]:
     return [(max(start, low), end) for start, end in ranges if end >= low]

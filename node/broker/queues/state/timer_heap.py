@@ -8,7 +8,7 @@ from node.broker.queues.state.queue import TIME_MAX
 
 STALE_TIMERS_MAX = 10_000
 """Timers that nobody needs any more stay in the heap. Beyond this many, the heap is rebuilt."""
-STALE_SIZE_MAX = 1 << 20
+STALE_KEY_BYTES_MAX = 1 << 20
 """The same in bytes: a key may have 64 KiB, and each stale timer keeps its own copy."""
 
 K = TypeVar("K", int, tuple[int, str])
@@ -23,17 +23,17 @@ class TimerHeap(Generic[K]):
         next_ts: when the next timer fires. It may be too early. `TIME_MAX`: none is set.
     """
 
-    __slots__ = ("_due_of", "_heap", "_size", "next_ts")
+    __slots__ = ("_added_key_bytes", "_due_of", "_heap", "next_ts")
 
     def __init__(self, due_of: Callable[[K], int]) -> None:
         self._due_of: Callable[[K], int] = due_of
         self._heap: list[tuple[int, K]] = []
-        self._size = 0  # of the keys that were added since the last trim
+        self._added_key_bytes = 0  # of the keys that were added since the last trim
         self.next_ts = TIME_MAX
 
     def add(self, due_ts: int, key: K, size: int = 0) -> None:
         """`size` is that of a key that may be long."""
-        self._size += size
+        self._added_key_bytes += size
         heappush(self._heap, (due_ts, key))
         self.next_ts = self._heap[0][0]
 
@@ -56,8 +56,11 @@ class TimerHeap(Generic[K]):
 
     def trim(self, live_count: int, live_size: int = 0) -> None:
         """Drop the stale items if they may be the majority. At most `live_count` keys of `live_size` have a timer."""
-        if len(self._heap) > 2 * live_count + STALE_TIMERS_MAX or self._size > live_size + STALE_SIZE_MAX:
-            self._size = 0
+        if (
+            len(self._heap) > 2 * live_count + STALE_TIMERS_MAX
+            or self._added_key_bytes > live_size + STALE_KEY_BYTES_MAX
+        ):
+            self._added_key_bytes = 0
             self._heap = sorted({item for item in self._heap if self._due_of(item[1]) == item[0]})
             self.next_ts = self._heap[0][0] if self._heap else TIME_MAX
 

@@ -10,18 +10,18 @@ from typing import Any, Final, NoReturn, TypeVar
 
 T = TypeVar("T")
 
-LISTED_MAX: Final = 512
+FIFO_LIST_LENGTH_MAX: Final = 512
 """An empty deque takes twelve times the memory of a list. Up to this length, a list is as quick at its front."""
 
 
-def _refuse(*_arguments: object) -> NoReturn:
+def _refuse_mutation(*_arguments: object) -> NoReturn:
     raise AssertionError("this empty table is shared: add to its field with |= or +=")
 
 
 class _EmptyDict(dict[Any, Any]):
     __slots__ = ()
     __hash__ = object.__hash__  # type: ignore[assignment]  # or it could not be the default of a field
-    __setitem__ = setdefault = update = _refuse  # type: ignore[assignment]  # whatever the arguments are
+    __setitem__ = setdefault = update = _refuse_mutation  # type: ignore[assignment]  # whatever the arguments are
 
     def __ior__(self, items: Any) -> Any:  # type: ignore[misc]  # it is not in place
         return dict(items)
@@ -33,7 +33,7 @@ class _EmptyDict(dict[Any, Any]):
 class _EmptyList(list[Any]):
     __slots__ = ()
     __hash__ = object.__hash__  # type: ignore[assignment]  # or it could not be the default of a field
-    __setitem__ = append = extend = insert = _refuse
+    __setitem__ = append = extend = insert = _refuse_mutation
 
     def __iadd__(self, items: Iterable[Any]) -> Any:  # type: ignore[misc]  # it is not in place
         return [*items]
@@ -48,4 +48,4 @@ EMPTY_LIST: Final[list[Any]] = _EmptyList()
 
 def as_fifo(items: MutableSequence[T]) -> MutableSequence[T]:
     """Return the items in a form that is quick to take from at the front: a long list becomes a deque."""
-    return deque(items) if len(items) > LISTED_MAX and isinstance(items, list) else items
+    return deque(items) if len(items) > FIFO_LIST_LENGTH_MAX and isinstance(items, list) else items

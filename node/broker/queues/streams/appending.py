@@ -5,8 +5,13 @@ from collections.abc import Sequence
 from node.broker.queues.commands import MessageOptions
 from node.broker.queues.commands.publishing import records_bytes
 from node.broker.queues.engine import Engine
-from node.broker.queues.handlers.admission import by_size, by_times, remember_ids, without_duplicates
-from node.broker.queues.retention import uneven_bytes_max
+from node.broker.queues.handlers.admission import (
+    remember_dedup_ids,
+    split_by_size,
+    split_by_times,
+    without_duplicates,
+)
+from node.broker.queues.retention import uneven_extent_bytes_max
 from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
@@ -14,7 +19,7 @@ from node.broker.queues.state.runs import (
     FIRST,
     KEY_SHIFT,
     OFFSET,
-    PLAIN,
+    PLAIN_TRAITS,
     SIZE,
     TRAITS,
     Run,
@@ -47,7 +52,7 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
     if options is not None and options.dedup_ids:
         ids = options.dedup_ids[run[FIRST] : run[FIRST] + run[COUNT]]
         runs = without_duplicates(queue, run, digests := digests_of(ids), now)
-        remember_ids(queue, engine, ids, digests, are_new=runs == [run])
+        remember_dedup_ids(queue, engine, ids, digests, are_new=runs == [run])
     dues = options.times(run[FIRST] + run[COUNT], now)[0] if options is not None else ()
     if not dues or max(dues) <= now:
         for part in runs:
@@ -55,8 +60,8 @@ def admit(  # noqa: PLR0917 - as `Kind.admit`
                 engine.observer.appended(part, stream.history.end)
             _append(queue, stream, part, sizes, now, head_bytes=head_bytes)
         return
-    runs = [part for one in runs for part in by_size(one, sizes)]
-    runs = by_times(runs, head_bytes << KEY_SHIFT, dues, [0] * len(dues), 0)
+    runs = [part for one in runs for part in split_by_size(one, sizes)]
+    runs = split_by_times(runs, head_bytes << KEY_SHIFT, dues, [0] * len(dues), 0)
     queue.stored_bytes += size_of(runs)
     for part in runs:
         if dues[part[FIRST]] > now:
@@ -70,24 +75,24 @@ def _append(
 ) -> None:
     """Append a plain run. `sizes` has the bytes of each body of its command, `head_bytes` the rest of each message."""
     own = sizes[run[FIRST] : run[FIRST] + run[COUNT]]
-    size_bytes, bytes_max = sum(own), uneven_bytes_max(queue.settings)
+    size_bytes, bytes_max = sum(own), uneven_extent_bytes_max(queue.settings)
     is_even = own.count(own[0]) == len(own)
     if is_even or size_bytes <= bytes_max:
-        _add(stream, run, now, size_bytes, is_even=is_even, head_bytes=head_bytes)
+        _append_extent(stream, run, now, size_bytes, is_even=is_even, head_bytes=head_bytes)
     else:
         count = size_bytes = 0
         for size in own:
             if count and size_bytes + size > bytes_max:
-                _add(
+                _append_extent(
                     stream, first_part(run, count), now, size_bytes, is_even=count == 1, head_bytes=head_bytes
                 )
                 run, count, size_bytes = last_part(run, count), 0, 0
             count, size_bytes = count + 1, size_bytes + size
-        _add(stream, run, now, size_bytes, is_even=count == 1, head_bytes=head_bytes)
+        _append_extent(stream, run, now, size_bytes, is_even=count == 1, head_bytes=head_bytes)
     readers.wake(queue, stream)
 
 
-def append_ready(queue: Queue, stream: Stream, engine: Engine) -> None:
+def append_due_delayed(queue: Queue, stream: Stream, engine: Engine) -> None:
     """Append the messages whose delay has ended. They pass through the queue's lane.
 
     Their traits have the size of each body, and the bytes of each head in the place of a key.
@@ -98,7 +103,14 @@ def append_ready(queue: Queue, stream: Stream, engine: Engine) -> None:
         run = queue.take(queue.ready_count)
         size_bytes = run[COUNT] * run[TRAITS][SIZE]
         queue.stored_bytes -= size_bytes
-        _add(stream, with_traits(run, PLAIN), engine.now, size_bytes, is_even=True, head_bytes=key_of(run))
+        _append_extent(
+            stream,
+            with_traits(run, PLAIN_TRAITS),
+            engine.now,
+            size_bytes,
+            is_even=True,
+            head_bytes=key_of(run),
+        )
     readers.wake(queue, stream)
 
 
@@ -110,7 +122,9 @@ def _begin_incarnation(queue: Queue, stream: Stream, engine: Engine) -> None:
         engine.time_out(reader, queue)
 
 
-def _add(stream: Stream, run: Run, now: int, size_bytes: int, *, is_even: bool, head_bytes: int) -> None:
+def _append_extent(
+    stream: Stream, run: Run, now: int, size_bytes: int, *, is_even: bool, head_bytes: int
+) -> None:
     head_bytes *= run[COUNT]
     stream.history.append(run, now, size_bytes, is_even=is_even, head_bytes=head_bytes)
-    stream.until_merge_check -= merging.weight(run[COUNT], size_bytes)
+    stream.weight_until_merge_check -= merging.extent_weight(run[COUNT], size_bytes)

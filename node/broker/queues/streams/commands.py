@@ -8,15 +8,15 @@ from typing import Final, NamedTuple
 from node.broker.queues.commands.framing import HEAD, CommandKind, MalformedCommand, Parts, decode_head, frame
 from node.broker.queues.commands.publishing import enqueue
 
-SEEK: Final = struct.Struct(">BQ")
-AT_SEEK: Final = struct.Struct(">QQBQ")  # request id, uid, and a `Seek`
-REQUEST: Final = struct.Struct(">QQ")  # request id, uid
-MERGE: Final = struct.Struct(">QQQQ")
-LAST_OFFSET: Final = struct.Struct(">QQQ")  # request id, uid, offset
-ANSWER_TURN: Final = struct.Struct(">QBQ")  # consumer, and a `Seek`
-_PARTITION: Final = struct.Struct(">i")
-_FACTS: Final = struct.Struct(">QQ?Q?QQ")
-_IS_DATED, _IS_MEMBER = 0x80, 0x40
+SEEK_LAYOUT: Final = struct.Struct(">BQ")
+SEEK_REQUEST_LAYOUT: Final = struct.Struct(">QQBQ")  # request id, uid, and a `Seek`
+REQUEST_LAYOUT: Final = struct.Struct(">QQ")  # request id, uid
+MERGE_LAYOUT: Final = struct.Struct(">QQQQ")
+LAST_OFFSET_LAYOUT: Final = struct.Struct(">QQQ")  # request id, uid, offset
+ACTIVATION_ANSWER_LAYOUT: Final = struct.Struct(">QBQ")  # consumer, and a `Seek`
+_PARTITION_LAYOUT: Final = struct.Struct(">i")
+_FACTS_LAYOUT: Final = struct.Struct(">QQ?Q?QQ")
+_TIMESTAMPS_FLAG, _GROUP_MEMBER_FLAG = 0x80, 0x40
 """Added to the `Whence` of a reader. The partition of a member follows its `Seek`."""
 
 NAME_BYTES_MAX: Final = 255
@@ -50,7 +50,7 @@ def decode_seek(whence: int, value: int) -> Seek:
     return Seek(Whence(whence), value)
 
 
-class Start(NamedTuple):
+class ReaderOptions(NamedTuple):
     """The arguments of `attach_reader`."""
 
     seek: Seek = NEXT
@@ -70,35 +70,39 @@ def attach_reader(
         is_dated: it gets the effect `DeliveryTimes` (`Behaviour.RELEASE_1_0`).
         partition: it is a member of the group `name`; see `Member` (`Behaviour.RELEASE_1_0`).
     """
-    whence = start.whence | is_dated * _IS_DATED | (partition is not None) * _IS_MEMBER
-    added = SEEK.pack(whence, start.value) + (b"" if partition is None else _PARTITION.pack(partition))
+    whence = start.whence | is_dated * _TIMESTAMPS_FLAG | (partition is not None) * _GROUP_MEMBER_FLAG
+    added = SEEK_LAYOUT.pack(whence, start.value) + (
+        b"" if partition is None else _PARTITION_LAYOUT.pack(partition)
+    )
     return frame(CommandKind.ATTACH_READER, b"".join(attach)[HEAD.size :] + added + name)
 
 
-def decode_start(start: bytes) -> Start:
+def decode_reader_options(start: bytes) -> ReaderOptions:
     """Decode what `attach_reader` has added."""
-    whence, value, name = decode_head(SEEK, start, 0, len(start))
+    whence, value, name = decode_head(SEEK_LAYOUT, start, 0, len(start))
     partition = None
-    if whence & _IS_MEMBER:
-        partition, name = decode_head(_PARTITION, name, 0, len(name))
+    if whence & _GROUP_MEMBER_FLAG:
+        partition, name = decode_head(_PARTITION_LAYOUT, name, 0, len(name))
     if len(name) > NAME_BYTES_MAX or (partition is not None and not name):
         raise MalformedCommand
-    return Start(decode_seek(whence % _IS_MEMBER, value), name, bool(whence & _IS_DATED), partition)
+    return ReaderOptions(
+        decode_seek(whence % _GROUP_MEMBER_FLAG, value), name, bool(whence & _TIMESTAMPS_FLAG), partition
+    )
 
 
 def answer_activation(consumer: int, start: Seek) -> Parts:
     """Answer `ActiveConsumerChanged`. A member that is to begin does so at `start` (`Behaviour.RELEASE_1_0`)."""
-    return frame(CommandKind.ANSWER_TURN, ANSWER_TURN.pack(consumer, *start))
+    return frame(CommandKind.ANSWER_TURN, ACTIVATION_ANSWER_LAYOUT.pack(consumer, *start))
 
 
 def truncate(request_id: int, uid: int, before: Seek) -> Parts:
     """Drop the messages before a place. The reply is their number or a `Rejection`."""
-    return frame(CommandKind.TRUNCATE, AT_SEEK.pack(request_id, uid, *before))
+    return frame(CommandKind.TRUNCATE, SEEK_REQUEST_LAYOUT.pack(request_id, uid, *before))
 
 
 def store_offset(request_id: int, uid: int, name: bytes, place: Seek) -> Parts:
     """Set where a named reader goes on. The reply is the offset or a `Rejection`: IN_USE while it is attached."""
-    return frame(CommandKind.STORE_OFFSET, AT_SEEK.pack(request_id, uid, *place) + name)
+    return frame(CommandKind.STORE_OFFSET, SEEK_REQUEST_LAYOUT.pack(request_id, uid, *place) + name)
 
 
 def store_last_offset(request_id: int, uid: int, name: bytes, offset: int) -> Parts:
@@ -107,12 +111,12 @@ def store_last_offset(request_id: int, uid: int, name: bytes, offset: int) -> Pa
     Unlike `store_offset`, it takes one that the stream has dropped, and a name that has readers.
     The reply is None or a `Rejection`.
     """
-    return frame(CommandKind.STORE_LAST_OFFSET, LAST_OFFSET.pack(request_id, uid, offset) + name)
+    return frame(CommandKind.STORE_LAST_OFFSET, LAST_OFFSET_LAYOUT.pack(request_id, uid, offset) + name)
 
 
 def declare_publisher(request_id: int, uid: int, name: bytes) -> Parts:
     """Make room for the last id of a publisher. The reply is None or a `Rejection` (`Behaviour.RELEASE_1_0`)."""
-    return frame(CommandKind.DECLARE_PUBLISHER, REQUEST.pack(request_id, uid) + name)
+    return frame(CommandKind.DECLARE_PUBLISHER, REQUEST_LAYOUT.pack(request_id, uid) + name)
 
 
 class StreamFacts(NamedTuple):
@@ -138,11 +142,11 @@ class StreamFacts(NamedTuple):
         start, end, stored, publishing_id, offset, has_reader, has_publisher = self
         of_reader = (False, has_reader) if stored is None else (True, stored)
         of_publisher = (False, has_publisher) if publishing_id is None else (True, publishing_id)
-        return _FACTS.pack(start, end, *of_reader, *of_publisher, offset)
+        return _FACTS_LAYOUT.pack(start, end, *of_reader, *of_publisher, offset)
 
     @classmethod
     def unpack(cls, packed: bytes) -> "StreamFacts":
-        start, end, is_stored, stored, has_publishing_id, publishing_id, offset = _FACTS.unpack(packed)
+        start, end, is_stored, stored, has_publishing_id, publishing_id, offset = _FACTS_LAYOUT.unpack(packed)
         numbers = (stored if is_stored else None, publishing_id if has_publishing_id else None, offset)
         return cls(
             start,
@@ -155,12 +159,12 @@ class StreamFacts(NamedTuple):
 
 def query_stream(request_id: int, uid: int, name: bytes, place: Seek = NEXT) -> Parts:
     """Change nothing. The reply is packed `StreamFacts` or a `Rejection` (`Behaviour.RELEASE_1_0`)."""
-    return frame(CommandKind.QUERY_STREAM, AT_SEEK.pack(request_id, uid, *place) + name)
+    return frame(CommandKind.QUERY_STREAM, SEEK_REQUEST_LAYOUT.pack(request_id, uid, *place) + name)
 
 
 def delete_offset(request_id: int, uid: int, name: bytes) -> Parts:
     """Forget a named reader. The reply is 1, or 0 for an unknown name, or a `Rejection` as for `store_offset`."""
-    return frame(CommandKind.DELETE_OFFSET, REQUEST.pack(request_id, uid) + name)
+    return frame(CommandKind.DELETE_OFFSET, REQUEST_LAYOUT.pack(request_id, uid) + name)
 
 
 def merge(uid: int, start: int, stop: int, last_index: int, records: Iterable[bytes]) -> Parts:
@@ -168,10 +172,10 @@ def merge(uid: int, start: int, stop: int, last_index: int, records: Iterable[by
 
     `last_index` is the log index from which the last of them was read.
     """
-    head = frame(CommandKind.MERGE, MERGE.pack(uid, start, stop, last_index))
+    head = frame(CommandKind.MERGE, MERGE_LAYOUT.pack(uid, start, stop, last_index))
     return head + enqueue(0, b"", stop - start, [b"".join(records)])
 
 
 def skip_merge(uid: int, start: int, stop: int) -> Parts:
     """Leave the messages at the offsets [start, stop) as they are, because they cannot be read."""
-    return frame(CommandKind.MERGE, MERGE.pack(uid, start, stop, 0))
+    return frame(CommandKind.MERGE, MERGE_LAYOUT.pack(uid, start, stop, 0))

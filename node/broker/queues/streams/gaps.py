@@ -1,6 +1,7 @@
 """The offsets that a stream has skipped after a rollback, because readers may know them as those of lost messages.
 
-A gap is one of the stream's incarnations, with the id `GAP`. So it is saved with them, and links learn of it.
+A gap is one of the stream's incarnations, with the id `GAP_INCARNATION`. So it is saved with them, and links learn of
+it.
 """
 
 from collections.abc import Iterator, Sequence
@@ -9,7 +10,7 @@ from typing import Final
 
 from cluster.replication.incarnations import Incarnation
 
-GAP: Final = (1 << 63) - 1
+GAP_INCARNATION: Final = (1 << 63) - 1
 OLD_GAPS_MAX: Final = 32
 """So many gaps outlast the incarnations around them. One that is forgotten counts as messages in a reader's lag."""
 
@@ -23,7 +24,7 @@ def count_between(incarnations: Sequence[Incarnation], start: int, stop: int) ->
     )
 
 
-def advance(incarnations: Sequence[Incarnation], start: int, count: int) -> int:
+def advance_offset(incarnations: Sequence[Incarnation], start: int, count: int) -> int:
     """The offset that lies `count` messages behind that of another."""
     offset = start + count
     for first, end in _gaps(incarnations):
@@ -37,9 +38,9 @@ def trim_incarnations(incarnations: Sequence[Incarnation], count_max: int) -> tu
     cut = max(len(incarnations) - count_max, 0)
     kept: dict[int, int] = {}
     for first, end in list(_gaps(incarnations[: cut + 1]))[-OLD_GAPS_MAX:]:
-        kept |= {first: GAP, end: 0}
+        kept |= {first: GAP_INCARNATION, end: 0}
     return tuple((kept | dict(incarnations[cut:])).items())
 
 
 def _gaps(incarnations: Sequence[Incarnation]) -> Iterator[tuple[int, int]]:
-    return ((first, end) for (first, each), (end, _) in pairwise(incarnations) if each == GAP)
+    return ((first, end) for (first, each), (end, _) in pairwise(incarnations) if each == GAP_INCARNATION)

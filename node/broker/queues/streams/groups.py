@@ -20,10 +20,10 @@ from node.broker.queues.streams import readers
 from node.broker.queues.streams.commands import Seek
 from node.broker.queues.streams.stream import Stream
 
-ANSWER_MS: Final = 60_000
+ANSWER_TIMEOUT_MS: Final = 60_000
 
 
-def fits(queue: Queue, name: bytes, partition: int | None) -> bool:
+def can_join(queue: Queue, name: bytes, partition: int | None) -> bool:
     """Whether a new reader takes turns by the same rule as the others of its name. None: it is no member."""
     other = next((each for each in queue.consumers.by_name.get(name, ()) if each.attached), None)
     return other is None or (other.member.partition if other.member else None) == partition
@@ -38,23 +38,25 @@ def join(queue: Queue, reader: Consumer, name: bytes, partition: int) -> None:
     reader.name, reader.member, reader.is_standby = name, Member(partition), True
 
 
-def advance(queue: Queue, stream: Stream, engine: Engine) -> None:
+def advance_activations(queue: Queue, stream: Stream, engine: Engine) -> None:
     """Cancel silent members, and take the next step in each changed group. The other names are left to `promote`."""
     consumers = queue.consumers
-    if stream.answers_due and min(stream.answers_due.values()) <= engine.now:
-        for name in sorted([name for name, due_ts in stream.answers_due.items() if due_ts <= engine.now]):
+    if stream.activation_deadlines and min(stream.activation_deadlines.values()) <= engine.now:
+        for name in sorted(
+            [name for name, due_ts in stream.activation_deadlines.items() if due_ts <= engine.now]
+        ):
             for reader in [
                 each for each in consumers.by_name.get(name, ()) if each.member and each.member.due_ts
             ]:
                 engine.time_out(reader, queue)
     for name in sorted(consumers.changed_names):
-        stream.answers_due.pop(name, None)
+        stream.activation_deadlines.pop(name, None)
         if name in consumers.by_name and consumers.by_name[name][0].member is not None:
             del consumers.changed_names[name]
-            _balance(queue, stream, engine, name)
+            _choose_active_member(queue, stream, engine, name)
 
 
-def _balance(queue: Queue, stream: Stream, engine: Engine, name: bytes) -> None:
+def _choose_active_member(queue: Queue, stream: Stream, engine: Engine, name: bytes) -> None:
     for reader in [each for each in queue.consumers.by_name[name] if not each.attached]:
         readers.stop_offset_tracking(queue, reader)
     if not (members := queue.consumers.by_name.get(name)):
@@ -68,11 +70,11 @@ def _balance(queue: Queue, stream: Stream, engine: Engine, name: bytes) -> None:
         queue.gone += engine.release(holder, queue, (1, ALL_IDS))
         _request_activation_change(queue, engine, holder, ActivationState.STOPPING)
     if due_ts := _member(holder).due_ts:
-        stream.answers_due[name] = due_ts
+        stream.activation_deadlines[name] = due_ts
 
 
 def _request_activation_change(queue: Queue, engine: Engine, reader: Consumer, turn: ActivationState) -> None:
-    reader.member = Member(_member(reader).partition, turn, engine.now + ANSWER_MS)
+    reader.member = Member(_member(reader).partition, turn, engine.now + ANSWER_TIMEOUT_MS)
     queue.consumers.dirty[reader.key] = engine.retimed[queue.uid] = None
     queue.is_timed = True
     engine.effects.add(
@@ -80,7 +82,7 @@ def _request_activation_change(queue: Queue, engine: Engine, reader: Consumer, t
     )
 
 
-def answer(queue: Queue, stream: Stream, reader: Consumer, start: Seek, now: int) -> None:
+def apply_activation_answer(queue: Queue, stream: Stream, reader: Consumer, start: Seek, now: int) -> None:
     """Take the answer of a member that is asked. `start` counts if it is to begin. Follow up next.
 
     An offset beyond the end means the next message, as in RabbitMQ: programs answer 1 for a stream that is still empty.
@@ -92,19 +94,19 @@ def answer(queue: Queue, stream: Stream, reader: Consumer, start: Seek, now: int
     queue.consumers.dirty[reader.key] = None
     queue.consumers.changed_names |= {reader.name: None}
     if turn is ActivationState.STARTING:
-        reader.set_back(min(readers.offset_of(stream.history, start, now), stream.history.end) + 1)
+        reader.rewind_next_id(min(readers.offset_of(stream.history, start, now), stream.history.end) + 1)
         reader.is_standby = False
         queue.consumers.serve(reader)
 
 
-def index(queue: Queue, stream: Stream) -> None:
+def rebuild_answer_deadlines(queue: Queue, stream: Stream) -> None:
     """Build what is not stored, after a restore."""
     for reader in queue.consumers.by_key.values():
         if reader.member is not None and reader.member.due_ts:
-            stream.answers_due[reader.name] = reader.member.due_ts
+            stream.activation_deadlines[reader.name] = reader.member.due_ts
             queue.is_timed = True
 
 
 def _member(reader: Consumer) -> Member:
-    assert reader.member is not None, "`fits` and `join` keep other readers from the name of a group"
+    assert reader.member is not None, "`can_join` and `join` keep other readers from the name of a group"
     return reader.member

@@ -15,14 +15,14 @@ from node.broker.queues.commands.consuming import UNSENT
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Kind, Ranges
 from node.broker.queues.legacy import name_limits
-from node.broker.queues.read_ahead import needs_more
+from node.broker.queues.read_ahead import needs_more_read_ahead
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.history import History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, Run
 from node.broker.queues.streams import appending, forgetting, groups, merging, overtaking, publishers, readers
-from node.broker.queues.streams.commands import Start, decode_start
+from node.broker.queues.streams.commands import ReaderOptions, decode_reader_options
 from node.broker.queues.streams.names import NameTable
 from node.broker.queues.streams.stream import LastPublished, StoredOffset, Stream
 from node.broker.version import Behaviour
@@ -74,47 +74,47 @@ class StreamKind(Kind[Queue, Engine]):
     def attach(
         self, queue: Queue, consumer: Consumer, start: bytes, engine: Engine, *, is_pinned: bool
     ) -> Rejection | bytes | None:
-        seek, name, is_dated, partition = decode_start(start) if start else Start()
+        seek, name, is_dated, partition = decode_reader_options(start) if start else ReaderOptions()
         now, offsets = engine.now, self.stream.offsets
-        if name and not groups.fits(queue, name, partition):
+        if name and not groups.can_join(queue, name, partition):
             return Rejection.MIXED_GROUP
         if partition is not None:
-            readers.place(self.stream, consumer, seek, b"", now)
+            readers.set_start_cursor(self.stream, consumer, seek, b"", now)
             groups.join(queue, consumer, name, partition)
         elif not name or name_limits.has_room_for_offset(self.stream, name, engine.version):
-            readers.place(self.stream, consumer, seek, name, now)
+            readers.set_start_cursor(self.stream, consumer, seek, name, now)
         else:
             return Rejection.TOO_MANY_NAMES
         if name in offsets:
             if engine.version >= Behaviour.RELEASE_1_1:
                 offsets.put(name, offsets[name]._replace(ts=now))
-            forgetting.note_names(engine, queue, self.stream)
+            forgetting.on_names_changed(engine, queue, self.stream)
         consumer.is_pinned, consumer.is_dated = is_pinned, is_dated
-        return incarnations.pack(self.stream.own_incarnations(queue.uid)) if is_pinned else None
+        return incarnations.pack(self.stream.unique_incarnations(queue.uid)) if is_pinned else None
 
     def serve(self, queue: Queue, engine: Engine, *, allow_read_ahead: bool) -> bool:
         now, uid, stream, history = engine.now, queue.uid, self.stream, self.history
         engine.dirty.touched[uid] = None
         if queue.ready_count:
-            appending.append_ready(queue, stream, engine)
+            appending.append_due_delayed(queue, stream, engine)
         if (age_ms := queue.settings.retention_ms) and (
-            end := retention.expired_until(history, age_ms, history.end, now)
+            end := retention.expired_end_position(history, age_ms, history.end, now)
         ):
             retention.truncate(queue, history, end, Exit.RETENTION)
-        if queue.consumers.changed_names or stream.answers_due:
-            groups.advance(queue, stream, engine)
-            readers.promote(queue, stream)
+        if queue.consumers.changed_names or stream.activation_deadlines:
+            groups.advance_activations(queue, stream, engine)
+            readers.promote_standbys(queue, stream)
         readers.assign(queue, stream, engine)
         retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
         if engine.version >= Behaviour.RELEASE_1_0 and (
-            stream.overtaken_ts <= now
-            if stream.overtaken_ts
-            else queue.unacked_count and history.start > stream.overtaken_end
+            stream.grace_due_ts <= now
+            if stream.grace_due_ts
+            else queue.unacked_count and history.start > stream.grace_end_offset
         ):
-            overtaking.advance(queue, stream, engine.effects)
+            overtaking.advance_grace_period(queue, stream, engine.effects)
             engine.retimed[uid] = None
-        if history.start > stream.merged_end if stream.is_merge_due else stream.until_merge_check < 0:
-            merging.plan(stream)
+        if history.start > stream.merged_end if stream.is_merge_due else stream.weight_until_merge_check < 0:
+            merging.find_next_merge(stream)
         if stream.is_merge_due:
             engine.to_merge[uid] = None
         elif uid in engine.to_merge:
@@ -130,7 +130,7 @@ class StreamKind(Kind[Queue, Engine]):
     # --- acks and returns: each only releases the reader's own references ---
 
     def settle(self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges) -> bool:
-        if consumer.next_id <= self.history.end and needs_more(consumer):
+        if consumer.next_id <= self.history.end and needs_more_read_ahead(consumer):
             engine.effects.late = consumer
         engine.refcounts.release(queue, engine.release(consumer, queue, ranges))
         readers.store_progress(self.stream, consumer, engine.now)
@@ -143,7 +143,7 @@ class StreamKind(Kind[Queue, Engine]):
     def requeue(
         self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, failed: int, *, due_ms: int
     ) -> None:
-        readers.give_back(queue, engine, consumer, ranges, is_unsent=failed == UNSENT)
+        readers.return_deliveries(queue, engine, consumer, ranges, is_unsent=failed == UNSENT)
 
     def take_back(self, queue: Queue, engine: Engine, runs: list[Run], *, failed: bool) -> None:
         queue.gone += runs
@@ -171,10 +171,10 @@ class StreamKind(Kind[Queue, Engine]):
         return self.stream.offsets.is_large or self.stream.publishing_ids.is_large
 
     def next_due(self, queue: Queue) -> int:
-        age_ms, overtaken_ts = queue.settings.retention_ms, self.stream.overtaken_ts
+        age_ms, overtaken_ts = queue.settings.retention_ms, self.stream.grace_due_ts
         aged = retention.next_due(self.history, age_ms, self.history.end) if age_ms else 0
         due = aged if 0 < aged < overtaken_ts else overtaken_ts or aged
-        answers_due = self.stream.answers_due
+        answers_due = self.stream.activation_deadlines
         return min(filter(None, (due, *answers_due.values()))) if answers_due else due
 
     # --- checksums and rows ---
@@ -187,17 +187,19 @@ class StreamKind(Kind[Queue, Engine]):
 
     def history_head(self) -> tuple[tuple[int, int], bytes]:
         stream = self.stream
-        rest = _MERGE_STATE_LAYOUT.pack(stream.merged_end, stream.until_merge_check, stream.is_merge_due)
-        return (stream.overtaken_end, stream.overtaken_ts), rest + incarnations.pack(stream.incarnations)
+        rest = _MERGE_STATE_LAYOUT.pack(
+            stream.merged_end, stream.weight_until_merge_check, stream.is_merge_due
+        )
+        return (stream.grace_end_offset, stream.grace_due_ts), rest + incarnations.pack(stream.incarnations)
 
     def read_history_head(self, queue: Queue, extension: tuple[int, int], rest: bytes) -> None:
         stream = self.stream
-        stream.merged_end, stream.until_merge_check, stream.is_merge_due = _MERGE_STATE_LAYOUT.unpack_from(
-            rest
+        stream.merged_end, stream.weight_until_merge_check, stream.is_merge_due = (
+            _MERGE_STATE_LAYOUT.unpack_from(rest)
         )
         stream.restore_incarnations(incarnations.unpack(rest[_MERGE_STATE_LAYOUT.size :]))
-        stream.overtaken_end, stream.overtaken_ts = extension
-        queue.is_timed = queue.is_timed or stream.overtaken_ts > 0
+        stream.grace_end_offset, stream.grace_due_ts = extension
+        queue.is_timed = queue.is_timed or stream.grace_due_ts > 0
 
     def all_rows(self, uid: int) -> dict[bytes, bytes]:
         return {
@@ -214,7 +216,7 @@ class StreamKind(Kind[Queue, Engine]):
         }
 
     def saved_keys(self, uid: int) -> Iterator[bytes]:
-        return chain(*[map(prefix.__add__, each.dissolve()) for prefix, each in self.tables(uid).items()])
+        return chain(*[map(prefix.__add__, each.drain_names()) for prefix, each in self.tables(uid).items()])
 
     def take_changed_rows(self, uid: int) -> dict[bytes, bytes | None]:
         stream = self.stream
@@ -245,12 +247,16 @@ class StreamKind(Kind[Queue, Engine]):
             self.stream.offsets.restore(name, StoredOffset(*_OFFSET_VALUE.unpack(value)))
 
     def restore_blocks(self, queue: Queue) -> Steps[None]:
-        groups.index(queue, self.stream)
+        groups.rebuild_answer_deadlines(queue, self.stream)
         yield
 
     def count_memory(self, uid: int, sizes: Sizes) -> None:
         stream = self.stream
-        pairs = len(stream.answers_due) + len(stream.incarnations) + 2 * len(stream.to_wake or ())
+        pairs = (
+            len(stream.activation_deadlines)
+            + len(stream.incarnations)
+            + 2 * len(stream.readers_to_wake or ())
+        )
         sizes.add(Holder.QUEUES, STREAM_BYTES + PAIR_BYTES * pairs)
         if stream.offsets or stream.offsets.dirty:
             sizes.add(Holder.STORED_OFFSETS, stream.offsets_bytes, uid=uid)

@@ -8,10 +8,10 @@ Extents of different seconds stay apart, in the same entry. So times stay exact 
 
 from typing import Final
 
-from node.broker.queues.retention import uneven_bytes_max
+from node.broker.queues.retention import uneven_extent_bytes_max
 from node.broker.queues.state.history import Extent
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, PLAIN, first_part
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, OFFSET, PLAIN_TRAITS, first_part
 from node.broker.queues.streams.stream import Stream
 
 WINDOW_WEIGHT = 512 << 10
@@ -23,7 +23,7 @@ EXTENT_WEIGHT: Final = 1024
 MESSAGE_WEIGHT: Final = 32
 
 
-def weight(count: int, size_bytes: int) -> int:
+def extent_weight(count: int, size_bytes: int) -> int:
     return EXTENT_WEIGHT + count * MESSAGE_WEIGHT + size_bytes
 
 
@@ -34,27 +34,29 @@ def next_window(stream: Stream) -> tuple[list[Extent], int]:
     for extent in stream.history.extents(stream.merged_end):
         if window and window[-1].end < extent.start:  # the offsets of a copy have no gap
             return window, -1
-        left -= weight(extent.run[COUNT], extent.size_bytes)
+        left -= extent_weight(extent.run[COUNT], extent.size_bytes)
         if left < 0:
             return window or [extent], left
         window.append(extent)
     return window, left
 
 
-def plan(stream: Stream) -> None:
+def find_next_merge(stream: Stream) -> None:
     """Pass the windows that need no merging. Call this when `until_merge_check` is negative, or a merge has ended."""
     stream.is_merge_due = False
     while not stream.is_merge_due:
-        window, stream.until_merge_check = next_window(stream)
-        if stream.until_merge_check >= 0:
+        window, stream.weight_until_merge_check = next_window(stream)
+        if stream.weight_until_merge_check >= 0:
             # Retention may keep a window almost full for ever. It must not be weighed again for each message.
-            stream.until_merge_check = max(stream.until_merge_check, WINDOW_WEIGHT // 8)
+            stream.weight_until_merge_check = max(stream.weight_until_merge_check, WINDOW_WEIGHT // 8)
             return
         stream.is_merge_due = len({extent.run[: OFFSET + 1] for extent in window}) >= COMMANDS_MIN
         stream.merged_end = window[0].start if stream.is_merge_due else window[-1].end
 
 
-def replace(queue: Queue, stream: Stream, offsets: range, last_index: int, copy: tuple[int, int]) -> int:
+def replace_with_copies(
+    queue: Queue, stream: Stream, offsets: range, last_index: int, copy: tuple[int, int]
+) -> int:
     """Point offsets at their copies, except those that retention has dropped. Returns how many they were.
 
     Args:
@@ -65,13 +67,13 @@ def replace(queue: Queue, stream: Stream, offsets: range, last_index: int, copy:
     old = [extent for extent in next_window(stream)[0] if extent.start < stop]
     if not old or old[0].start < offsets.start or (old[-1].end, old[-1].run[LOG_INDEX]) != (stop, last_index):
         return 0
-    bytes_max = uneven_bytes_max(queue.settings)
+    bytes_max = uneven_extent_bytes_max(queue.settings)
     merged: list[Extent] = []
     for extent in old:
         if merged and (both := _join_extents(merged[-1], extent, bytes_max)) is not None:
             merged[-1] = both
         else:
-            run = (*copy, extent.start - offsets.start, extent.run[COUNT], 0, 0, PLAIN)
+            run = (*copy, extent.start - offsets.start, extent.run[COUNT], 0, 0, PLAIN_TRAITS)
             merged.append(extent._replace(run=run))
     queue.gone += [extent.run for extent in stream.history.replace(old[0].start, stop, merged)]
     return stop - old[0].start

@@ -11,7 +11,7 @@ from typing import Final, TypeVar
 
 from node.sizes import CountedByOwner
 
-FEW_NAMES = 1_000
+SMALL_TABLE_NAMES_MAX = 1_000
 """A table of at most so many names keeps them, however short memory is."""
 PAGE_NAMES_MAX = 512
 STALE_PAGES_MAX: Final = 16
@@ -37,9 +37,9 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
     """
 
     __slots__ = (
-        "_bounds",
-        "_characters",
-        "_dirty_characters",
+        "_dirty_name_bytes",
+        "_name_bytes",
+        "_page_first_names",
         "_page_minimums",
         "_pages",
         "_stale_pages",
@@ -53,9 +53,9 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         self.dirty: dict[bytes, None] = {}
         self.changed: dict[bytes, None] | None = None
         self.forgotten: list[bytes] | None = None
-        self._characters = self._dirty_characters = self.total = 0
+        self._name_bytes = self._dirty_name_bytes = self.total = 0
         self._pages: list[list[bytes]] = []  # none is empty
-        self._bounds: list[bytes] = []  # where each page but the first begins
+        self._page_first_names: list[bytes] = []  # where each page but the first begins
         self._page_minimums: list[int] = []  # the lowest number of each page
         self._stale_pages: tuple[int, ...] = ()  # the pages in which that may have risen
 
@@ -63,25 +63,25 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
     def size_bytes(self) -> int:
         """The memory that it takes. Each dirty name counts again, because it may be another object."""
         tables = getsizeof(self) + getsizeof(self.dirty) + len(self._pages) * _PAGE_BYTES
-        names = (len(self) + len(self.dirty)) * _NAME_BYTES + self._characters + self._dirty_characters
+        names = (len(self) + len(self.dirty)) * _NAME_BYTES + self._name_bytes + self._dirty_name_bytes
         for noted in (self.changed, self.forgotten):
             if noted is not None:
-                names += getsizeof(noted) + len(noted) * (_NAME_BYTES + self._characters // max(len(self), 1))
+                names += getsizeof(noted) + len(noted) * (_NAME_BYTES + self._name_bytes // max(len(self), 1))
         return tables + names + len(self) * _VALUE_BYTES
 
     @property
     def is_large(self) -> bool:
-        return len(self) > FEW_NAMES
+        return len(self) > SMALL_TABLE_NAMES_MAX
 
     def least(self) -> int:
         """The lowest number of a table that is not empty."""
-        self._refresh()
+        self._refresh_page_minimums()
         return min(self._page_minimums)
 
     def after(self, name: bytes, count: int) -> list[bytes]:
         """The next names in their order. No name is empty."""
         names: list[bytes] = []
-        at = bisect_right(self._bounds, name)
+        at = bisect_right(self._page_first_names, name)
         while len(names) < count and at < len(self._pages):
             start = bisect_right(self._pages[at], name)
             names += self._pages[at][start : start + count - len(names)]
@@ -97,31 +97,31 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
     def put(self, name: bytes, value: _Value) -> None:
         if name in self:
             old, number = self[name][0], value[0]
-            at = bisect_right(self._bounds, name) if self._bounds else 0
+            at = bisect_right(self._page_first_names, name) if self._page_first_names else 0
             self[name] = value
             self.total += number - old
             if number < self._page_minimums[at]:
                 self._page_minimums[at] = number
             elif old == self._page_minimums[at] and at not in self._stale_pages:
                 if len(self._stale_pages) >= STALE_PAGES_MAX:
-                    self._refresh()
+                    self._refresh_page_minimums()
                 self._stale_pages += (at,)
         else:
             self.restore(name, value)
         if name not in self.dirty:
             self.dirty[name] = None
-            self._dirty_characters += len(name)
+            self._dirty_name_bytes += len(name)
         if self.changed is not None:
             self.changed[name] = None
 
     def restore(self, name: bytes, value: _Value) -> None:
         """Add a name that is saved."""
         self[name] = value
-        self._characters += len(name)
+        self._name_bytes += len(name)
         self.total += value[0]
         if not self._pages:
             self._pages, self._page_minimums = [[]], [value[0]]
-        at = bisect_right(self._bounds, name)
+        at = bisect_right(self._page_first_names, name)
         insort(page := self._pages[at], name)
         self._page_minimums[at] = min(self._page_minimums[at], value[0])
         if len(page) > PAGE_NAMES_MAX:
@@ -133,17 +133,17 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
             return False
         self.put(name, self[name])
         self.total -= self.pop(name)[0]
-        self._characters -= len(name)
+        self._name_bytes -= len(name)
         if self.forgotten is not None:
             self.forgotten.append(name)
-        if self.changed and len(self.changed) > 2 * len(self) + FEW_NAMES:
+        if self.changed and len(self.changed) > 2 * len(self) + SMALL_TABLE_NAMES_MAX:
             self.changed = None
-        at = bisect_right(self._bounds, name)
+        at = bisect_right(self._page_first_names, name)
         page = self._pages[at]
         del page[bisect_left(page, name)]
         if not self:
             self._pages, self._page_minimums, self._stale_pages = [], [], ()
-        elif self._bounds and len(page) <= PAGE_NAMES_MAX // 4:
+        elif self._page_first_names and len(page) <= PAGE_NAMES_MAX // 4:
             self._repage(max(at, 1) - 1, max(at, 1) + 1)
         if getsizeof(self) > len(self) * _SLOT_BYTES_MAX:  # a dict does not shrink by itself
             kept = dict(self)
@@ -153,15 +153,15 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
 
     def _repage(self, start: int, stop: int) -> None:
         """Make one page of these, or two equal ones."""
-        self._refresh()
+        self._refresh_page_minimums()
         names = [name for page in self._pages[start:stop] for name in page]
         half = len(names) // 2
         pages = [names[:half], names[half:]] if len(names) > PAGE_NAMES_MAX else [names]
         self._pages[start:stop] = pages
-        self._bounds[start : stop - 1] = [page[0] for page in pages[1:]]
+        self._page_first_names[start : stop - 1] = [page[0] for page in pages[1:]]
         self._page_minimums[start:stop] = map(self._page_minimum, pages)
 
-    def _refresh(self) -> None:
+    def _refresh_page_minimums(self) -> None:
         for at in self._stale_pages:
             self._page_minimums[at] = self._page_minimum(self._pages[at])
         self._stale_pages = ()
@@ -169,7 +169,7 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
     def _page_minimum(self, page: list[bytes]) -> int:
         return min(map(self.__getitem__, page))[0]
 
-    def dissolve(self) -> Iterator[bytes]:
+    def drain_names(self) -> Iterator[bytes]:
         """The names that the store may have of a deleted stream. The table is of no use afterwards.
 
         It frees its values at once, and its names as they are taken. Their order lets a deletion touch few disk pages.
@@ -179,5 +179,5 @@ class NameTable(dict[bytes, _Value], CountedByOwner):
         return (name for _ in range(len(pages)) for name in pages.pop())
 
     def take_dirty(self) -> dict[bytes, None]:
-        dirty, self.dirty, self._dirty_characters = self.dirty, {}, 0
+        dirty, self.dirty, self._dirty_name_bytes = self.dirty, {}, 0
         return dirty

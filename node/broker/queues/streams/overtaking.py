@@ -8,7 +8,7 @@ at the oldest message.
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.state.consumer import Consumer, HeldRun
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, PLAIN, first_part, last_part
+from node.broker.queues.state.runs import COUNT, LOG_INDEX, NO_ENTRY, PLAIN_TRAITS, first_part, last_part
 from node.broker.queues.streams.stream import Stream
 
 GRACE_MS = 5_000
@@ -17,16 +17,16 @@ RELEASED_RUNS_MAX = 8192
 """About so many runs of a stream are released in one `apply`. The rest waits for the next entry."""
 
 
-def advance(queue: Queue, stream: Stream, effects: EffectBuffer) -> None:
+def advance_grace_period(queue: Queue, stream: Stream, effects: EffectBuffer) -> None:
     """End the grace period if it is over, and begin the next if the stream has dropped more."""
-    if stream.overtaken_ts and _release(queue, stream.overtaken_end, effects):
-        stream.overtaken_ts = 0
-    if not stream.overtaken_ts and queue.unacked_count and stream.history.start > stream.overtaken_end:
-        stream.overtaken_end, stream.overtaken_ts = stream.history.start, effects.now + GRACE_MS
+    if stream.grace_due_ts and _release_dropped_runs(queue, stream.grace_end_offset, effects):
+        stream.grace_due_ts = 0
+    if not stream.grace_due_ts and queue.unacked_count and stream.history.start > stream.grace_end_offset:
+        stream.grace_end_offset, stream.grace_due_ts = stream.history.start, effects.now + GRACE_MS
         queue.is_timed = True
 
 
-def _release(queue: Queue, last_id: int, effects: EffectBuffer) -> bool:
+def _release_dropped_runs(queue: Queue, last_id: int, effects: EffectBuffer) -> bool:
     """Returns whether no reader has a reference up to this delivery id any more."""
     gone_max = len(queue.gone) + RELEASED_RUNS_MAX
     for key, reader in sorted(queue.consumers.by_key.items()):
@@ -36,7 +36,7 @@ def _release(queue: Queue, last_id: int, effects: EffectBuffer) -> bool:
                 break
             if (
                 chunk[-1][1][LOG_INDEX] != NO_ENTRY
-                and (kept := _without_entries(queue, chunk, last_id)) != chunk
+                and (kept := _strip_entry_references(queue, chunk, last_id)) != chunk
             ):
                 reader.chunks[number], reader.dirty_chunks[number] = kept, None
         if len(queue.gone) > before:
@@ -47,7 +47,7 @@ def _release(queue: Queue, last_id: int, effects: EffectBuffer) -> bool:
     return True
 
 
-def _without_entries(queue: Queue, chunk: list[HeldRun], last_id: int) -> list[HeldRun]:
+def _strip_entry_references(queue: Queue, chunk: list[HeldRun], last_id: int) -> list[HeldRun]:
     kept: list[HeldRun] = []
     for at, (first_id, run) in enumerate(chunk):
         if first_id > last_id:
@@ -56,7 +56,7 @@ def _without_entries(queue: Queue, chunk: list[HeldRun], last_id: int) -> list[H
         if run[LOG_INDEX] != NO_ENTRY:
             queue.gone += (first_part(run, count),)
         start = kept.pop()[0] if kept and kept[-1][0] + kept[-1][1][COUNT] == first_id else first_id
-        kept.append((start, (NO_ENTRY, 0, 0, first_id + count - start, 0, 0, PLAIN)))
+        kept.append((start, (NO_ENTRY, 0, 0, first_id + count - start, 0, 0, PLAIN_TRAITS)))
         if count < run[COUNT]:
             return [*kept, (first_id + count, last_part(run, count)), *chunk[at + 1 :]]
     return kept

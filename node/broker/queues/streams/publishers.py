@@ -7,7 +7,7 @@ That is why a name gets its place in the table when it is declared, and never by
 from bisect import bisect_right
 
 from node.broker.queues.commands.framing import U64
-from node.broker.queues.commands.publishing import ID_BYTES, PublishingIds
+from node.broker.queues.commands.publishing import PUBLISHING_ID_BYTES, PublishingIds
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FIRST, Run, first_part, last_part
@@ -25,7 +25,7 @@ def drop_duplicates(queue: Queue, stream: Stream, run: Run, named: PublishingIds
     """Drop the duplicates at the front of a run, and raise the last id. Returns the rest, if there is any."""
 
     def id_of(record: int) -> int:
-        return int(U64.unpack_from(named.ids, ID_BYTES * record)[0])
+        return int(U64.unpack_from(named.ids, PUBLISHING_ID_BYTES * record)[0])
 
     last_id, records = stream.publishing_ids[named.name].last_id, range(run[FIRST], run[FIRST] + run[COUNT])
     known = 0 if id_of(records[0]) > last_id else bisect_right(records, last_id, key=id_of)

@@ -16,7 +16,7 @@ is that of the first message which its reader has neither acked nor rejected for
 from operator import attrgetter
 from typing import Final
 
-from node.broker.queues.commands.consuming import ALL_IDS, pairs
+from node.broker.queues.commands.consuming import ALL_IDS, range_pairs
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Ranges
 from node.broker.queues.state.consumer import Consumer
@@ -28,7 +28,7 @@ from node.broker.queues.streams.stream import StoredOffset, Stream
 
 WINDOW_MAX: Final = 65_535
 """The window of a reader without a prefetch: the highest that AMQP 0-9-1 can ask for."""
-TURN_SLICES: Final = 256
+SLICES_PER_READER_TURN: Final = 256
 """After so many slices it is another reader's turn."""
 
 _number_of = attrgetter("number")
@@ -46,12 +46,12 @@ def offset_of(history: History, seek: Seek, now: int) -> int:
         case Whence.OFFSET:
             return max(seek.value, history.start)
         case Whence.TIME:
-            return history.position_at(seek.value)
+            return history.position_at_time(seek.value)
         case Whence.AGE:
-            return history.position_at(now - seek.value)
+            return history.position_at_time(now - seek.value)
 
 
-def place(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) -> None:
+def set_start_cursor(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) -> None:
     """Set the cursor of a reader that is about to be attached."""
     offset = offset_of(stream.history, start, now)
     reader.next_id = offset + 1
@@ -62,7 +62,7 @@ def place(stream: Stream, reader: Consumer, start: Seek, name: bytes, now: int) 
         reader.is_standby = True
 
 
-def promote(queue: Queue, stream: Stream) -> None:
+def promote_standbys(queue: Queue, stream: Stream) -> None:
     """Start the oldest standby of each changed name that has no other attached reader."""
     consumers, promoted = queue.consumers, []
     for name in consumers.changed_names:
@@ -82,29 +82,31 @@ def promote(queue: Queue, stream: Stream) -> None:
 def stop_offset_tracking(queue: Queue, reader: Consumer) -> None:
     """Keep the late acks of a cancelled reader from changing the stored offset."""
     queue.consumers.remove_name(reader)
-    reader.name, reader.member, reader.returned_id, reader.is_standby = b"", None, 0, False
+    reader.name, reader.member, reader.first_returned_id, reader.is_standby = b"", None, 0, False
     queue.consumers.dirty[reader.key] = None
 
 
 def store_progress(stream: Stream, reader: Consumer, now: int) -> None:
     """Call this when a reader has settled messages."""
     if reader.name and not reader.is_standby and reader.member is None:
-        first_id = reader.first_held(1) or reader.next_id
-        offset = min(first_id, reader.returned_id or first_id) - 1
+        first_id = reader.first_unacked_id(1) or reader.next_id
+        offset = min(first_id, reader.first_returned_id or first_id) - 1
         if offset > stream.offsets[reader.name].offset:
             stream.offsets.put(reader.name, StoredOffset(offset, now))
 
 
-def give_back(queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *, is_unsent: bool) -> None:
+def return_deliveries(
+    queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *, is_unsent: bool
+) -> None:
     """A rewind sets the cursor back. Other messages do not come again, but the stored offset does not pass them."""
-    for first, last in pairs(ranges):
-        held, is_rewind = reader.first_held(first), is_unsent and last == ALL_IDS
+    for first, last in range_pairs(ranges):
+        held, is_rewind = reader.first_unacked_id(first), is_unsent and last == ALL_IDS
         if 0 < held <= last:
             queue.gone += engine.release(reader, queue, (first, last))
             if is_rewind:
-                reader.set_back(held)
+                reader.rewind_next_id(held)
             elif reader.name:
-                reader.returned_id = min(reader.returned_id or held, held)
+                reader.first_returned_id = min(reader.first_returned_id or held, held)
         if is_rewind:
             queue.consumers.drop_read_ahead(reader)
             engine.effects.rewound(reader.key)
@@ -113,7 +115,7 @@ def give_back(queue: Queue, engine: Engine, reader: Consumer, ranges: Ranges, *,
 def wake(queue: Queue, stream: Stream) -> None:
     """Call this when the stream has grown."""
     by_key = queue.consumers.by_key
-    keys, stream.to_wake = by_key if stream.to_wake is None else stream.to_wake, {}
+    keys, stream.readers_to_wake = by_key if stream.readers_to_wake is None else stream.readers_to_wake, {}
     for reader in sorted(filter(None, map(by_key.get, keys)), key=_number_of):
         queue.consumers.serve(reader)
 
@@ -129,7 +131,7 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
         reader.next_id = max(reader.next_id, history.start + 1)  # retention may have overtaken it
         if reader.timeout_ms:
             reader.note_assigned(reader.next_id, engine.now)
-        turn_end = max(engine.slices_left - TURN_SLICES, 0)
+        turn_end = max(engine.slices_left - SLICES_PER_READER_TURN, 0)
         for extent in history.extents(reader.next_id - 1):
             if reader.next_id <= extent.start:  # it is in a gap
                 reader.next_id = extent.start + 1
@@ -139,7 +141,7 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
             live[run[LOG_INDEX]] += run[COUNT]
             queue.unacked_count += run[COUNT]
             if reader.is_dated:
-                engine.effects.date(reader, extent.ts, history.end)
+                engine.effects.add_delivery_time(reader, extent.ts, history.end)
             if queue.uid in engine.observer.streams.by_uid:
                 engine.observer.read(reader, run[COUNT])
             engine.effects.deliver(reader, run, reader.hold(run), 0)
@@ -155,7 +157,7 @@ def assign(queue: Queue, stream: Stream, engine: Engine) -> None:
 
 
 def _note_for_wake(queue: Queue, stream: Stream, reader: Consumer) -> None:
-    if stream.to_wake is not None:
-        stream.to_wake[reader.key] = None
-        if len(stream.to_wake) > len(queue.consumers.by_key):  # readers come and go in an idle stream
-            stream.to_wake = None
+    if stream.readers_to_wake is not None:
+        stream.readers_to_wake[reader.key] = None
+        if len(stream.readers_to_wake) > len(queue.consumers.by_key):  # readers come and go in an idle stream
+            stream.readers_to_wake = None

@@ -17,7 +17,7 @@ OFFSETS_PER_MS = 1_000
 """After a rollback, offsets go on at the time in microseconds. No stream grows so fast for long, so they are new even
 if the same backup was restored before. They stay below 2 ** 53, which any reader of JSON keeps exact.
 A stream with an initial offset adds that."""
-_AGE_BYTES = 104
+_AGE_INDEX_ENTRY_BYTES = 104
 """An entry of `publishers_by_age`."""
 
 
@@ -41,31 +41,34 @@ class Stream(CountedByOwner):
 
     Attributes:
         publishing_ids: by the name of the publisher; see `publishers`.
-        publishers_by_age: their times and names as of `sorted_ts`, the oldest last. Only `legacy.name_limits` has them.
-        answers_due: by the name of a group, the `due_ts` of the member that is asked. It follows from the members.
+        publishers_by_age: their times and names as of `publishers_sorted_ts`, the oldest last. Only
+            `legacy.name_limits` has them.
+        activation_deadlines: by the name of a group, the `due_ts` of the member that is asked. It follows from the
+            members.
         merged_end: the extents before this offset are merged, or need no merging.
-        until_merge_check: how much more the stream may take before it looks for something to merge; see `merging`.
+        weight_until_merge_check: how much more the stream may take before it looks for something to merge; see
+            `merging`.
         is_merge_due: the leader must merge the extents at `merged_end`.
-        overtaken_end, overtaken_ts: at this time, readers lose the messages before this offset. 0: they have.
+        grace_end_offset, grace_due_ts: at this time, readers lose the messages before this offset. 0: they have.
         incarnations: those of its group in which it has taken messages, each with its first offset. If all disks go
             back, an offset is given out again, but in another incarnation. They include the gaps; see `gaps`.
         incarnation: the id of the last one; 0: there is none.
-        to_wake: the readers that have left the rotations since the stream last grew, by their keys. None: any may
-            have. It is not saved, because to wake the others changes nothing.
+        readers_to_wake: the readers that have left the rotations since the stream last grew, by their keys. None: any
+            may have. It is not saved, because to wake the others changes nothing.
     """
 
     history: History
     offsets: NameTable[StoredOffset] = field(default_factory=NameTable)  # by the name of the reader
     publishing_ids: NameTable[LastPublished] = field(default_factory=NameTable)
     publishers_by_age: list[tuple[int, bytes]] = field(default_factory=list)
-    sorted_ts: int | None = None
-    answers_due: dict[bytes, int] = field(default_factory=dict)
+    publishers_sorted_ts: int | None = None
+    activation_deadlines: dict[bytes, int] = field(default_factory=dict)
     merged_end: int = 0
-    until_merge_check: int = 0
+    weight_until_merge_check: int = 0
     is_merge_due: bool = False
-    overtaken_end: int = 0
-    overtaken_ts: int = 0
-    to_wake: dict[ConsumerKey, None] | None = None
+    grace_end_offset: int = 0
+    grace_due_ts: int = 0
+    readers_to_wake: dict[ConsumerKey, None] | None = None
     incarnations: tuple[Incarnation, ...] = ()
     incarnation: int = 0
 
@@ -77,7 +80,7 @@ class Stream(CountedByOwner):
     @property
     def publishing_ids_bytes(self) -> int:
         """The memory that the names of publishers take."""
-        return self.publishing_ids.size_bytes + len(self.publishers_by_age) * _AGE_BYTES
+        return self.publishing_ids.size_bytes + len(self.publishers_by_age) * _AGE_INDEX_ENTRY_BYTES
 
     def names_of(self, what: RememberedState) -> NameTable[Any]:
         return self.offsets if what is RememberedState.STORED_OFFSETS else self.publishing_ids
@@ -89,7 +92,7 @@ class Stream(CountedByOwner):
     def skip_lost_offsets(self, now: int, initial_offset: int) -> None:
         """The gap opens with the next message. So the newest message always has the offset before `history.end`."""
         offset = max(initial_offset + now * OFFSETS_PER_MS, self.next_offset + 1)
-        self._add_incarnations((self.history.end, gaps.GAP), (offset, 0))
+        self._add_incarnations((self.history.end, gaps.GAP_INCARNATION), (offset, 0))
 
     def _add_incarnations(self, *added: Incarnation) -> None:
         earlier = [each for each in self.incarnations if each[0] < added[0][0]]
@@ -106,12 +109,13 @@ class Stream(CountedByOwner):
 
     def offset_after(self, count: int) -> int:
         """That of the message behind the oldest `count` ones."""
-        return gaps.advance(self.incarnations, self.history.start, count)
+        return gaps.advance_offset(self.incarnations, self.history.start, count)
 
-    def own_incarnations(self, uid: int) -> list[Incarnation]:
+    def unique_incarnations(self, uid: int) -> list[Incarnation]:
         """With ids that no other stream has, not even one that takes its name in the same incarnation."""
         return [
-            (offset, each if each in (0, gaps.GAP) else each ^ uid or 1) for offset, each in self.incarnations
+            (offset, each if each in (0, gaps.GAP_INCARNATION) else each ^ uid or 1)
+            for offset, each in self.incarnations
         ]
 
     def restore_incarnations(self, incarnations: tuple[Incarnation, ...]) -> None:

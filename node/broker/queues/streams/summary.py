@@ -29,4 +29,4 @@ def attached_readers(queue: Queue, stream: Stream) -> list[AttachedReader]:
 
 
 def _cursor(reader: Consumer) -> int:
-    return (reader.first_held(1) or reader.next_id) - 1
+    return (reader.first_unacked_id(1) or reader.next_id) - 1

@@ -11,11 +11,11 @@ from functools import partial
 from typing import Any, Final
 
 from node.limits import JSON_DEPTH_MAX
-from node.management.definitions.files import OnRepeatedKey, make_object
+from node.management.definitions.files import OnRepeatedKey, dict_from_pairs
 from node.message.nesting import is_deeper
 from node.system.cooperative import yield_if_due
 
-SHORT_BYTES: Final = 32 << 10
+ONE_SHOT_BYTES_MAX: Final = 32 << 10
 """Python's parser needs less than a millisecond for that."""
 VALUES_MAX: Final = 20_000
 """Each takes up to 230 bytes of memory, and some microseconds."""
@@ -23,7 +23,7 @@ VALUES_OF_ADMINISTRATOR_MAX: Final = 1_000_000
 """Definitions with 80,000 queues have fewer."""
 VALUES_PER_STEP: Final = 100
 """Values parsed between two checks of the time slice."""
-RUN_SIZE_MAX: Final = 4096
+OBJECT_BATCH_CHARS_MAX: Final = 4096
 """Characters of the objects that are parsed at once."""
 
 _run = re.compile(r"[^][]*\}(?=\s*,\s*\{)")
@@ -49,16 +49,16 @@ async def read_json(
     """Parse JSON.
 
     Args:
-        values_max: not enforced up to `SHORT_BYTES`.
+        values_max: not enforced up to `ONE_SHOT_BYTES_MAX`.
         on_repeated: called for each duplicate key; the first value then wins, as in RabbitMQ. None: the last wins.
 
     Raises:
         ValueError: invalid JSON.
         TooDeep, TooManyValues
     """
-    if len(raw) <= SHORT_BYTES:
+    if len(raw) <= ONE_SHOT_BYTES_MAX:
         try:
-            value = json.loads(raw, object_pairs_hook=partial(make_object, on_repeated))
+            value = json.loads(raw, object_pairs_hook=partial(dict_from_pairs, on_repeated))
         except RecursionError:
             raise TooDeep from None
         if is_deeper(value, JSON_DEPTH_MAX):
@@ -92,7 +92,7 @@ class _Container:
             self._key, at = _read_value(text, at)
             if text[at : at + 1] != ":":
                 raise ValueError(f"there is no colon at {at}")
-            at = _skip(text, at + 1)
+            at = _skip_whitespace(text, at + 1)
         return at
 
     def extend(self, values: list[Any]) -> None:
@@ -111,7 +111,7 @@ def _read(text: str, values_max: int, on_repeated: OnRepeatedKey) -> Generator[N
     """Parse the text, yielding every `VALUES_PER_STEP` values."""
     root: list[Any] = []
     stack = [_Container(root, "", on_repeated)]
-    at = _skip(text, 0)
+    at = _skip_whitespace(text, 0)
     count = tried = 0  # no run is looked for before `tried`
     while count < values_max:
         if count % VALUES_PER_STEP == 0:
@@ -119,18 +119,18 @@ def _read(text: str, values_max: int, on_repeated: OnRepeatedKey) -> Generator[N
         sign = text[at : at + 1]
         if sign == "{" and at >= tried and stack[-1].end == "]":
             yield
-            if run := _read_run(text, at, JSON_DEPTH_MAX + 2 - len(stack)):
+            if run := _read_object_batch(text, at, JSON_DEPTH_MAX + 2 - len(stack)):
                 stack[-1].extend(run[0])
                 count, at = count + run[1], run[2]
                 continue
-            tried = at + RUN_SIZE_MAX
+            tried = at + OBJECT_BATCH_CHARS_MAX
         count += 1
         if sign in ("[", "{"):
             value: Any
             value, end = ([], "]") if sign == "[" else ({}, "}")
             stack[-1].put(value)
             stack.append(_Container(value, end, on_repeated))
-            at = _skip(text, at + 1)
+            at = _skip_whitespace(text, at + 1)
             if len(stack) - 1 > JSON_DEPTH_MAX:
                 raise TooDeep
             if text[at : at + 1] != end:
@@ -141,18 +141,18 @@ def _read(text: str, values_max: int, on_repeated: OnRepeatedKey) -> Generator[N
             stack[-1].put(value)
         while len(stack) > 1 and text[at : at + 1] == stack[-1].end:
             stack.pop()
-            at = _skip(text, at + 1)
+            at = _skip_whitespace(text, at + 1)
         if len(stack) == 1:
             if at != len(text):
                 raise ValueError(f"the value ends at {at}, and the text does not")
             return root[0]
         if text[at : at + 1] != ",":
             raise ValueError(f"there is no comma at {at}")
-        at = stack[-1].begin(text, _skip(text, at + 1))
+        at = stack[-1].begin(text, _skip_whitespace(text, at + 1))
     raise TooManyValues(f"the body has more than {values_max} values")
 
 
-def _read_run(text: str, at: int, depth_max: int) -> tuple[list[Any], int, int] | None:
+def _read_object_batch(text: str, at: int, depth_max: int) -> tuple[list[Any], int, int] | None:
     """Objects of a list, the number of their values, and where the next begins. None: they need a closer look."""
     sizes: list[int] = []
 
@@ -162,16 +162,16 @@ def _read_run(text: str, at: int, depth_max: int) -> tuple[list[Any], int, int] 
             raise ValueError("a key is repeated")
         return made
 
-    if (match := _run.match(text, at, at + RUN_SIZE_MAX)) is None:
+    if (match := _run.match(text, at, at + OBJECT_BATCH_CHARS_MAX)) is None:
         return None
     try:
         objects = json.loads(f"[{match[0]}]", object_pairs_hook=make)
     except (ValueError, RecursionError):
         return None
-    comma = _skip(text, match.end())
+    comma = _skip_whitespace(text, match.end())
     if text[comma] != "," or (len(sizes) >= depth_max and is_deeper(objects, depth_max)):
         return None
-    return objects, len(objects) + sum(sizes), _skip(text, comma + 1)
+    return objects, len(objects) + sum(sizes), _skip_whitespace(text, comma + 1)
 
 
 def _read_value(text: str, at: int) -> tuple[Any, int]:
@@ -180,10 +180,10 @@ def _read_value(text: str, at: int) -> tuple[Any, int]:
         value, at = _value(text, at)
     except StopIteration:
         raise ValueError(f"there is no value at {at}") from None
-    return value, _skip(text, at)
+    return value, _skip_whitespace(text, at)
 
 
-def _skip(text: str, at: int) -> int:
+def _skip_whitespace(text: str, at: int) -> int:
     match = _whitespace.match(text, at)
     assert match is not None, "it also matches the empty string"
     return match.end()

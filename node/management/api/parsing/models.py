@@ -28,7 +28,7 @@ from node.message.properties import BasicProperties
 LONG_DIGITS_MAX: Final = 18
 _EXPECTED_BY_ERROR_TYPE: Final = {"string_type": "a string", "int_type": "an integer"}
 """By pydantic's error type."""
-_STRINGS: Final = {"type": "array", "items": {"type": "string"}}
+_STRING_LIST_SCHEMA: Final = {"type": "array", "items": {"type": "string"}}
 
 
 class Model(BaseModel):
@@ -66,7 +66,7 @@ class Inputs(NamedTuple):
     ranges: tuple[str, ...] = ()
 
 
-INPUTS: Final[dict[object, Inputs]] = {}
+INPUTS_BY_HANDLER: Final[dict[object, Inputs]] = {}
 _Handler = TypeVar("_Handler")
 
 
@@ -80,7 +80,7 @@ def takes(
     """
 
     def register(handler: _Handler) -> _Handler:
-        INPUTS[handler] = Inputs(body, query, ranges)
+        INPUTS_BY_HANDLER[handler] = Inputs(body, query, ranges)
         return handler
 
     return register
@@ -178,7 +178,10 @@ def _properties(value: Any) -> BasicProperties:
 
 COMMA_SEPARATED: Final = BeforeValidator(_split_commas)
 _STRINGS_OR_STRING: Final = WithJsonSchema(
-    {"oneOf": [_STRINGS, {"type": "string"}], "description": "A list, or a comma-separated string."}
+    {
+        "oneOf": [_STRING_LIST_SCHEMA, {"type": "string"}],
+        "description": "A list, or a comma-separated string.",
+    }
 )
 
 Flag = Annotated[bool, PlainValidator(_flag), WithJsonSchema({"enum": [True, False, "true", "false"]})]
@@ -191,7 +194,7 @@ LongCount = Annotated[
 """An offset or a time, which a command can carry."""
 Object = Annotated[dict[str, Any], PlainValidator(_object), WithJsonSchema({"type": "object"})]
 Arguments = Annotated[Object, BeforeValidator(lambda value: value or {})]
-Strings = Annotated[list[str], PlainValidator(_strings), WithJsonSchema(_STRINGS)]
+Strings = Annotated[list[str], PlainValidator(_strings), WithJsonSchema(_STRING_LIST_SCHEMA)]
 CommaStrings = Annotated[Strings, COMMA_SEPARATED, _STRINGS_OR_STRING]
 Tags = Annotated[tuple[str, ...], PlainValidator(_tags), COMMA_SEPARATED, _STRINGS_OR_STRING]
 Properties = Annotated[Any, PlainValidator(_properties), WithJsonSchema({"type": "object"})]

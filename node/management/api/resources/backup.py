@@ -5,8 +5,8 @@ from typing import Any
 from pydantic import Field
 
 from cluster.backup.manager import STALLED_MS_MAX
-from cluster.backup.merge import Base
-from cluster.cluster_time import CLOSE_MS
+from cluster.backup.merge import BaseBackup
+from cluster.cluster_time import SKEW_TOLERANCE_MS
 from node.broker.metadata.ancestors import ancestors_of
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.last_backup import last_backup_ms, set_last_backup
@@ -47,11 +47,11 @@ class Backup(Resource, path="backup", write_tag=ADMINISTRATOR, serves_retired=Tr
 
         A node serves one backup at a time, and answers a second one with 409.
         """
-        base = _base(request.body(BackupBody))
+        base = _incremental_base(request.body(BackupBody))
         await request.require(Behaviour.RELEASE_0_4)
 
         def on_cut(text: str) -> None:
-            request.node.changes.record_eventually(request.caller, Detail("backup", "taken", text=text))
+            request.node.changes.audit_eventually(request.caller, Detail("backup", "taken", text=text))
 
         frames = request.node.backups.stream(
             request.caller.name, base, ancestors_of(request.metadata), on_cut
@@ -76,7 +76,7 @@ class LastBackup(
             raise errors.bad_request("this backup is of another cluster")
         await request.require(Behaviour.RELEASE_0_4)
         host = request.node.core.host
-        now_ms = max(map(host.directory.log_time, host.groups)) + CLOSE_MS
+        now_ms = max(map(host.directory.log_time, host.groups)) + SKEW_TOLERANCE_MS
         time_ms = min(body.time_ms, now_ms)
         if not time_ms <= (last_backup_ms(request.metadata) or 0) <= now_ms:
             await request.change(
@@ -84,7 +84,7 @@ class LastBackup(
             )
 
 
-def _base(body: BackupBody) -> Base | None:
+def _incremental_base(body: BackupBody) -> BaseBackup | None:
     if not all(is_number(group) and type(index) is int and index >= 0 for group, index in body.since.items()):
         raise errors.bad_request("since must be an object of group numbers and log indexes")
     if not all(is_number(group) and len(cut) == 2 for group, cut in body.cuts.items()):
@@ -93,4 +93,4 @@ def _base(body: BackupBody) -> Base | None:
         )
     indexes = {int(group): index for group, index in body.since.items()}
     cuts = {int(group): (cut[0], cut[1]) for group, cut in body.cuts.items()}
-    return Base(body.lineage, body.time_ms, indexes, cuts) if indexes else None
+    return BaseBackup(body.lineage, body.time_ms, indexes, cuts) if indexes else None

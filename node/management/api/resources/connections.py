@@ -18,31 +18,31 @@ from node.management.api.responses.json_writer import EncodedRow, dump
 from node.management.api.responses.pagination import (
     Listing,
     column_value,
-    columns_as_names,
-    columns_of,
     fields_needed,
     rows_needed,
     search_text,
+    searchable_columns,
+    select_columns,
 )
 from node.management.queries import read_row
-from node.management.stats.deliveries import Choice, names_of
-from node.management.stats.local import CONNECTION_NAMES, DEFAULT_CLOSE_REASON, Clients, SessionsOf
+from node.management.stats.deliveries import ConsumerFilter, searchable_names
+from node.management.stats.local import CONNECTION_SEARCH_COLUMNS, DEFAULT_CLOSE_REASON, Clients, SessionsOf
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import read_queues
 from node.management.stats.replicas import ShardCursors
 from node.management.stats.sole_clients import SoleClients, find_sole_clients
 from node.management.stats.streams import Cursor
-from node.session.clients.client import Kind, Row
+from node.session.clients.client import Row, RowKind
 from node.session.delivery.consumer_ids import shown_id
 from node.session.monitoring.stats import STATES
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
 NO_ACCESS = "User not authorised to access object"
-_LAST_FIELDS = (
+_TRAILING_COLUMNS = (
     "client_address", "client_name", "state", "state_reason", "ack_rate", "oldest_unacked_ms", "without_progress_ms",
 )  # fmt: skip
 """They follow the fields of earlier releases: scripts count the columns of CSV."""
-_RANKS = {state: rank for rank, state in enumerate(STATES)}
+_STATE_SORT_RANKS = {state: rank for rank, state in enumerate(STATES)}
 
 
 class ConsumerParams(Model):
@@ -54,9 +54,9 @@ class AllConnections(Resource, path="connections"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the caller's own; with the `monitoring` tag, all of them."""
-        count, names = rows_needed(request.query), columns_as_names(*CONNECTION_NAMES)
+        count, names = rows_needed(request.query), searchable_columns(*CONNECTION_SEARCH_COLUMNS)
         if count is None:
-            return await _list_clients(request, "connections", searched=CONNECTION_NAMES)
+            return await _list_clients(request, "connections", searched=CONNECTION_SEARCH_COLUMNS)
         user = None if request.has_tag(Tag.MONITORING) else request.caller.name
         search = search_text(request.query)
         text = search or request.query.get("name", "")
@@ -79,7 +79,7 @@ class ConnectionsOfUser(Resource, path="connections/username/{user}"):
             return
         closed = set(await request.node.stats.close_all(user, request.headers.get("X-Reason", "")))
         if closed:
-            await _record(request, user, f"closes the connections of {user!r}")
+            await _audit_close(request, user, f"closes the connections of {user!r}")
         for row in await client_rows(request, "connections", user=user):  # those of older releases remain
             if row["user"] == user and row["name"] not in closed:
                 await close_connection(request, row["name"])
@@ -177,7 +177,7 @@ class AllConsumers(Resource, path="consumers"):
     @takes(query=ConsumerParams)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see. With `sort=state`, the stuck ones come first, and then the slow ones."""
-        return await _chosen_consumers(request, visible_to(request))
+        return await _chosen_consumers(request, visibility_filter(request))
 
 
 class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
@@ -186,14 +186,16 @@ class ConsumersOfVhost(Resource, path="consumers/{vhost}"):
     @takes(query=ConsumerParams)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see."""
-        return await _chosen_consumers(request, visible_to(request)._replace(vhosts=[request.vhost]))
+        return await _chosen_consumers(request, visibility_filter(request)._replace(vhosts=[request.vhost]))
 
 
-def visible_to(request: ApiRequest) -> Choice:
-    return Choice(request.open_vhosts(), None if request.has_tag(Tag.MONITORING) else request.caller.name)
+def visibility_filter(request: ApiRequest) -> ConsumerFilter:
+    return ConsumerFilter(
+        request.accessible_vhosts(), None if request.has_tag(Tag.MONITORING) else request.caller.name
+    )
 
 
-async def _chosen_consumers(request: ApiRequest, visible: Choice) -> Listing[Row]:
+async def _chosen_consumers(request: ApiRequest, visible: ConsumerFilter) -> Listing[Row]:
     """The nodes send only the rows that the answer needs. Those of older releases send all, and without a state."""
     query, only = request.query, request.params(ConsumerParams).only
     states = only.split(",") if only else []
@@ -229,7 +231,7 @@ async def consumers_of(request: ApiRequest, queue: QueueRecord) -> Listing[Row]:
 async def visible_consumers(request: ApiRequest) -> dict[tuple[str, int], Row]:
     """Tag, channel and connection of the visible consumers of the path's queue, by (member name, consumer id)."""
     return {
-        _key_of(row): {
+        _consumer_key(row): {
             "consumer_tag": row["consumer_tag"],
             "channel": row["channel_details"]["name"],
             "connection": row["channel_details"]["connection_name"],
@@ -263,7 +265,7 @@ def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> L
         await map_cooperatively(note, rows)
         reader = await read_queues(request.node.stats, single_active.values())
         clients.update(await find_sole_clients(request.node.queries, reader, single_active.values()))
-        cursors.update(await cursors_of(request, streams))
+        cursors.update(await stream_cursors_of(request, streams))
 
     async def prepare_sort(rows: Sequence[Row], column: str) -> None:
         if column.startswith(("active", "activity_status", "stream")):
@@ -274,19 +276,21 @@ def _consumer_listing(request: ApiRequest, rows: list[Row], **options: Any) -> L
         partial(_show_consumer, request, clients, cursors),
         lambda row: (_vhost_of(row), row["consumer_tag"]),
         lambda column: (
-            (lambda row: _RANKS.get(row.get("state", ""), len(STATES))) if column == "state" else None
+            (lambda row: _STATE_SORT_RANKS.get(row.get("state", ""), len(STATES)))
+            if column == "state"
+            else None
         ),
         load,
         prepare_sort=prepare_sort,
-        names=names_of,
+        names=searchable_names,
         **options,
     )
 
 
-async def cursors_of(
+async def stream_cursors_of(
     request: ApiRequest, streams: dict[int, QueueRecord]
 ) -> dict[tuple[str | None, int], Cursor]:
-    """Of the readers of these streams, by `_key_of`. Those of a shard that is out of reach are missing."""
+    """Of the readers of these streams, by `_consumer_key`. Those of a shard that is out of reach are missing."""
     found = await request.node.stats.query_shards(
         {each.group for each in streams.values()},
         lambda gids: ShardCursors(gids, [uid for uid, each in streams.items() if each.group in gids]),
@@ -303,7 +307,7 @@ def _show_consumer(
 ) -> Row:
     """Add what depends on its queue. Its own timeout comes before the queue's; 0: none."""
     queue = _queue_of(request, row)
-    last = {name: row[name] for name in _LAST_FIELDS if name in row}
+    last = {name: row[name] for name in _TRAILING_COLUMNS if name in row}
     row = {name: value for name, value in row.items() if name not in last}
     if queue is None:
         return {**with_shown_id(row), "consumer_timeout": 0, **last}
@@ -311,9 +315,9 @@ def _show_consumer(
     shown = {**with_shown_id(row), "consumer_timeout": timeout_ms}
     active = clients[queue.uid].consumer if queue.uid in clients else None
     if active is not None and "consumer_id" in row:
-        is_active = (request.node.names.get(active[0]), active[1]) == _key_of(row)
+        is_active = (request.node.names.get(active[0]), active[1]) == _consumer_key(row)
         shown |= {"active": is_active, "activity_status": "single_active" if is_active else "waiting"}
-    if "consumer_id" in row and (cursor := cursors.get(_key_of(row))) is not None:
+    if "consumer_id" in row and (cursor := cursors.get(_consumer_key(row))) is not None:
         shown["stream"] = {"offset": cursor.offset, "lag": cursor.lag, "missed": cursor.missed}
         if cursor.is_standby:
             shown |= {"active": False, "activity_status": "waiting"}
@@ -329,7 +333,7 @@ def _queue_of(request: ApiRequest, consumer: Row) -> QueueRecord | None:
     return request.metadata.topology.queue(_vhost_of(consumer), consumer["queue"]["name"])
 
 
-def _key_of(consumer: Row) -> tuple[str, int]:
+def _consumer_key(consumer: Row) -> tuple[str, int]:
     """The name of its member, and its id there."""
     channel = consumer["channel_details"]
     return channel.get("process", channel["node"]), consumer["consumer_id"]
@@ -352,7 +356,7 @@ class _PackedRow(NamedTuple):
 
 async def _list_clients(
     request: ApiRequest,
-    kind: Kind,
+    kind: RowKind,
     *,
     vhost: str | None = None,
     user: str | None = None,
@@ -373,7 +377,7 @@ async def _list_clients(
             omitted += row
         elif vhost in (None, row["vhost"]) and user in (None, row["user"]) and _may_access(request, row):
             shown = _render_row(row)
-            encoded = EncodedRow(dump(columns_of(shown, columns)))
+            encoded = EncodedRow(dump(select_columns(shown, columns)))
             return _PackedRow(
                 row["vhost"], row["name"], column_value(shown, sort), tuple(map(row.get, searched)), encoded
             )
@@ -406,7 +410,7 @@ async def _list_clients(
 
 
 async def client_rows(
-    request: ApiRequest, kind: Kind, matches: Callable[[Row], bool] = lambda _: True, **narrowing: Any
+    request: ApiRequest, kind: RowKind, matches: Callable[[Row], bool] = lambda _: True, **narrowing: Any
 ) -> list[Row]:
     """Those that match, and that the caller may see. Unreachable nodes are left out.
 
@@ -425,7 +429,7 @@ async def find_connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row
 
 
 async def _find(
-    request: ApiRequest, kind: Kind, name: str, *, connection: str | None = None, tag: Tag = Tag.MONITORING
+    request: ApiRequest, kind: RowKind, name: str, *, connection: str | None = None, tag: Tag = Tag.MONITORING
 ) -> Row:
     """The row with this name. Raises 404, or 401 if the caller may not access it."""
     for row in (await request.node.queries.ask_all(Clients(kind, connection))).rows:
@@ -451,10 +455,10 @@ def _render_row(row: Row) -> Row:
 async def close_connection(request: ApiRequest, name: str) -> bool:
     is_closed = await request.node.stats.close(name, request.headers.get("X-Reason", ""))
     if is_closed:
-        await _record(request, name, f"closes connection {name!r}")
+        await _audit_close(request, name, f"closes connection {name!r}")
     return is_closed
 
 
-async def _record(request: ApiRequest, name: str, text: str) -> None:
+async def _audit_close(request: ApiRequest, name: str, text: str) -> None:
     text = f"{text}: {request.headers.get('X-Reason') or DEFAULT_CLOSE_REASON}"
     await request.node.changes.record(request.caller, Detail("connection", "closed", name=name, text=text))

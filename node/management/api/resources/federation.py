@@ -8,12 +8,12 @@ from node.links.federation.upstreams import UPSTREAM
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.links import control, link_rows
+from node.management.api.resources.links import apply_link_action, link_rows
 from node.management.api.responses.pagination import Listing
 
 _STATUSES = {"starting": "starting", "running": "running", "blocked": "error", "failed": "error"}
 """All others are `shutdown`."""
-_UP = ("starting", "running")
+_UP_STATES = ("starting", "running")
 
 
 class FederationLinks(Resource, path="federation-links", read_tag=Tag.MONITORING):
@@ -35,7 +35,7 @@ class FederationLinksOfVhost(FederationLinks, path="federation-links/{vhost}", r
 class FederationLinksDown(FederationLinks, path="federation-links/state/down", read_tag=Tag.MONITORING):
     """Federation links that neither run nor start."""
 
-    hidden_states = _UP
+    hidden_states = _UP_STATES
 
 
 class FederationLinksDownOfVhost(
@@ -52,8 +52,10 @@ class FederationLinkRestart(
     async def delete(self, request: ApiRequest) -> None:
         """Open them anew, with those of all other links of its upstream."""
         vhost, rows = request.vhost, await link_rows(request, UPSTREAM)
-        row = errors.found(next((row for row in rows if row["details"].get("id") == request["id"]), None))
-        await control(request, vhost, UPSTREAM, row["parameter"], LinkAction.RESTART)
+        row = errors.found_or_404(
+            next((row for row in rows if row["details"].get("id") == request["id"]), None)
+        )
+        await apply_link_action(request, vhost, UPSTREAM, row["parameter"], LinkAction.RESTART)
 
 
 def _status(request: ApiRequest, row: dict[str, Any]) -> dict[str, Any]:
@@ -68,6 +70,6 @@ def _status(request: ApiRequest, row: dict[str, Any]) -> dict[str, Any]:
         "timestamp": f"{since:%Y-%m-%d %H:%M:%S}",
         **row["details"],
     }
-    if row["state"] not in _UP:
+    if row["state"] not in _UP_STATES:
         status["error"] = row["reason"] or row["state"]
     return status

@@ -8,7 +8,7 @@ from node.links.kinds import KINDS
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.responses.pagination import Listing, columns_as_names
+from node.management.api.responses.pagination import Listing, searchable_columns
 from node.management.links import LinkChanges, cluster_links
 
 
@@ -20,7 +20,7 @@ class Links(Resource, path="links"):
         if not request.has_tag(Tag.POLICYMAKER):
             request.require_tag(Tag.MONITORING)
         return Listing(
-            await link_rows(request), names=columns_as_names("parameter", "node", "source", "destination")
+            await link_rows(request), names=searchable_columns("parameter", "node", "source", "destination")
         )
 
 
@@ -33,11 +33,15 @@ class LinkPause(Resource, path="links/{vhost}/{component}/{name}/pause", write_t
 
     async def put(self, request: ApiRequest) -> None:
         """Pause them until a `DELETE`."""
-        await control(request, request.vhost, request["component"], request["name"], LinkAction.PAUSE)
+        await apply_link_action(
+            request, request.vhost, request["component"], request["name"], LinkAction.PAUSE
+        )
 
     async def delete(self, request: ApiRequest) -> None:
         """Resume them."""
-        await control(request, request.vhost, request["component"], request["name"], LinkAction.RESUME)
+        await apply_link_action(
+            request, request.vhost, request["component"], request["name"], LinkAction.RESUME
+        )
 
 
 class LinkRestart(Resource, path="links/{vhost}/{component}/{name}/restart", write_tag=Tag.POLICYMAKER):
@@ -45,13 +49,15 @@ class LinkRestart(Resource, path="links/{vhost}/{component}/{name}/restart", wri
 
     async def post(self, request: ApiRequest) -> None:
         """Open them anew. 400 while they are paused."""
-        await control(request, request.vhost, request["component"], request["name"], LinkAction.RESTART)
+        await apply_link_action(
+            request, request.vhost, request["component"], request["name"], LinkAction.RESTART
+        )
 
 
 async def link_rows(request: ApiRequest, component: str | None = None) -> list[dict[str, Any]]:
     """In the vhost of the path; without one, in all that the caller may see."""
     vhosts = set(
-        request.metadata.vhosts.names() if request.has_tag(Tag.MONITORING) else request.open_vhosts()
+        request.metadata.vhosts.names() if request.has_tag(Tag.MONITORING) else request.accessible_vhosts()
     )
     if "vhost" in request.path:
         vhosts = vhosts & {request["vhost"]} or {request.vhost}  # the latter raises 401 or 404
@@ -59,11 +65,13 @@ async def link_rows(request: ApiRequest, component: str | None = None) -> list[d
     return [row for row in rows if row["vhost"] in vhosts and component in (None, row["component"])]
 
 
-async def control(request: ApiRequest, vhost: str, component: str, name: str, action: LinkAction) -> None:
+async def apply_link_action(
+    request: ApiRequest, vhost: str, component: str, name: str, action: LinkAction
+) -> None:
     names, links = (vhost, component, name), LinkChanges(request.node.core, request.caller)
     await request.require(Behaviour.RELEASE_0_5)
     await request.node.changes.catch_up()
-    parameter = errors.found(request.metadata.parameters.get(*names) if component in KINDS else None)
+    parameter = errors.found_or_404(request.metadata.parameters.get(*names) if component in KINDS else None)
     if action is LinkAction.RESUME and not links.has_links(names):
         try:
             links.check(names, parameter.value)

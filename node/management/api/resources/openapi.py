@@ -6,7 +6,7 @@ from types import NoneType, UnionType
 from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 
 import node
-from node.management.api.parsing.models import INPUTS, Inputs, Model
+from node.management.api.parsing.models import INPUTS_BY_HANDLER, Inputs, Model
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import (
     METHODS,
@@ -30,8 +30,8 @@ INTEGER: Final[Schema] = {"type": "integer"}
 OBJECT: Final[Schema] = {"type": "object"}
 OBJECTS: Final[Schema] = {"type": "array", "items": OBJECT}
 
-COLUMNS: Final = {"columns": STRING}
-LIST_PARAMETERS: Final = COLUMNS | {
+COLUMNS_PARAMETER: Final = {"columns": STRING}
+LIST_PARAMETERS: Final = COLUMNS_PARAMETER | {
     "page": INTEGER | {"minimum": 1, "maximum": 999_999_999},
     "page_size": INTEGER | {"minimum": 1, "maximum": PAGE_SIZE_MAX},
     "name": STRING,
@@ -41,18 +41,18 @@ LIST_PARAMETERS: Final = COLUMNS | {
     "sort_reverse": STRING | {"description": "`true`: descending order."},
     "format": {"enum": list(FORMATS), "description": "Export all rows that match `name`, unpaginated."},
 }
-COUNTS: Final = ("page", "page_count", "page_size", "item_count", "filtered_count", "total_count")
-PAGE: Final = OBJECT | {
-    "properties": {"items": OBJECTS} | dict.fromkeys(COUNTS, INTEGER),
-    "required": ["items", *COUNTS],
+PAGE_COUNT_FIELDS: Final = ("page", "page_count", "page_size", "item_count", "filtered_count", "total_count")
+PAGE_SCHEMA: Final = OBJECT | {
+    "properties": {"items": OBJECTS} | dict.fromkeys(PAGE_COUNT_FIELDS, INTEGER),
+    "required": ["items", *PAGE_COUNT_FIELDS],
 }
-LIST: Final = {"oneOf": [OBJECTS, {"$ref": "#/components/schemas/Page"}]}
-FIELDS: Final = OBJECT | {
+LIST_SCHEMA: Final = {"oneOf": [OBJECTS, {"$ref": "#/components/schemas/Page"}]}
+FIELD_ERRORS_SCHEMA: Final = OBJECT | {
     "additionalProperties": STRING,
     "description": "Validation errors, by field of the body.",
 }
-ERROR: Final = OBJECT | {
-    "properties": {"error": STRING, "reason": STRING, "fields": FIELDS},
+ERROR_SCHEMA: Final = OBJECT | {
+    "properties": {"error": STRING, "reason": STRING, "fields": FIELD_ERRORS_SCHEMA},
     "required": ["error", "reason"],
 }
 PATH_PARAMETERS: Final[Mapping[str, Schema]] = {
@@ -62,12 +62,12 @@ PATH_PARAMETERS: Final[Mapping[str, Schema]] = {
     "unit": {"enum": list(UNIT_DAYS)},
 }
 """Those that are not free-form names."""
-ABOUT: Final = (
+API_DESCRIPTION: Final = (
     "Segments are URL-encoded, so `/` is `%2F`. Browsers and some libraries cannot send the segments `.` and `..`. "
     "For such names, encode each segment twice, and add `encoded=twice` to the query: "
     "`/api/queues/%252F/%252E%252E?encoded=twice`."
 )
-NOT_ALLOWED: Final = "Authentication failed, or the user is not authorized."
+UNAUTHORIZED_TEXT: Final = "Authentication failed, or the user is not authorized."
 ERRORS: Final = {
     "400": "The request is invalid.",
     "404": "Not found.",
@@ -82,7 +82,7 @@ class OpenApi(Resource, path="openapi.json"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:  # noqa: ARG002  # the same for every caller
         """Get it as an OpenAPI 3.1 document."""
-        await map_cooperatively(_path, Resource.registered, at_once=1)
+        await map_cooperatively(_path_item, Resource.registered, at_once=1)
         return describe()
 
 
@@ -90,7 +90,7 @@ class OpenApi(Resource, path="openapi.json"):
 def describe() -> dict[str, Any]:
     return {
         "openapi": "3.1.0",
-        "info": {"title": "Warren", "version": node.__version__, "description": ABOUT},
+        "info": {"title": "Warren", "version": node.__version__, "description": API_DESCRIPTION},
         "servers": [{"url": "/api"}],
         "security": [{"login": []}, {"token": []}],
         "components": {
@@ -98,21 +98,21 @@ def describe() -> dict[str, Any]:
                 "login": {"type": "http", "scheme": "basic"},
                 "token": {"type": "http", "scheme": "bearer"},
             },
-            "schemas": {"Page": PAGE, "Refusal": ERROR},
+            "schemas": {"Page": PAGE_SCHEMA, "Refusal": ERROR_SCHEMA},
             "responses": {
-                "401": {"description": f"{NOT_ALLOWED} Without credentials there is no body."},
+                "401": {"description": f"{UNAUTHORIZED_TEXT} Without credentials there is no body."},
                 **{
-                    status: _json(text, {"$ref": "#/components/schemas/Refusal"})
+                    status: _json_response(text, {"$ref": "#/components/schemas/Refusal"})
                     for status, text in ERRORS.items()
                 },
             },
         },
-        "paths": {f"/{'/'.join(each.parts)}": _path(each) for each in Resource.registered},
+        "paths": {f"/{'/'.join(each.parts)}": _path_item(each) for each in Resource.registered},
     }
 
 
 @cache
-def _path(resource: Resource) -> dict[str, Any]:
+def _path_item(resource: Resource) -> dict[str, Any]:
     names = [part[1:-1] for part in resource.parts if part.startswith("{")]
     item: dict[str, Any] = {
         "summary": _docstring(resource),
@@ -135,7 +135,7 @@ def _path(resource: Resource) -> dict[str, Any]:
 def _operation(resource: Resource, method: str) -> Operation:
     function = getattr(type(resource), method.lower())
     tag = resource.read_tag if method == "GET" else resource.write_tag
-    inputs = INPUTS.get(function, Inputs())
+    inputs = INPUTS_BY_HANDLER.get(function, Inputs())
     kinds = _return_types(function)
     query = _schema(inputs.query)["properties"] if inputs.query is not None else {}
     query |= {
@@ -144,11 +144,11 @@ def _operation(resource: Resource, method: str) -> Operation:
     if Listing in kinds:
         query |= LIST_PARAMETERS
     elif dict in kinds and method == "GET":
-        query |= COLUMNS
+        query |= COLUMNS_PARAMETER
     operation: Operation = {
         "operationId": f"{method.lower()}{resource.operation}",
         "tags": [resource.parts[0]],
-        "description": f"{_docstring(function)}\n\n{_required_tags(tag)}",
+        "description": f"{_docstring(function)}\n\n{_user_tags_text(tag)}",
         "parameters": [{"name": name, "in": "query", "schema": schema} for name, schema in query.items()],
         "responses": _responses(kinds),
     }
@@ -180,7 +180,7 @@ def _docstring(described: object) -> str:
     return " ".join((described.__doc__ or "").split())
 
 
-def _required_tags(tag: Tag) -> str:
+def _user_tags_text(tag: Tag) -> str:
     return f"For users with one of these tags: {', '.join(sorted(tag.holders))}."
 
 
@@ -196,19 +196,19 @@ def _responses(kinds: list[Any]) -> dict[str, Any]:
     return (
         succeeded
         | errors
-        | ({"503": _json("The check failed.", OBJECT)} if HealthCheckFailed in kinds else {})
+        | ({"503": _json_response("The check failed.", OBJECT)} if HealthCheckFailed in kinds else {})
     )
 
 
-def _json(text: str, schema: Schema) -> dict[str, Any]:
+def _json_response(text: str, schema: Schema) -> dict[str, Any]:
     return {"description": text, "content": {"application/json": {"schema": schema}}}
 
 
-_LISTED: Final = {"application/json": {"schema": LIST}, "text/csv": {"schema": STRING}}
+_LIST_CONTENT: Final = {"application/json": {"schema": LIST_SCHEMA}, "text/csv": {"schema": STRING}}
 _SUCCESSES: Final[dict[object, tuple[str, Schema]]] = {
-    Listing: ("200", {"description": "A list, or a page of it.", "content": _LISTED}),
-    dict: ("200", _json("An object.", OBJECT)),
-    **dict.fromkeys((list, LargeRows), ("200", _json("A list.", OBJECTS))),
+    Listing: ("200", {"description": "A list, or a page of it.", "content": _LIST_CONTENT}),
+    dict: ("200", _json_response("An object.", OBJECT)),
+    **dict.fromkeys((list, LargeRows), ("200", _json_response("A list.", OBJECTS))),
     **dict.fromkeys(
         (Payload, ByteStream), ("200", {"description": "Bytes.", "content": {"application/octet-stream": {}}})
     ),

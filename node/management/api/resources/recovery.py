@@ -32,8 +32,10 @@ class RecoveryPlan(
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Make the plan, and change nothing. 400 with the reason if a recovery is not possible or not needed."""
         core, queries = request.node.core, request.node.queries
-        plan = await recovery.run(coordinator.survey(core.survivor, _names(request.body(LostBody))), queries)
-        reported = await queries.ask_all(recovery.QueuesIn(list(plan.losses)))
+        plan = await recovery.run(
+            coordinator.survey(core.survivor, _lost_node_names(request.body(LostBody))), queries
+        )
+        reported = await queries.ask_all(recovery.QueuesInGroups(list(plan.losses)))
         return recovery.describe_plan(core, plan, reported.rows)
 
 
@@ -57,10 +59,11 @@ class Recovery(
         """Carry out the plan with the id `plan`. Confirmed messages may be lost. 400 if the plan is out of date."""
         body, core = request.body(RecoveryBody), request.node.core
         plan = await recovery.run(
-            coordinator.recover(core.survivor, _names(body), body.plan, repairs), request.node.queries
+            coordinator.recover(core.survivor, _lost_node_names(body), body.plan, repairs),
+            request.node.queries,
         )
         text = f"recover the cluster without the nodes {body.lost}"
-        request.node.changes.record_eventually(request.caller, Detail("cluster", "recovered", text=text))
+        request.node.changes.audit_eventually(request.caller, Detail("cluster", "recovered", text=text))
         for group, source, (_, index), _, loss in plan.restarts:
             logger.warning(
                 "user %r has recovered group %d without %s: it goes on from entry %d of %s (possible loss: %s)",
@@ -68,7 +71,7 @@ class Recovery(
             )
 
 
-def _names(body: LostBody) -> list[str]:
+def _lost_node_names(body: LostBody) -> list[str]:
     if not body.lost:
         raise errors.bad_request("lost must name at least one node")
     return body.lost

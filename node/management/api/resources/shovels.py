@@ -8,9 +8,9 @@ from node.links.shovel.kind import SHOVEL
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.parameters import clear_parameter, find_parameter, show_parameter
-from node.management.api.resources.links import control, link_rows
+from node.management.api.resources.links import apply_link_action, link_rows
 
-_STATES = {"starting": "starting", "running": "running", "blocked": "running"}
+_RABBITMQ_STATES = {"starting": "starting", "running": "running", "blocked": "running"}
 """RabbitMQ calls all others terminated."""
 
 
@@ -46,11 +46,11 @@ class ShovelRestart(Resource, path="shovels/vhost/{vhost}/{name}/restart", write
 
     async def delete(self, request: ApiRequest) -> None:
         """Open them anew."""
-        await control(request, request.vhost, SHOVEL.component, request["name"], LinkAction.RESTART)
+        await apply_link_action(request, request.vhost, SHOVEL.component, request["name"], LinkAction.RESTART)
 
 
 def _status(request: ApiRequest, row: dict[str, Any]) -> dict[str, Any]:
-    core, state = request.node.core, _STATES.get(row["state"], "terminated")
+    core, state = request.node.core, _RABBITMQ_STATES.get(row["state"], "terminated")
     since = dt.datetime.fromtimestamp((row["since"] or core.now_ms()) / 1000, dt.UTC)
     remaining = "unlimited" if row["remaining"] is None else row["remaining"]
     status = {

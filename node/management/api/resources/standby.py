@@ -6,12 +6,12 @@ from typing import Any, Final
 
 from pydantic import Field
 
-from cluster.cluster_time import CLOSE_MS, TICK_MS
+from cluster.cluster_time import SKEW_TOLERANCE_MS, TICK_MS
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.sites import Retirement, Standby
 from node.broker.version import Behaviour
-from node.control.retiring import ACKS_MS_MAX
+from node.control.retiring import ACK_WAIT_MS_MAX
 from node.errors import PreconditionFailed
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, LongCount, Model, takes
@@ -19,8 +19,8 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.standbys import HasClients, share_instants
 
-STANDBY = Tag.STANDBY
-CLOSING_S_MAX: Final = ACKS_MS_MAX / 1000 + 3
+STANDBY_TAG = Tag.STANDBY
+CLIENTS_CLOSE_S_MAX: Final = ACK_WAIT_MS_MAX / 1000 + 3
 """How long a retirement waits for the nodes to close their clients, and to commit the last acks of these."""
 
 
@@ -37,7 +37,7 @@ class RetirementBody(Model):
     claim: str = Field("", description="A random word, which tells this promotion from any other.")
 
 
-class StandbyState(Resource, path="standby", read_tag=STANDBY):
+class StandbyState(Resource, path="standby", read_tag=STANDBY_TAG):
     """The cluster's part in a switch between sites."""
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
@@ -46,15 +46,15 @@ class StandbyState(Resource, path="standby", read_tag=STANDBY):
         return request.node.status.status().standby or {}
 
 
-class StandbyReport(Resource, path="standby/standbys/{name}", write_tag=STANDBY, serves_retired=True):
+class StandbyReport(Resource, path="standby/standbys/{name}", write_tag=STANDBY_TAG, serves_retired=True):
     """One standby of this cluster."""
 
     @takes(ReportBody)
     async def put(self, request: ApiRequest) -> None:
         """Report the instant that it holds. 409 if its copy is of another cluster."""
         name, body, core = request["name"], request.body(ReportBody), request.node.core
-        _check_cluster(request, body.cluster_id)
-        instant_ms = min(body.instant_ms, core.host.clock.ts + CLOSE_MS)
+        _check_cluster_id(request, body.cluster_id)
+        instant_ms = min(body.instant_ms, core.host.clock.ts + SKEW_TOLERANCE_MS)
         standby: Standby | None = request.metadata.standbys.get(name)
         if standby is None or standby.age_ms_max != body.age_ms_max:
             await request.require(Behaviour.RELEASE_1_0)
@@ -69,13 +69,13 @@ class StandbyReport(Resource, path="standby/standbys/{name}", write_tag=STANDBY,
     async def delete(self, request: ApiRequest) -> None:
         """Forget one that is gone, which ends its alarm. Only administrators may. Its next report brings it back."""
         request.require_tag(Tag.ADMINISTRATOR)
-        name = errors.found(request.metadata.standbys.get(request["name"])).name
+        name = errors.found_or_404(request.metadata.standbys.get(request["name"])).name
         await request.change(
             f"standby {name!r}: forgotten", lambda request_id: changes.forget_standby(request_id, name)
         )
 
 
-class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY, serves_retired=True):
+class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY_TAG, serves_retired=True):
     """The retirement of this cluster."""
 
     @takes(RetirementBody)
@@ -85,11 +85,11 @@ class ClusterRetirement(Resource, path="standby/retirement", write_tag=STANDBY, 
         It may be repeated. 409 if this is another cluster, or if it is retired for another successor or claim.
         """
         body = request.body(RetirementBody)
-        _check_cluster(request, body.cluster_id)
+        _check_cluster_id(request, body.cluster_id)
         await request.require(Behaviour.RELEASE_1_0)
         if not (await _retire(request, body, is_final=False)).is_final:
             with suppress(TimeoutError):
-                async with asyncio.timeout(CLOSING_S_MAX):
+                async with asyncio.timeout(CLIENTS_CLOSE_S_MAX):
                     while (await request.node.queries.ask_all(HasClients())).rows:  # noqa: ASYNC110 - it polls peers
                         await asyncio.sleep(TICK_MS / 1000)
         return (await _retire(request, body, is_final=True))._asdict()
@@ -121,7 +121,7 @@ async def _retire(request: ApiRequest, body: RetirementBody, *, is_final: bool) 
     try:
         retirement: Retirement = await request.change(
             f"the cluster {step}, for its successor {body.successor!r}",
-            lambda request_id: changes.retire(
+            lambda request_id: changes.retire_cluster(
                 request_id, body.successor, is_final=is_final, is_forced=body.is_forced, claim=body.claim
             ),
         )
@@ -132,7 +132,7 @@ async def _retire(request: ApiRequest, body: RetirementBody, *, is_final: bool) 
     return retirement
 
 
-def _check_cluster(request: ApiRequest, cluster_id: str) -> None:
+def _check_cluster_id(request: ApiRequest, cluster_id: str) -> None:
     own = request.node.backups.cluster_id
     if cluster_id != own:
         raise errors.ApiError(409, "conflict", f"this is the cluster {own}, and not {cluster_id}")

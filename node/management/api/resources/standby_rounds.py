@@ -6,7 +6,7 @@ from typing import TypeVar
 from pydantic import Field
 
 from cluster.backup.manager import ROUND_STALLED_MS_MAX
-from cluster.backup.rounds import BaseCut, PartialCopy, Received, RoundRequest
+from cluster.backup.rounds import BaseCut, PartialCopy, ReceivedUpTo, RoundRequest
 from node.broker.metadata.ancestors import ancestors_of
 from node.broker.version import Behaviour
 from node.management.api import errors
@@ -14,9 +14,9 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.responses.byte_stream import ByteStream
-from node.management.held_answers import Reader
+from node.management.held_answers import ReaderId
 
-T = TypeVar("T", BaseCut, Received)
+T = TypeVar("T", BaseCut, ReceivedUpTo)
 
 
 class PartialBody(Model):
@@ -46,19 +46,21 @@ class StandbyRounds(Resource, path="standby/rounds", write_tag=Tag.STANDBY, serv
     async def post(self, request: ApiRequest) -> ByteStream:
         """Take a consistent cut over all groups, and stream what the standby lacks of it. The format is internal."""
         body = request.body(RoundBody)
-        held = RoundRequest(body.lineage, _parse(BaseCut, body.groups, "an index, an incarnation and a mark"))
+        held = RoundRequest(
+            body.lineage, _parse_groups(BaseCut, body.groups, "an index, an incarnation and a mark")
+        )
         if (partial := body.partial) is not None:
-            received = _parse(Received, partial.groups, "two indexes and an incarnation")
+            received = _parse_groups(ReceivedUpTo, partial.groups, "two indexes and an incarnation")
             held = held._replace(partial=PartialCopy(partial.lineage, partial.is_full, received))
         if body.reader:
             held = held._replace(attempt=body.attempt, broken_attempt=body.broken_attempt, offset=body.offset)
-        reader = Reader(request.caller.name, body.reader or uuid.uuid4().hex)
+        reader = ReaderId(request.caller.name, body.reader or uuid.uuid4().hex)
         await request.require(Behaviour.RELEASE_1_0)
         frames = request.node.backups.round(reader, held, ancestors_of(request.metadata))
         return ByteStream(await anext(frames), frames, ROUND_STALLED_MS_MAX / 1000)
 
 
-def _parse(kind: type[T], groups: list[list[int]], what: str) -> tuple[T, ...]:
+def _parse_groups(kind: type[T], groups: list[list[int]], what: str) -> tuple[T, ...]:
     if any(len(numbers) != len(kind._fields) or max(numbers) >> 64 for numbers in groups):
         raise errors.bad_request(f"each of groups must be {what}")
     return tuple([kind(*numbers) for numbers in groups])

@@ -9,8 +9,8 @@ from node.management.api.resource import Resource
 from node.management.api.resources.connections import (
     client_rows,
     close_connection,
-    cursors_of,
     find_connection,
+    stream_cursors_of,
     with_shown_id,
 )
 from node.management.api.responses.pagination import Listing
@@ -27,7 +27,7 @@ class StreamConnections(Resource, path="stream/connections"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List the caller's own; with the `monitoring` tag, all of them."""
-        return Listing(await client_rows(request, "connections", lambda row: _is_asked_for(request, row)))
+        return Listing(await client_rows(request, "connections", lambda row: _matches_request(request, row)))
 
 
 class StreamConnectionsOfVhost(StreamConnections, path="stream/connections/{vhost}"):
@@ -39,11 +39,13 @@ class OneStreamConnection(Resource, path="stream/connections/{vhost}/{connection
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its client properties, limits and traffic."""
-        return await _connection(request)
+        return await _find_stream_connection(request)
 
     async def delete(self, request: ApiRequest) -> None:
         """Close it with the text of the header X-Reason."""
-        if not await close_connection(request, (await _connection(request, Tag.ADMINISTRATOR))["name"]):
+        if not await close_connection(
+            request, (await _find_stream_connection(request, Tag.ADMINISTRATOR))["name"]
+        ):
             raise errors.not_found()
 
 
@@ -52,7 +54,7 @@ class StreamPublishers(Resource, path="stream/publishers"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see. `reference` is a publisher's name; a compressed batch counts once."""
-        return Listing(await _rows(request, "publishers"), identify=_stream_of)
+        return Listing(await _rows_of_role(request, "publishers"), identify=_stream_of)
 
 
 class StreamPublishersOfVhost(StreamPublishers, path="stream/publishers/{vhost}"):
@@ -74,7 +76,7 @@ class StreamConsumers(Resource, path="stream/consumers"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller may see. `offset_lag` is missing while a stream's shard is out of reach."""
-        rows = await _rows(request, "consumers")
+        rows = await _rows_of_role(request, "consumers")
         return Listing(await _with_lags(request, rows), identify=_stream_of)
 
 
@@ -86,22 +88,22 @@ class ConsumersOfStreamConnection(StreamConsumers, path="stream/connections/{vho
     """The subscriptions of one connection of the stream protocol."""
 
 
-def _is_asked_for(request: ApiRequest, connection: Row) -> bool:
+def _matches_request(request: ApiRequest, connection: Row) -> bool:
     return connection["protocol"] == PROTOCOL and request.path.get("vhost") in (None, connection["vhost"])
 
 
-async def _connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row:
+async def _find_stream_connection(request: ApiRequest, tag: Tag = Tag.MONITORING) -> Row:
     """The connection of the path. Raises 404, or 401 if the caller may not access it."""
     connection = await find_connection(request, tag)
-    if not _is_asked_for(request, connection):
+    if not _matches_request(request, connection):
         raise errors.not_found()
     return connection
 
 
-async def _rows(request: ApiRequest, role: Role) -> list[Row]:
+async def _rows_of_role(request: ApiRequest, role: Role) -> list[Row]:
     """Those that the path names, and that the caller may see. Unreachable nodes are left out."""
     path = request.path
-    connection = (await _connection(request))["name"] if "connection" in path else None
+    connection = (await _find_stream_connection(request))["name"] if "connection" in path else None
 
     def is_listed(row: Row) -> bool:
         vhost, stream = _stream_of(row)
@@ -127,7 +129,7 @@ async def _with_lags(request: ApiRequest, rows: Sequence[Row]) -> list[Row]:
         }
 
     streams = await map_cooperatively(lambda row: request.metadata.topology.queue(*_stream_of(row)), rows)
-    cursors = await cursors_of(request, {each.uid: each for each in streams if each is not None})
+    cursors = await stream_cursors_of(request, {each.uid: each for each in streams if each is not None})
     return await map_cooperatively(with_lag, rows)
 
 

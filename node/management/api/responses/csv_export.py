@@ -17,8 +17,8 @@ from node.management.api.responses.json_writer import dump
 from node.management.api.responses.pagination import column_value
 from node.system.cooperative import drain, map_cooperatively, yield_if_due
 
-PACKED_ROWS: Final = 20
-_SIGN: Final = re.compile("[=+@\uff1d\uff0b\uff20\uff0d-]")
+COMPRESSED_BATCH_ROWS: Final = 20
+_FORMULA_SIGN: Final = re.compile("[=+@\uff1d\uff0b\uff20\uff0d-]")
 _FORMULA: Final = re.compile('(^|[,;|\t\r\n])([ "]*)(?=[=+@\uff1d\uff0b\uff20\uff0d-])')
 """The start of a formula, including the full-width signs."""
 
@@ -37,7 +37,7 @@ async def stream_csv(batches: AsyncIterator[Iterator[Any]], columns: str) -> Asy
     keys: dict[str, None] = {}
     waiting = []
     async for rows in batches:
-        while batch := await map_cooperatively(_cells, islice(rows, PACKED_ROWS), at_once=1):
+        while batch := await map_cooperatively(_cells, islice(rows, COMPRESSED_BATCH_ROWS), at_once=1):
             keys |= dict.fromkeys(chain.from_iterable(batch))
             waiting.append(zlib.compress(json.dumps(batch).encode(), 1))
     yield _line(keys)
@@ -69,4 +69,4 @@ def _cell(value: Any) -> str | int | float:
     if isinstance(value, list | tuple) and all(isinstance(each, str) for each in value):
         value = ", ".join(value)
     text = value if isinstance(value, str) else dump(value).decode()
-    return _FORMULA.sub(r"\1\2'", text) if _SIGN.search(text) else text
+    return _FORMULA.sub(r"\1\2'", text) if _FORMULA_SIGN.search(text) else text

@@ -19,7 +19,7 @@ BATCH_ROWS: Final = 5
 """Rows encoded between two checks of the time slice."""
 SHORT_MEMBERS_MAX: Final = 10
 """A list or an object with no more members is encoded in one step."""
-LONG_BYTES: Final = 1 << 20
+LARGE_BODY_BYTES: Final = 1 << 20
 """From this size on, parts are joined in a thread, and a list is kept compressed until it is sent."""
 CHUNK_BYTES: Final = 256 << 10
 
@@ -46,7 +46,7 @@ async def stream_batches(batches: AsyncIterator[Iterator[Any]]) -> AsyncIterator
     yield b"]" if sign == b"," else b"[]"
 
 
-async def gather(pieces: AsyncIterator[bytes]) -> tuple[bytes | AsyncIterator[bytes], int]:
+async def buffer_body(pieces: AsyncIterator[bytes]) -> tuple[bytes | AsyncIterator[bytes], int]:
     """A body and its length. It is complete before its first byte is sent, so that a failure still gets its status.
 
     A long one waits in compressed chunks, which take little memory because rows are much alike.
@@ -64,7 +64,7 @@ async def gather(pieces: AsyncIterator[bytes]) -> tuple[bytes | AsyncIterator[by
             yield zlib.decompress(each)
             await yield_if_due()
 
-    first = await take(LONG_BYTES)
+    first = await take(LARGE_BODY_BYTES)
     rest: list[bytes] = []
     body_bytes = len(first)
     while chunk := await take(CHUNK_BYTES):
@@ -83,7 +83,7 @@ async def stream_json(rows: Iterator[Any]) -> AsyncIterator[bytes]:
 
 
 async def join(parts: Sequence[bytes | memoryview]) -> bytes:
-    if sum(map(len, parts)) < LONG_BYTES:
+    if sum(map(len, parts)) < LARGE_BODY_BYTES:
         return b"".join(parts)
     return await asyncio.to_thread(b"".join, parts)
 
@@ -91,9 +91,9 @@ async def join(parts: Sequence[bytes | memoryview]) -> bytes:
 async def _parts(value: Any) -> list[bytes | memoryview]:
     """JSON in parts. Long lists and objects are encoded incrementally, also inside an object."""
     if isinstance(value, Iterator):
-        return await _list(value, has_gaps=True)
+        return await _encode_list(value, has_gaps=True)
     if isinstance(value, list) and _is_long(value):
-        return await _list(iter(value), has_gaps=False)
+        return await _encode_list(iter(value), has_gaps=False)
     if not isinstance(value, dict) or not any(map(_is_long, [value, *value.values()])):
         return [dump(value)]
     parts: list[bytes | memoryview] = []
@@ -107,7 +107,7 @@ def _is_long(value: Any) -> bool:
     return isinstance(value, Iterator) or (isinstance(value, list | dict) and len(value) > SHORT_MEMBERS_MAX)
 
 
-async def _list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryview]:
+async def _encode_list(rows: Iterator[Any], *, has_gaps: bool) -> list[bytes | memoryview]:
     parts: list[bytes | memoryview] = [b"["]
     while batch := list(islice(rows, BATCH_ROWS)):
         if present := [row for row in batch if row is not None] if has_gaps else batch:
@@ -125,15 +125,15 @@ def dump(value: Any) -> bytes:
     try:
         return _encode(value).encode()
     except ValueError:
-        return json.dumps(_finite(value), separators=(",", ":"), default=_encode_bytes).encode()
+        return json.dumps(_stringify_non_finite(value), separators=(",", ":"), default=_encode_bytes).encode()
 
 
-def _finite(value: Any) -> Any:
+def _stringify_non_finite(value: Any) -> Any:
     """Replace infinities and NaN, which AMQP tables allow and JSON does not, with strings."""
     if isinstance(value, dict):
-        return {name: _finite(each) for name, each in value.items()}
+        return {name: _stringify_non_finite(each) for name, each in value.items()}
     if isinstance(value, list | tuple):
-        return [_finite(each) for each in value]
+        return [_stringify_non_finite(each) for each in value]
     return str(value) if isinstance(value, float) and not math.isfinite(value) else value
 
 

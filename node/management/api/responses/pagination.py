@@ -10,12 +10,12 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Generic, TypeVar
 
-from node.broker.metadata.accounts.permissions import read_pattern
+from node.broker.metadata.accounts.permissions import automaton_of
 from node.errors import PreconditionFailed
 from node.management.api import errors
 from node.management.api.responses.json_writer import EncodedRow
 from node.management.api.responses.sorting import sorted_cooperatively
-from node.management.name_search import is_found
+from node.management.name_search import matches_search
 from node.system.cooperative import (
     clear_cooperatively,
     drain,
@@ -71,20 +71,20 @@ class Listing(Generic[Row]):
         omitted: tuple[int, int] = (0, 0),
     ) -> None:
         self._rows = rows
-        self._load = load
+        self._load_batch_details = load
         self._encode = encode
-        self._names = names
-        self._select = select
-        self._omitted = omitted
+        self._search_texts = names
+        self._custom_filter = select
+        self._omitted_counts = omitted
         self._show = show
         self._identify = identify
-        self._value_in = value_in
-        self._prepare = prepare
+        self._column_getter = value_in
+        self._prefetch_details = prepare
         self._prepare_sort = prepare_sort
 
     async def answer(self, query: Mapping[str, str]) -> Iterator[JsonRow | EncodedRow] | dict[str, Any]:
         """All rows, one page with its counts, or for an export all rows that match the filter."""
-        page = None if _is_export(query) else _read_page(query)
+        page = None if _is_export(query) else _parse_page_params(query)
         if page is None:
             return await self._render_rows(await self._all_rows(query), query)
         rows = await self._take_rows()
@@ -93,7 +93,7 @@ class Listing(Generic[Row]):
         return answer
 
     async def batches(self, query: Mapping[str, str]) -> AsyncIterator[Iterator[JsonRow | EncodedRow]]:
-        """Like `answer` if the query `is_whole`. Each batch must be consumed before the next is taken."""
+        """Like `answer` if the query `is_unpaginated`. Each batch must be consumed before the next is taken."""
         rows = await self._all_rows(query)
         while batch := rows[:LOADED_ROWS_MAX]:
             del rows[:LOADED_ROWS_MAX]
@@ -114,7 +114,7 @@ class Listing(Generic[Row]):
     ) -> dict[str, Any]:
         matching = await self._filter(rows, query)
         start = (number - 1) * size
-        count = len(matching) + self._omitted[0]
+        count = len(matching) + self._omitted_counts[0]
         if start > count:
             text = f"Page out of range, page: {number} page size: {size}, len: {count}"
             raise errors.ApiError(400, "page_out_of_range", text)
@@ -127,16 +127,16 @@ class Listing(Generic[Row]):
             "page": number,
             "page_count": -(-count // size),
             "page_size": size,
-            "total_count": len(rows) + sum(self._omitted),
+            "total_count": len(rows) + sum(self._omitted_counts),
         }
 
     async def _filter(self, rows: list[Row], query: Mapping[str, str]) -> list[Row]:
         rows = await self._filter_by_name(rows, query)
         if text := search_text(query):
             rows = await filter_cooperatively(
-                lambda row: is_found(text, *self._identify(row), *self._names(row)), rows
+                lambda row: matches_search(text, *self._identify(row), *self._search_texts(row)), rows
             )
-        return rows if self._select is None else await self._select(rows)
+        return rows if self._custom_filter is None else await self._custom_filter(rows)
 
     async def _filter_by_name(self, rows: list[Row], query: Mapping[str, str]) -> list[Row]:
         """The rows whose name contains `name`, or matches it with `use_regex`."""
@@ -146,7 +146,7 @@ class Listing(Generic[Row]):
         if query.get("use_regex") == "true":
             try:
                 # In a thread: compiling a complex pattern takes up to 0.1 s.
-                automaton = await asyncio.to_thread(read_pattern, name, is_caseless=True)
+                automaton = await asyncio.to_thread(automaton_of, name, is_caseless=True)
             except PreconditionFailed as error:
                 raise errors.bad_request(error.text) from None
             return await filter_cooperatively(lambda row: automaton.matches(identify(row)[1]), rows)
@@ -160,21 +160,21 @@ class Listing(Generic[Row]):
         is_reverse = query.get("sort_reverse") == "true"
         if self._prepare_sort is not None:
             await self._prepare_sort(rows, query.get("sort", ""))
-        key = self._key(query.get("sort", ""), is_reverse=is_reverse)
+        key = self._sort_key(query.get("sort", ""), is_reverse=is_reverse)
         rows = await sorted_cooperatively(rows, key, window)
-        if self._prepare is not None:
-            await self._prepare(rows)
+        if self._prefetch_details is not None:
+            await self._prefetch_details(rows)
         return rows
 
     async def _render_rows(self, rows: list[Row], query: Mapping[str, str]) -> Iterator[JsonRow | EncodedRow]:
-        if self._load is not None:
-            await self._load(rows)
+        if self._load_batch_details is not None:
+            await self._load_batch_details(rows)
         if self._encode is not None and query.get("format") != "csv":
             return map(self._encode, drain(rows))
         show, columns = self._show, query.get("columns", "")
-        return (columns_of(show(row), columns) for row in drain(rows))
+        return (select_columns(show(row), columns) for row in drain(rows))
 
-    def _key(self, column: str, *, is_reverse: bool) -> Callable[[Row], Any]:
+    def _sort_key(self, column: str, *, is_reverse: bool) -> Callable[[Row], Any]:
         """The sort key. Ties are ordered by ascending vhost and name, also in a descending sort."""
         identify, rank = self._identify, _descending_key if is_reverse else _ascending_key
         if column in ("", "vhost"):
@@ -183,11 +183,11 @@ class Listing(Generic[Row]):
             return lambda row: identify(row)[::-1]
         if column == "name":
             return lambda row: tuple(map(rank, identify(row)[::-1]))
-        value = self._value_in(column) or (lambda row: column_value(self._show(row), column))
+        value = self._column_getter(column) or (lambda row: column_value(self._show(row), column))
         return lambda row: (rank(value(row)), identify(row))
 
 
-class _Mirror(dict[int, int]):
+class _ReverseOrderTable(dict[int, int]):
     """A `str.translate` table that reverses the sort order of strings. It caches the common code points."""
 
     def __missing__(self, code_point: int) -> int:
@@ -197,10 +197,10 @@ class _Mirror(dict[int, int]):
         return mirrored
 
 
-_mirror = _Mirror()
+_reverse_order_table = _ReverseOrderTable()
 
 
-def columns_as_names(*columns: str) -> Callable[[JsonRow], list[str | None]]:
+def searchable_columns(*columns: str) -> Callable[[JsonRow], list[str | None]]:
     """The `names` of a listing whose rows are JSON."""
     return lambda row: [column_value(row, column) for column in columns]
 
@@ -230,10 +230,10 @@ def _descending_key(value: Any) -> tuple[int, Any]:
     """The reverse of `_ascending_key`."""
     kind, value = _ascending_key(value)
     # A text comes after the longer ones that begin with it.
-    return -kind, value.translate(_mirror) + chr(sys.maxunicode) if kind == 2 else -value
+    return -kind, value.translate(_reverse_order_table) + chr(sys.maxunicode) if kind == 2 else -value
 
 
-def columns_of(item: JsonRow, columns: str) -> JsonRow:
+def select_columns(item: JsonRow, columns: str) -> JsonRow:
     """Only these columns of an item, separated by commas; all if there are none."""
     if not columns:
         return item
@@ -259,7 +259,7 @@ def rows_needed(query: Mapping[str, str]) -> int | None:
     if query.get("name") and search_text(query):
         return None
     is_plain = not query.get("sort") and "true" not in (query.get("sort_reverse"), query.get("use_regex"))
-    page = _read_page(query) if is_plain and not _is_export(query) else None
+    page = _parse_page_params(query) if is_plain and not _is_export(query) else None
     return None if page is None else page[0] * page[1]
 
 
@@ -272,9 +272,9 @@ def fields_needed(query: Mapping[str, str]) -> frozenset[str] | None:
     )
 
 
-def is_whole(query: Mapping[str, str]) -> bool:
+def is_unpaginated(query: Mapping[str, str]) -> bool:
     """Whether it asks for no page. Raises 400."""
-    return _is_export(query) or _read_page(query) is None
+    return _is_export(query) or _parse_page_params(query) is None
 
 
 def _is_export(query: Mapping[str, str]) -> bool:
@@ -285,7 +285,7 @@ def _is_export(query: Mapping[str, str]) -> bool:
     return requested != ""
 
 
-def _read_page(query: Mapping[str, str]) -> tuple[int, int] | None:
+def _parse_page_params(query: Mapping[str, str]) -> tuple[int, int] | None:
     """The requested page number and size; None: no pagination."""
     if "page" not in query:
         return None

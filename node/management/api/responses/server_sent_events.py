@@ -8,11 +8,11 @@ from typing import Final
 
 from aiohttp import web
 
-EVERY_S: Final = 3.0
+POLL_INTERVAL_S: Final = 3.0
 """The minimum interval between polls."""
-SHARE_MAX: Final = 0.007
+CPU_SHARE_MAX: Final = 0.007
 """The CPU share of one stream. With 10,000 queues a poll costs more, so the next one comes later."""
-STREAM_S: Final = 25.0
+STREAM_LIFETIME_S: Final = 25.0
 """The client then reconnects and authenticates again."""
 HEADERS: Final = {
     "Content-Type": "text/event-stream",
@@ -30,7 +30,7 @@ async def stream_events(request: web.Request, poll: Poll, health: Callable[[], o
     response = web.StreamResponse(headers=HEADERS)
     response.force_close()
     now_s = asyncio.get_running_loop().time
-    end_s, next_s = now_s() + STREAM_S, now_s() + EVERY_S
+    end_s, next_s = now_s() + STREAM_LIFETIME_S, now_s() + POLL_INTERVAL_S
     sent: dict[int, bytes] = {}
     polled_health = health()
     try:
@@ -38,7 +38,7 @@ async def stream_events(request: web.Request, poll: Poll, health: Callable[[], o
         while now_s() < end_s:
             # A keep-alive comment, so that each side notices when the other is gone.
             await response.write(b":\n\n")
-            await asyncio.sleep(min(EVERY_S, max(next_s - now_s(), 0)))
+            await asyncio.sleep(min(POLL_INTERVAL_S, max(next_s - now_s(), 0)))
             if now_s() < next_s and health() == polled_health:
                 continue
             began_s, polled_health = time.thread_time(), health()
@@ -52,7 +52,7 @@ async def stream_events(request: web.Request, poll: Poll, health: Callable[[], o
                     await response.write(event)
             await response.write(b"event: round\ndata:\n\n")
             # This includes other work on the loop, so polls back off while the node is busy.
-            next_s = now_s() + max(EVERY_S, (time.thread_time() - began_s) / SHARE_MAX)
+            next_s = now_s() + max(POLL_INTERVAL_S, (time.thread_time() - began_s) / CPU_SHARE_MAX)
         await response.write_eof()
     except ConnectionError:
         pass  # the client disconnected

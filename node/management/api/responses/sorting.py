@@ -14,9 +14,9 @@ from node.system.cooperative import (
     yield_if_due,
 )
 
-RUN: Final = 1000
+ROWS_PER_RUN: Final = 1000
 """Rows sorted in one step, which takes less than a millisecond."""
-STRIDE: Final = 32
+SAMPLE_STRIDE: Final = 32
 """One row in this many is sampled."""
 SAMPLES_PER_PIVOT: Final = 16
 """One sample in this many becomes a pivot."""
@@ -29,15 +29,15 @@ async def sorted_cooperatively(
     """Equals `sorted(rows, key=key)[window]`, for a window without a step. Rows outside it cost little."""
     first, last, _ = window.indices(len(rows))
     at_once = CHEAP_BATCH_SIZE if isinstance(key, attrgetter | itemgetter) or key is str else BATCH_SIZE
-    if 0 < last <= RUN < len(rows):
+    if 0 < last <= ROWS_PER_RUN < len(rows):
         return (await _smallest(rows, key, last, at_once))[first:]
     keys = await map_cooperatively(key, rows, at_once=at_once)
     runs = []
-    for start in range(0, len(rows), RUN):
+    for start in range(0, len(rows), ROWS_PER_RUN):
         # The index breaks ties, which makes the sort stable.
-        runs.append(sorted(zip(keys[start : start + RUN], range(start, len(rows)))))  # noqa: B905 - to the shorter end
+        runs.append(sorted(zip(keys[start : start + ROWS_PER_RUN], range(start, len(rows)))))  # noqa: B905 - to the shorter end
         await yield_if_due()
-    pivots = sorted([sample for run in runs for sample in run[::STRIDE]])[
+    pivots = sorted([sample for run in runs for sample in run[::SAMPLE_STRIDE]])[
         SAMPLES_PER_PIVOT::SAMPLES_PER_PIVOT
     ]
     result: list[Row] = []
@@ -62,8 +62,8 @@ async def sorted_cooperatively(
 async def _smallest(rows: list[Row], key: Callable[[Row], Any], count: int, at_once: int) -> list[Row]:
     """A row that is behind the best so far costs one comparison, and no memory."""
     best: list[tuple[Any, int]] = []
-    for start in range(0, len(rows), RUN):
-        keys = await map_cooperatively(key, rows[start : start + RUN], at_once=at_once)
+    for start in range(0, len(rows), ROWS_PER_RUN):
+        keys = await map_cooperatively(key, rows[start : start + ROWS_PER_RUN], at_once=at_once)
         pairs = zip(keys, range(start, len(rows)), strict=False)
         best += compress(pairs, map(lt, keys, repeat(best[-1][0]))) if best else pairs
         best.sort()

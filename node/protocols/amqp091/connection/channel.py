@@ -17,7 +17,7 @@ from node.errors import (
     PreconditionFailed,
     UnexpectedFrame,
 )
-from node.limits import LEAVING_TIMEOUT_MS
+from node.limits import CLOSE_DRAIN_TIMEOUT_MS
 from node.message.channel_events import ACKED, ChannelClosing, Disposition, Publish, Request, Settle
 from node.message.codec import totals
 from node.message.published_run import PublishedRun
@@ -43,7 +43,7 @@ from node.protocols.unacked import UnackedWindow, merge_adjacent, unknown_tag
 
 _TICKET_BYTES: Final = 2
 _OPEN: Final = ChannelState.OPEN  # enum attribute access is slow
-_new: Final = tuple.__new__  # makes a named tuple in a third of the time
+_new_tuple: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 @dataclass(slots=True)
@@ -60,17 +60,17 @@ class ChannelsShared:
     Attributes:
         channels: by number, except those that the client has closed.
         leaving: the deadline of each channel that waits for replies before it closes.
-        last_leaving: the latest of those, by number.
+        leaving_by_number: the latest of those, by number.
         chunks: the output of the connection.
         confirming: pending confirms, which become frames when the output is drained.
     """
 
-    __slots__ = ("budget", "channels", "chunks", "confirming", "last_leaving", "leaving", "now_ms")
+    __slots__ = ("budget", "channels", "chunks", "confirming", "leaving", "leaving_by_number", "now_ms")
 
     def __init__(self, message_size_bytes_max: int, chunks: list[bytes]) -> None:
         self.channels: dict[int, Channel] = {}
         self.leaving: dict[Channel, int] = {}
-        self.last_leaving: dict[int, Channel] = {}
+        self.leaving_by_number: dict[int, Channel] = {}
         self.now_ms = 0
         self.budget = AssemblyBudget(message_size_bytes_max)
         self.chunks = chunks
@@ -160,8 +160,8 @@ class Channel:
     def leave(self, error: AmqpError | None, events: Events) -> None:
         """Close once the session has answered all earlier events. `error` is None if the client has sent close."""
         self._close_reason = CloseReason(error, client_sent_close=error is None)
-        self._shared.leaving[self] = self._shared.now_ms + LEAVING_TIMEOUT_MS
-        self._shared.last_leaving[self.number] = self
+        self._shared.leaving[self] = self._shared.now_ms + CLOSE_DRAIN_TIMEOUT_MS
+        self._shared.leaving_by_number[self.number] = self
         self.state = ChannelState.LEAVING
         self._release_assembly()
         events.append(ChannelClosing(self, error))
@@ -171,8 +171,8 @@ class Channel:
         self.state = state
         self.is_open = False
         self._shared.leaving.pop(self, None)
-        if self._shared.last_leaving.get(self.number) is self:
-            del self._shared.last_leaving[self.number]
+        if self._shared.leaving_by_number.get(self.number) is self:
+            del self._shared.leaving_by_number[self.number]
         self._release_assembly()
 
     def receive(self, item: Item, events: Events) -> None:
@@ -181,22 +181,22 @@ class Channel:
         Raises AmqpError with the ids of the offending method. The part of `item` before it has taken effect.
         """
         if self.state is not _OPEN:
-            self._receive_closing(item)
+            self._receive_while_closing(item)
         elif self._assembly is not None and item[0] not in (HEADER, BODY):
-            raise _with_method(self._assembly.wrong_frame(), states.BASIC_PUBLISH)
+            raise _tag_error_with_method(self._assembly.wrong_frame_error(), states.BASIC_PUBLISH)
         elif item[0] == PUBLISH:
             self._receive_publish(item[2], events)
         elif item[0] == ACK:
             try:
                 self._settle(ACKED, item[2], item[3], item[4], events)
             except PreconditionFailed as error:
-                raise _with_method(error, states.BASIC_ACK) from None
+                raise _tag_error_with_method(error, states.BASIC_ACK) from None
         elif item[0] == METHOD:
             self._receive_method(item[2], item[3], events)
         else:
             self._receive_content(item, events)
 
-    def _receive_closing(self, item: Item) -> None:
+    def _receive_while_closing(self, item: Item) -> None:
         """Discard all but close and close-ok: the client may not have seen channel.close yet (AMQP 1.5.2.5)."""
         if item[0] != METHOD:
             return
@@ -222,9 +222,9 @@ class Channel:
             if confirms is not None:
                 first_seq = confirms.next_seq
                 confirms.next_seq += count
-            events.append(_new(Publish, (self, runs, first_seq, None)))
+            events.append(_new_tuple(Publish, (self, runs, first_seq, None)))
         if error is not None:
-            raise _with_method(error, states.BASIC_PUBLISH)
+            raise _tag_error_with_method(error, states.BASIC_PUBLISH)
 
     def _split_at_refusal(self, runs: list[PublishedRun]) -> tuple[list[PublishedRun], AmqpError | None]:
         budget = self._shared.budget
@@ -252,7 +252,7 @@ class Channel:
                 assert item[0] == BODY, "heartbeats are the connection's"
                 complete = assembly.add_body(item[2])
         except AmqpError as error:
-            raise _with_method(error, states.BASIC_PUBLISH) from None
+            raise _tag_error_with_method(error, states.BASIC_PUBLISH) from None
         if complete:
             run = assembly.run()
             self._release_assembly()
@@ -275,7 +275,7 @@ class Channel:
             if type(before) is Settle and before.channel is self and before.outcome is outcome:
                 before.deliveries.extend(deliveries)
             else:
-                events.append(_new(Settle, (self, outcome, deliveries, 0)))
+                events.append(_new_tuple(Settle, (self, outcome, deliveries, 0)))
         if unknown is not None:
             raise unknown_tag(unknown)
 
@@ -294,17 +294,17 @@ class Channel:
             elif method_id == states.CHANNEL_OPEN:
                 msg = "second 'channel.open' seen"
                 raise ChannelError(msg)
-            elif method_id in _HANDLED_HERE:
+            elif method_id in _CHANNEL_STATE_METHODS:
                 self._apply_method(decode_method(method_id, args), events)
-            elif method_id in _TRANSACTIONS:
+            elif method_id in _TX_METHODS:
                 method = _decode_cached(method_id, args)
-                self._transact(method_id)
+                self._apply_tx_method(method_id)
                 events.append(Request(self, method))
             elif method_id != states.CHANNEL_CLOSE_OK:  # a close-ok that nobody waits for harms nobody
                 msg = "unimplemented method"
                 raise CommandInvalid(msg)
         except AmqpError as error:
-            raise _with_method(error, method_id) from None
+            raise _tag_error_with_method(error, method_id) from None
 
     def _apply_method(self, method: Method, events: Events) -> None:
         """Apply a method that changes the protocol state. The session sends its reply, to keep replies in order."""
@@ -329,7 +329,7 @@ class Channel:
                 raise AmqpNotImplemented(msg)
             events.append(Request(self, method))
 
-    def _transact(self, method_id: int) -> None:
+    def _apply_tx_method(self, method_id: int) -> None:
         """Apply tx.* to the unacked window. The session buffers the publishes and settlements."""
         unacked = self.unacked
         if method_id == states.TX_SELECT:
@@ -373,7 +373,7 @@ class Channel:
 
 _decode_cached: Final = lru_cache(maxsize=256)(decode_method)
 """For basic.get and tx.*, which a client sends again and again with the same bytes."""
-_HANDLED_HERE: Final = (
+_CHANNEL_STATE_METHODS: Final = (
     states.BASIC_ACK,  # only where the codec found it malformed
     states.BASIC_REJECT,
     states.BASIC_NACK,
@@ -381,9 +381,9 @@ _HANDLED_HERE: Final = (
     states.CHANNEL_FLOW,
     states.ACCESS_REQUEST,
 )
-_TRANSACTIONS: Final = (states.TX_SELECT, states.TX_COMMIT, states.TX_ROLLBACK)
+_TX_METHODS: Final = (states.TX_SELECT, states.TX_COMMIT, states.TX_ROLLBACK)
 
 
-def _with_method(error: AmqpError, method_id: int) -> AmqpError:
+def _tag_error_with_method(error: AmqpError, method_id: int) -> AmqpError:
     error.class_id, error.method_id = method_id >> 16, method_id & 0xFFFF
     return error

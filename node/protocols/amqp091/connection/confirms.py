@@ -11,11 +11,11 @@ from typing import Final
 
 _FRAME: Final = struct.Struct(">BHIHHQBB")
 _PAYLOAD_BYTES: Final = 13
-_BASIC: Final = 60
+_CLASS_BASIC: Final = 60
 _ACK: Final = 80
 _NACK: Final = 120
 _REQUEUE: Final = 2
-_BY_OUTCOME: Final = ((_NACK, _REQUEUE), (_ACK, 0))
+_METHOD_BY_OUTCOME: Final = ((_NACK, _REQUEUE), (_ACK, 0))
 """The method and its bits, by `ok`. Both have the same layout: a tag, then bits. `requeue` means nothing to a
 publisher. But RabbitMQ sends true there, and clients are used to it."""
 
@@ -23,15 +23,22 @@ publisher. But RabbitMQ sends true there, and clients are used to it."""
 class Confirms:
     """The confirm sequence of one channel. `next_seq` is the number of the next published message, from 1."""
 
-    __slots__ = ("_confirmed_up_to", "_firsts", "_lasts", "_pending", "channel", "next_seq")
+    __slots__ = (
+        "_confirmed_up_to",
+        "_pending",
+        "_range_first_by_last",
+        "_range_last_by_first",
+        "channel",
+        "next_seq",
+    )
 
     def __init__(self, channel: int) -> None:
         self.channel = channel
         self.next_seq = 1
         self._confirmed_up_to = 0  # every number up to this one is confirmed
         # The confirmed ranges above `_confirmed_up_to`, never adjacent: each end by the other.
-        self._lasts: dict[int, int] = {}
-        self._firsts: dict[int, int] = {}
+        self._range_last_by_first: dict[int, int] = {}
+        self._range_first_by_last: dict[int, int] = {}
         self._pending: list[tuple[int, int, bool]] = []
 
     @property
@@ -40,7 +47,7 @@ class Confirms:
             self.next_seq
             - 1
             - self._confirmed_up_to
-            - sum([last - first + 1 for first, last in self._lasts.items()])
+            - sum([last - first + 1 for first, last in self._range_last_by_first.items()])
         )
 
     def gather(self, ranges: list[tuple[int, int]], *, ok: bool) -> bool:
@@ -71,14 +78,14 @@ class Confirms:
                 first, last_open, _ = pending[at]
                 open_count += last_open - first + 1
                 self._confirmed_up_to = last_open
-                if last_open + 1 in self._lasts:  # the gap has closed
-                    self._confirmed_up_to = self._lasts.pop(last_open + 1)
-                    del self._firsts[self._confirmed_up_to]
+                if last_open + 1 in self._range_last_by_first:  # the gap has closed
+                    self._confirmed_up_to = self._range_last_by_first.pop(last_open + 1)
+                    del self._range_first_by_last[self._confirmed_up_to]
                 at += 1
-            method_id, bits = _BY_OUTCOME[ok]
+            method_id, bits = _METHOD_BY_OUTCOME[ok]
             bits |= open_count > 1  # multiple
             parts.append(
-                _FRAME.pack(1, self.channel, _PAYLOAD_BYTES, _BASIC, method_id, last_open, bits, 0xCE)
+                _FRAME.pack(1, self.channel, _PAYLOAD_BYTES, _CLASS_BASIC, method_id, last_open, bits, 0xCE)
             )
         if at < end:
             self._confirm_singly(pending[at:], parts)
@@ -89,10 +96,15 @@ class Confirms:
 
         A publisher that sends to the queues of several groups in turn has a range for each message.
         """
-        firsts, lasts, pack, channel = self._firsts, self._lasts, _FRAME.pack, self.channel
+        firsts, lasts, pack, channel = (
+            self._range_first_by_last,
+            self._range_last_by_first,
+            _FRAME.pack,
+            self.channel,
+        )
         for first, last, ok in pending:
-            method_id, bits = _BY_OUTCOME[ok]
+            method_id, bits = _METHOD_BY_OUTCOME[ok]
             for seq in range(first, last + 1):
-                parts.append(pack(1, channel, _PAYLOAD_BYTES, _BASIC, method_id, seq, bits, 0xCE))  # noqa: PERF401
+                parts.append(pack(1, channel, _PAYLOAD_BYTES, _CLASS_BASIC, method_id, seq, bits, 0xCE))  # noqa: PERF401
             low, high = firsts.pop(first - 1, first), lasts.pop(last + 1, last)
             lasts[low], firsts[high] = high, low

@@ -30,10 +30,10 @@ from node.errors import (
 )
 from node.limits import (
     CLOSE_TIMEOUT_MS,
+    ERROR_CLOSE_DELAY_MS,
     FRAME_MAX_BYTES_DEFAULT,
     INITIAL_FRAME_MAX_BYTES,
     NEVER_MS,
-    SILENT_CLOSE_MS,
 )
 from node.message.channel_events import ChannelClosed
 from node.message.content_header import frame_fault, frame_snippet
@@ -61,7 +61,7 @@ from node.protocols.amqp091.wire.scan_items import ACK, BODY, ERROR, HEADER, HEA
 
 FRAME_TYPES: Final = {METHOD: 1, PUBLISH: 1, ACK: 1, HEADER: 2, BODY: 3, HEARTBEAT: 8}
 """The first octet of a frame, by the kind of item that `scan` makes of the frame."""
-_OF_CHANNELS: Final = frozenset((METHOD, PUBLISH, ACK, HEADER, BODY))
+_CHANNEL_ITEM_KINDS: Final = frozenset((METHOD, PUBLISH, ACK, HEADER, BODY))
 _FRAME_HEAD_BYTES: Final = 7
 _FRAMES_SCANNED_MAX: Final = 4
 
@@ -75,13 +75,24 @@ class Connection(ProtocolConnection[Event]):
     Attributes:
         channels: by number, except those that the client has closed.
         frame_max, channel_max, heartbeat_s: as negotiated; 0: none.
-        original_bytes: the part of a link's frames that only the original of an AMQP 1.0 message may fill.
+        amqp10_headroom_bytes: the part of a link's frames that only the original of an AMQP 1.0 message may fill.
         client_properties, capabilities, mechanism: from start-ok; empty until Login.
     """
 
     __slots__ = (
-        "_certified_user", "_options", "_run_bytes_max", "_shared", "capabilities", "channel_max", "channels",
-        "client_properties", "frame_max", "heartbeat_s", "mechanism", "original_bytes", "step",
+        "_certified_user",
+        "_options",
+        "_run_bytes_max",
+        "_shared",
+        "amqp10_headroom_bytes",
+        "capabilities",
+        "channel_max",
+        "channels",
+        "client_properties",
+        "frame_max",
+        "heartbeat_s",
+        "mechanism",
+        "step",
     )  # fmt: skip
 
     heartbeat_frame = b"\x08\x00\x00\x00\x00\x00\x00\xce"
@@ -91,7 +102,7 @@ class Connection(ProtocolConnection[Event]):
         self.step = HandshakeState.HANDSHAKE
         self.frame_max = INITIAL_FRAME_MAX_BYTES
         self.channel_max = options.channel_max
-        self.heartbeat_s = self.original_bytes = 0
+        self.heartbeat_s = self.amqp10_headroom_bytes = 0
         self.client_properties: Table = {}
         self.capabilities: Table = {}
         self.mechanism = ""
@@ -163,11 +174,11 @@ class Connection(ProtocolConnection[Event]):
     def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         """One frame at a time: the next may be larger than is allowed yet."""
         if self.step is HandshakeState.HANDSHAKE:
-            return self._read_header(data, events)
+            return self._read_protocol_header(data, events)
         items, size_bytes = scan(data[offset : frame_end(data, offset)], self.frame_max, self._run_bytes_max)
         for item in items:
             try:
-                self._receive_own(item, events)
+                self._receive_without_channel(item, events)
             except AmqpError as error:
                 self._refuse(item, error, events)
         if size_bytes or self._discards_input:
@@ -175,13 +186,13 @@ class Connection(ProtocolConnection[Event]):
         self._buffer.keep(data[offset:], frame_end(data, offset) - offset)
         return len(data)
 
-    def _read_header(self, data: bytes, events: Events) -> int:
-        header = data[: len(handshake.HEADER)]
+    def _read_protocol_header(self, data: bytes, events: Events) -> int:
+        header = data[: len(handshake.PROTOCOL_HEADER)]
         if handshake.is_wrong_header(header):
-            self._shared.write(handshake.HEADER)
+            self._shared.write(handshake.PROTOCOL_HEADER)
             self.lose()
-            events.append(ConnectionClosed(handshake.describe_header(header)))
-        elif len(header) < len(handshake.HEADER):
+            events.append(ConnectionClosed(handshake.describe_wrong_header(header)))
+        elif len(header) < len(handshake.PROTOCOL_HEADER):
             self._buffer.keep(header)
         else:
             self._shared.write(handshake.start_frame(self._options, is_certified=bool(self._certified_user)))
@@ -194,10 +205,10 @@ class Connection(ProtocolConnection[Event]):
         channels = self.channels
         for item in items:
             try:
-                if item[1] in channels and item[0] in _OF_CHANNELS and self.state is OPEN:
+                if item[1] in channels and item[0] in _CHANNEL_ITEM_KINDS and self.state is OPEN:
                     channels[item[1]].receive(item, events)
                 else:
-                    self._receive_own(item, events)
+                    self._receive_without_channel(item, events)
             except AmqpError as error:
                 self._refuse(item, error, events)
         if offset < len(data) and not self._discards_input:
@@ -210,7 +221,7 @@ class Connection(ProtocolConnection[Event]):
     def _unexpected_method_error(self, *ids: int) -> ChannelError:
         return ChannelError(f"unexpected method in connection state {self.step.value}", *ids)
 
-    def _receive_own(self, item: Item, events: Events) -> None:
+    def _receive_without_channel(self, item: Item, events: Events) -> None:
         """Handle an item that is for no open channel."""
         if item[0] == ERROR:
             raise AmqpError.by_reply_code[item[2]](item[3])
@@ -219,7 +230,7 @@ class Connection(ProtocolConnection[Event]):
         elif self.state is OPEN and item[0] != HEARTBEAT:
             self._open_channel(item, events)
         elif self.state not in ENDING_STATES:
-            raise unexpected(item)
+            raise unexpected_frame_error(item)
 
     def _refuse(self, item: Item, error: AmqpError, events: Events) -> None:
         """Close the channel of an item, or the connection."""
@@ -231,7 +242,7 @@ class Connection(ProtocolConnection[Event]):
         if item[0] == ERROR:  # framing is lost: the client's close-ok would not be found
             self._discard_input()
             if self.state is CLOSING:
-                self._enter(CLOSING, SILENT_CLOSE_MS)
+                self._enter(CLOSING, ERROR_CLOSE_DELAY_MS)
 
     def _open_channel(self, item: Item, events: Events) -> None:
         """Handle a frame on a channel that is not open: only channel.open is valid."""
@@ -241,7 +252,7 @@ class Connection(ProtocolConnection[Event]):
             raise UnexpectedFrame(msg)
         if item[0] != METHOD or item[2] != states.CHANNEL_OPEN:
             msg = "expected 'channel.open'"
-            raise ChannelError(msg, *method_of(item))
+            raise ChannelError(msg, *method_ids_of(item))
         if self.channel_max and len(self.channels) >= self.channel_max:
             msg = (
                 f"number of channels opened ({len(self.channels)}) "
@@ -250,7 +261,7 @@ class Connection(ProtocolConnection[Event]):
             raise NotAllowed(msg)  # of no method, as in RabbitMQ
         decode_method(item[2], item[3])
         channel = self.channels[number] = Channel(number, self._shared)
-        events.append(ChannelOpened(channel, self._shared.last_leaving.get(number)))
+        events.append(ChannelOpened(channel, self._shared.leaving_by_number.get(number)))
 
     # Channel 0
 
@@ -266,11 +277,11 @@ class Connection(ProtocolConnection[Event]):
             if item[2]:
                 raise FrameError(frame_fault(FRAME_TYPES[HEARTBEAT], item[2], "unknown_frame"))
         elif item[0] in (HEADER, BODY):
-            raise unexpected(item)
+            raise unexpected_frame_error(item)
         elif item[0] == METHOD and item[2] == EXPECTED_METHODS[self.step]:
             self._take_step(decode_method(item[2], item[3]), events)
         else:
-            raise self._unexpected_method_error(*method_of(item))
+            raise self._unexpected_method_error(*method_ids_of(item))
 
     def _take_step(self, method: Method, events: Events) -> None:
         if isinstance(method, ConnectionStartOk):
@@ -293,14 +304,14 @@ class Connection(ProtocolConnection[Event]):
         capabilities = start_ok.client_properties.get("capabilities")
         self.capabilities = capabilities if isinstance(capabilities, dict) else {}
         if ORIGINALS_CAPABILITY in self.capabilities and self._options.frame_max:
-            self._widen_frames(self._options.frame_max)
+            self._raise_frame_max(self._options.frame_max)
         events.append(Login(start_ok.mechanism, user, password))
         self.step = HandshakeState.SECURING
         self._enter(LOGGING_IN)
 
-    def _widen_frames(self, frame_max: int) -> None:
-        self.original_bytes = FRAME_MAX_BYTES_DEFAULT
-        self._options = replace(self._options, frame_max=frame_max + self.original_bytes)
+    def _raise_frame_max(self, frame_max: int) -> None:
+        self.amqp10_headroom_bytes = FRAME_MAX_BYTES_DEFAULT
+        self._options = replace(self._options, frame_max=frame_max + self.amqp10_headroom_bytes)
         self._run_bytes_max = min(self._run_bytes_max, frame_max)
         self._shared.budget.limit_headers(frame_max)
 
@@ -329,7 +340,7 @@ class Connection(ProtocolConnection[Event]):
         if self.step is HandshakeState.SECURING and isinstance(error, AccessRefused):
             if self.capabilities.get("authentication_failure_close") is not True:
                 self._discard_input()
-                return SILENT_CLOSE_MS
+                return ERROR_CLOSE_DELAY_MS
             error = AccessRefused(
                 f"Login was refused using authentication mechanism {self.mechanism}. "
                 "For details see the broker logfile."
@@ -340,7 +351,7 @@ class Connection(ProtocolConnection[Event]):
         if self.client_closes_first:
             self._write(ConnectionCloseOk())
             return 0
-        return SILENT_CLOSE_MS if self._discards_input else CLOSE_TIMEOUT_MS
+        return ERROR_CLOSE_DELAY_MS if self._discards_input else CLOSE_TIMEOUT_MS
 
     def _release(self) -> None:
         for channel in [*self.channels.values(), *self._shared.leaving]:
@@ -370,7 +381,7 @@ def frame_end(data: bytes, offset: int) -> int:
     return body + int.from_bytes(data[offset + 3 : body], "big") + 1
 
 
-def unexpected(item: Item) -> UnexpectedFrame:
+def unexpected_frame_error(item: Item) -> UnexpectedFrame:
     if item[0] == METHOD:
         payload = item[2].to_bytes(4, "big") + item[3]
     elif item[0] in (HEADER, BODY, HEARTBEAT):
@@ -380,7 +391,7 @@ def unexpected(item: Item) -> UnexpectedFrame:
     return UnexpectedFrame(f"type {FRAME_TYPES[item[0]]}, {frame_snippet(payload)}")
 
 
-def method_of(item: Item) -> tuple[int, int]:
+def method_ids_of(item: Item) -> tuple[int, int]:
     method_id = {PUBLISH: states.BASIC_PUBLISH, ACK: states.BASIC_ACK}.get(item[0])
     if method_id is None:
         assert item[0] == METHOD, "the other kinds are no methods"

@@ -10,13 +10,13 @@ from typing import Final
 from node.errors import AmqpNotImplemented, FrameError, PreconditionFailed, ResourceError, UnexpectedFrame
 from node.limits import ASSEMBLY_MESSAGES_MAX, MESSAGE_SIZE_BYTES_MAX
 from node.message.codec import check_header, is_special
-from node.message.content_header import without_original
+from node.message.content_header import without_amqp10_original
 from node.message.published_run import Destination, PublishedRun, parse_destination
 from node.message.reference import address_end, record_at
 from node.protocols.amqp091.wire.scan_items import publish_args
 
 _RECORD: Final = struct.Struct(">II")
-_BASIC: Final = 60
+_CLASS_BASIC: Final = 60
 _FLAGS_BYTES: Final = 1
 IMMEDIATE: Final = 2
 PIECE_BYTES_MIN: Final = 1024
@@ -64,7 +64,7 @@ class AssemblyBudget:
         self.check_size(end - body_at)
         if 0 < (bytes_max := self._header_bytes_max) < body_at - head_at:
             header = record[address_end(record, head_at, body_at) : body_at]
-            if len(without_original(header)) > bytes_max:
+            if len(without_amqp10_original(header)) > bytes_max:
                 msg = f"the message's properties exceed {bytes_max} bytes: raise frame_size_bytes_max"
                 raise PreconditionFailed(msg)
 
@@ -107,10 +107,10 @@ class Assembly:
     def add_header(self, payload: bytes) -> bool:
         """Take the header frame. Returns whether the message is complete. Raises 505, 501, 502, 406, 506."""
         if self._header is not None:
-            raise self.wrong_frame()
+            raise self.wrong_frame_error()
         class_id = int.from_bytes(payload[:2], "big")
-        if len(payload) >= 2 and class_id != _BASIC:
-            msg = f"expected content header for class {_BASIC}, got one for class {class_id} instead"
+        if len(payload) >= 2 and class_id != _CLASS_BASIC:
+            msg = f"expected content header for class {_CLASS_BASIC}, got one for class {class_id} instead"
             raise UnexpectedFrame(msg)
         body_bytes = check_header(payload)
         self._budget.check_size(body_bytes)
@@ -123,7 +123,7 @@ class Assembly:
     def add_body(self, payload: bytes) -> bool:
         """Take a body frame. Returns whether the message is complete. Raises 505, 501, 506."""
         if self._header is None:
-            raise self.wrong_frame()
+            raise self.wrong_frame_error()
         if self._received_bytes + len(payload) > self._body_bytes:
             msg = "content body frame exceeds remaining content size"
             raise FrameError(msg)
@@ -137,10 +137,10 @@ class Assembly:
             self._pieces.append(bytearray(payload))
         return self._received_bytes == self._body_bytes
 
-    def wrong_frame(self) -> UnexpectedFrame:
+    def wrong_frame_error(self) -> UnexpectedFrame:
         if self._header is None:
             return UnexpectedFrame(
-                f"expected content header for class {_BASIC}, got non content header frame instead"
+                f"expected content header for class {_CLASS_BASIC}, got non content header frame instead"
             )
         return UnexpectedFrame("expected content body, got non content body frame instead")
 

@@ -46,6 +46,6 @@ class ChannelOpened:
     before: AmqpHandle | None
 
 
-OwnEvent = Login | NewSecret | Open | ChannelOpened
-Event = OwnEvent | ChannelEvent
+ControlEvent = Login | NewSecret | Open | ChannelOpened
+Event = ControlEvent | ChannelEvent
 Events = EventsOf[Event]

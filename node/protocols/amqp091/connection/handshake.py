@@ -20,7 +20,7 @@ from node.limits import (
     MESSAGE_SIZE_BYTES_MAX_DEFAULT,
     RUN_BYTES_MAX_DEFAULT,
 )
-from node.message.field_types import Table, decode_table, encode_longstr, erlang_bytes
+from node.message.field_types import Table, decode_table, encode_longstr, format_erlang_binary
 from node.protocols.amqp091.wire import link_methods
 from node.protocols.amqp091.wire.methods import (
     ConnectionStart,
@@ -29,9 +29,9 @@ from node.protocols.amqp091.wire.methods import (
     method_frame,
 )
 
-HEADER: Final = b"AMQP\x00\x00\x09\x01"
+PROTOCOL_HEADER: Final = b"AMQP\x00\x00\x09\x01"
 """The protocol header of this server; also its reply to an unsupported one (AMQP 4.2.2)."""
-HEADERS: Final = (HEADER, b"AMQP\x01\x01\x00\x09")
+ACCEPTED_HEADERS: Final = (PROTOCOL_HEADER, b"AMQP\x01\x01\x00\x09")
 """The accepted protocol headers. The second is that of AMQP 0-9."""
 
 CAPABILITIES: Final = (
@@ -106,7 +106,7 @@ class AmqpOptions:
         assert all(mechanism in MECHANISMS for mechanism in self.mechanisms), "unknown mechanism"
 
 
-def describe_header(header: bytes) -> str:
+def describe_wrong_header(header: bytes) -> str:
     """Why a protocol header is rejected, for the log."""
     if header.startswith(TLS_HANDSHAKE):
         return "it speaks TLS, and this port does not: see the setting amqps"
@@ -114,12 +114,12 @@ def describe_header(header: bytes) -> str:
         return "it speaks MQTT, which has a port of its own: see the setting mqtt"
     if header.splitlines()[:1] in ([b"CONNECT"], [b"STOMP"]):
         return "it speaks STOMP, which has a port of its own: see the setting stomp"
-    return f"bad protocol header {erlang_bytes(header)}"
+    return f"bad protocol header {format_erlang_binary(header)}"
 
 
 def is_wrong_header(data: bytes) -> bool:
     """Whether the first bytes of a connection, 8 or fewer, are no prefix of an accepted header."""
-    return not any(header.startswith(data) for header in HEADERS)
+    return not any(header.startswith(data) for header in ACCEPTED_HEADERS)
 
 
 @lru_cache(maxsize=8)  # a node has one AmqpOptions, and so two such frames
@@ -200,7 +200,7 @@ def _parse_sasl_plain(response: bytes) -> tuple[str, str]:
         raise _invalid_response(response) from None
 
 
-def _amqplain(response: bytes) -> tuple[str, str]:
+def _parse_amqplain(response: bytes) -> tuple[str, str]:
     """A table without its length, of LOGIN and PASSWORD."""
     try:
         table = decode_table(encode_longstr(response))
@@ -214,9 +214,9 @@ def _amqplain(response: bytes) -> tuple[str, str]:
 
 
 def _invalid_response(response: bytes) -> AmqpSyntaxError:
-    return AmqpSyntaxError(f"response {erlang_bytes(response)} invalid")
+    return AmqpSyntaxError(f"response {format_erlang_binary(response)} invalid")
 
 
 Mechanism: TypeAlias = Callable[[bytes], tuple[str, str]]
-MECHANISMS: Final[dict[str, Mechanism]] = {"PLAIN": _parse_sasl_plain, "AMQPLAIN": _amqplain}
+MECHANISMS: Final[dict[str, Mechanism]] = {"PLAIN": _parse_sasl_plain, "AMQPLAIN": _parse_amqplain}
 """How the response of a mechanism with a password is read. To add one, add it to `AmqpOptions.mechanisms`, too."""

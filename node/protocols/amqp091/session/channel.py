@@ -8,7 +8,7 @@ from node.broker.effects import Slice
 from node.broker.metadata.accounts.permissions import resource_name
 from node.errors import AmqpError
 from node.message.channel_events import ChannelEvent, Request
-from node.message.nesting import decoded_bytes
+from node.message.nesting import estimate_memory_bytes
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.events import AmqpHandle
 from node.protocols.amqp091.wire import codec
@@ -29,7 +29,7 @@ from node.session.delivery.link_consumer import LinkConsumer
 from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
 
-_RETURN = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
+_BASIC_RETURN_PREFIX = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
 _NOT_REDELIVERED = b"\x00"
 _REDELIVERED = (_NOT_REDELIVERED, b"\x01")  # the flag on the wire, by `Slice.redelivered`
 
@@ -37,7 +37,7 @@ _REDELIVERED = (_NOT_REDELIVERED, b"\x01")  # the flag on the wire, by `Slice.re
 class AmqpChannel(ClientChannel):
     """`begin` resumes a channel that has waited for its number."""
 
-    __slots__ = ("_begin", "_connection", "_notices", "_successor", "last_queue")
+    __slots__ = ("_begin", "_connection", "_deferred_cancels", "_successor", "last_queue")
 
     wire: AmqpHandle
 
@@ -56,18 +56,19 @@ class AmqpChannel(ClientChannel):
         self._begin = begin
         self.last_queue = ""
         self._successor: AmqpChannel | None = None  # a new channel that waits for the number of this one
-        self._notices: list[Method] = []  # notifications that wait for the reply to the running request
+        # Notifications that wait for the reply to the running request.
+        self._deferred_cancels: list[Method] = []
 
     # Its number
 
     def open(self, before: "AmqpChannel | None") -> None:
         """Send channel.open-ok, after `before`, an older channel with the same number, has ended."""
-        if before is None or not before.precede(self):
+        if before is None or not before.try_set_successor(self):
             self.send(ChannelOpenOk())
         else:
             self.run(self._open_later())
 
-    def precede(self, successor: "AmqpChannel") -> bool:
+    def try_set_successor(self, successor: "AmqpChannel") -> bool:
         """Let `successor` begin when this channel ends. False: this channel has ended, so `successor` may begin now."""
         if self.is_silenced:
             return False
@@ -95,7 +96,7 @@ class AmqpChannel(ClientChannel):
 
     def _waiting_bytes(self, event: ChannelEvent) -> int:
         arguments = getattr(event.method, "arguments", None) if type(event) is Request else None
-        return EVENT_BYTES + decoded_bytes(arguments) if arguments else EVENT_BYTES
+        return EVENT_BYTES + estimate_memory_bytes(arguments) if arguments else EVENT_BYTES
 
     def answer(self, method: Method) -> None:
         """Send the answer to the running request, unless that has no-wait."""
@@ -126,8 +127,8 @@ class AmqpChannel(ClientChannel):
 
     def _drop_script(self) -> None:
         super()._drop_script()
-        if self._notices:
-            notices, self._notices = self._notices, []
+        if self._deferred_cancels:
+            notices, self._deferred_cancels = self._deferred_cancels, []
             for notice in notices:
                 self.send(notice)
 
@@ -138,7 +139,9 @@ class AmqpChannel(ClientChannel):
 
     @property
     def header_bytes_max(self) -> int:
-        return max(self._connection.frame_max - self._connection.original_bytes - FRAME_OVERHEAD_BYTES, 0)
+        return max(
+            self._connection.frame_max - self._connection.amqp10_headroom_bytes - FRAME_OVERHEAD_BYTES, 0
+        )
 
     def write_records(
         self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int, *, tail: bytes = b""
@@ -174,7 +177,9 @@ class AmqpChannel(ClientChannel):
     def send_returned(self, count: int, packed: bytes) -> None:
         if not self.is_silenced:
             number, frame_max = self.wire.number, self._connection.frame_max
-            frames, _ = codec.content_frames(packed, 0, count, number, _RETURN, -1, b"", b"", frame_max)
+            frames, _ = codec.content_frames(
+                packed, 0, count, number, _BASIC_RETURN_PREFIX, -1, b"", b"", frame_max
+            )
             self.wire.send_content(frames)
             self.count_output(len(frames))
 
@@ -194,6 +199,6 @@ class AmqpChannel(ClientChannel):
         if self._connection.capabilities.get("consumer_cancel_notify"):
             notice = BasicCancel(consumer_tag=consumer.tag, no_wait=True)
             if self.is_busy and type(self.method) is QueueDelete:
-                self._notices.append(notice)
+                self._deferred_cancels.append(notice)
             else:
                 self.send(notice)

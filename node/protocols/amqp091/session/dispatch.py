@@ -21,8 +21,8 @@ from node.session.topology import declare
 from node.session.topology.lookup import generate_name
 
 CONSUMER_TAG_PREFIX = "amq.ctag-"
-_DELIVER = struct.pack(">HH", 60, 60)
-_GET_OK = struct.pack(">HH", 60, 71)
+_DELIVER_PREFIX = struct.pack(">HH", 60, 60)
+_GET_OK_PREFIX = struct.pack(">HH", 60, 71)
 _MESSAGE_COUNT = struct.Struct(">I")
 
 
@@ -36,7 +36,7 @@ def start(channel: AmqpChannel, method: methods.Method) -> None:
     handler = _HANDLERS.get(type(method))
     if handler is None:
         raise CommandInvalid("unimplemented method")
-    if isinstance(method, _STORING_ARGUMENTS) and method.arguments:
+    if isinstance(method, _METHODS_STORING_ARGUMENTS) and method.arguments:
         check_size_and_depth(method.arguments)
     if (script := handler(channel, method)) is not None:
         channel.run(script)
@@ -109,19 +109,23 @@ def _qos(channel: AmqpChannel, method: methods.BasicQos) -> None:
     channel.answer(methods.BasicQosOk())
     if not method.global_:
         channel.prefetch = method.prefetch_count
-    consume.share_prefetch(channel, method.prefetch_count if method.global_ else 0)
+    consume.set_shared_prefetch(channel, method.prefetch_count if method.global_ else 0)
 
 
 def _consume(channel: AmqpChannel, method: methods.BasicConsume) -> Script:
     name = _queue_name(channel, method.queue)
     tag = method.consumer_tag or generate_name(channel.session, CONSUMER_TAG_PREFIX)
-    arguments = {name: value for name, value in method.arguments.items() if name not in links.ARGUMENTS}
+    arguments = {
+        name: value for name, value in method.arguments.items() if name not in links.CONSUME_ARGUMENTS
+    }
     is_pinned = method.arguments.get(INCARNATIONS_ARGUMENT) is True
     options = ConsumerOptions(
-        arguments, method.no_ack, method.exclusive, links.link_of(method), is_pinned=is_pinned
+        arguments, method.no_ack, method.exclusive, links.link_key_of(method), is_pinned=is_pinned
     )
     encoded = tag.encode()
-    yield from consume.consume(channel, name, tag, options, _DELIVER + bytes((len(encoded),)) + encoded)
+    yield from consume.consume(
+        channel, name, tag, options, _DELIVER_PREFIX + bytes((len(encoded),)) + encoded
+    )
     links.send_incarnations(channel, tag)
     channel.answer(methods.BasicConsumeOk(tag))
 
@@ -138,7 +142,9 @@ def _get(channel: AmqpChannel, method: methods.BasicGet) -> Script:
         return
     holder, result, data, offset = got
     tail = _MESSAGE_COUNT.pack(result.remaining)
-    channel.write_records(data, offset, result.slice, _GET_OK, 0 if method.no_ack else holder, tail=tail)
+    channel.write_records(
+        data, offset, result.slice, _GET_OK_PREFIX, 0 if method.no_ack else holder, tail=tail
+    )
 
 
 def _recover(channel: AmqpChannel, method: methods.BasicRecover | methods.BasicRecoverAsync) -> None:
@@ -205,7 +211,7 @@ _HANDLERS: dict[type[methods.Method], Callable[..., Script | None]] = {
     methods.AccessRequest: lambda channel, _: channel.answer(methods.AccessRequestOk(1)),
 }
 
-_STORING_ARGUMENTS = (
+_METHODS_STORING_ARGUMENTS = (
     methods.ExchangeDeclare,
     methods.ExchangeBind,
     methods.QueueDeclare,

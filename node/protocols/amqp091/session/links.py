@@ -20,10 +20,10 @@ from node.session.pending_requests import Script
 from node.session.publishing.numbering import NUMBER_MAX, Numbering
 from node.session.topology.lookup import find_queue
 
-ARGUMENTS = (LINK_ARGUMENT, INCARNATIONS_ARGUMENT)
+CONSUME_ARGUMENTS = (LINK_ARGUMENT, INCARNATIONS_ARGUMENT)
 
 
-def link_of(method: BasicConsume) -> int:
+def link_key_of(method: BasicConsume) -> int:
     """The key of the link that consumes; 0: none. Raises 406."""
     link = method.arguments.get(LINK_ARGUMENT, 0)
     if not isinstance(link, int) or link < 0 or (link and (method.no_ack or method.exclusive)):

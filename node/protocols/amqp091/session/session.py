@@ -10,7 +10,7 @@ from node.connection.lifecycle import Login
 from node.errors import AmqpError, CommandInvalid, ConnectionForced, NotAllowed
 from node.limits import NAME_BYTES_MAX
 from node.protocols.amqp091.connection.connection import Connection
-from node.protocols.amqp091.connection.events import ChannelOpened, NewSecret, Open, OwnEvent
+from node.protocols.amqp091.connection.events import ChannelOpened, ControlEvent, NewSecret, Open
 from node.protocols.amqp091.connection.handshake import AmqpOptions
 from node.protocols.amqp091.connection.states import HandshakeState
 from node.protocols.amqp091.session.channel import AmqpChannel
@@ -26,15 +26,15 @@ from node.protocols.amqp091.wire.methods import (
 )
 from node.session.access import login
 from node.session.access.token_scopes import Grant
-from node.session.channels.consume import share_prefetch
+from node.session.channels.consume import set_shared_prefetch
 from node.session.channels.session import SessionWithChannels
-from node.session.clients.client import EXPIRED, Handshake, Row
+from node.session.clients.client import LOGIN_EXPIRED_TEXT, Handshake, Row
 from node.session.context import SessionContext
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
 
 
-class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
+class AmqpSession(SessionWithChannels[AmqpChannel, ControlEvent]):
     """The `ClientSession` of AMQP 0-9-1. `options` are passed to its `Connection`."""
 
     __slots__ = ("_options", "_starting_channels", "keeps_original")
@@ -47,7 +47,9 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
         self, context: SessionContext, conn: int, *, options: AmqpOptions | None = None, **client: Any
     ) -> None:
         cluster_name = context.node.metadata.parameters.cluster_name()
-        self._options = _of_cluster(options or AmqpOptions(), cluster_name, context.options.cluster_id)
+        self._options = _with_cluster_identity(
+            options or AmqpOptions(), cluster_name, context.options.cluster_id
+        )
         core = Connection(self._options, context.node.now_ms(), client.get("certified_user"))
         super().__init__(context, conn, core=core, **client)
         self._starting_channels: deque[AmqpChannel] = deque()
@@ -75,7 +77,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
 
     def close_for_expired_token(self) -> None:
         """RabbitMQ's code, after which clients connect again by themselves."""
-        self.lock_out(ConnectionForced(EXPIRED))
+        self.lock_out(ConnectionForced(LOGIN_EXPIRED_TEXT))
 
     def connection_details(self) -> Row:
         return {"channels": len(self.channels)}
@@ -105,12 +107,12 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
                 "traffic": channel.traffic.counted(now_ms),
             }
 
-    def _control(self, event: OwnEvent) -> None:
+    def _control(self, event: ControlEvent) -> None:
         match event:
             case ChannelOpened():
                 self._open_channel(event)
             case Login():
-                charge = charges.LOGIN.with_table(self.core.client_properties)
+                charge = charges.LOGIN.with_arguments(self.core.client_properties)
                 self.log_in(
                     lambda task: login.authenticate(task, self, event, charge), self.core.login_accepted
                 )
@@ -150,7 +152,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
             self, self.core, event.channel, start=start, begin=self._begin, on_end=self.channel_closed
         )
         opened.prefetch = self._options.prefetch
-        share_prefetch(opened, self._options.shared_prefetch)
+        set_shared_prefetch(opened, self._options.shared_prefetch)
         self.add_channel(opened)
         opened.open(event.before.session if event.before is not None else None)
 
@@ -172,7 +174,7 @@ class AmqpSession(SessionWithChannels[AmqpChannel, OwnEvent]):
 
 
 @lru_cache(maxsize=8)  # all sessions of a port share the object
-def _of_cluster(options: AmqpOptions, cluster_name: str | None, cluster_id: str) -> AmqpOptions:
+def _with_cluster_identity(options: AmqpOptions, cluster_name: str | None, cluster_id: str) -> AmqpOptions:
     """Federation links find loops by these two. A name that might not fit the first frame is not used."""
     if not (cluster_name and cluster_name.isprintable() and len(cluster_name) <= NAME_BYTES_MAX):
         cluster_name = options.cluster_name

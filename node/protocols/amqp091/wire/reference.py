@@ -14,7 +14,7 @@ from node.message.content_header import (
     frame_fault,
     is_special,
     is_valid_header,
-    without_original,
+    without_amqp10_original,
 )
 from node.message.reference import RECORD_HEAD, address_end, check_range, record_at
 from node.protocols.amqp091.wire.scan_items import (
@@ -59,8 +59,8 @@ _TAG: Final = struct.Struct(">Q")
 _FLAGS_BYTES: Final = 1
 _ADDRESS_BYTES_MAX: Final = 512
 
-_WAIT: Final = -1
-_SINGLE: Final = -2
+_NEEDS_MORE_BYTES: Final = -1
+_FRAME_BY_FRAME: Final = -2
 
 _Frame = tuple[int, int, int, int]
 """Type, channel, offset of the payload, offset after the payload (there is the end octet)."""
@@ -94,14 +94,14 @@ def scan(data: bytes, frame_max: int, run_bytes_max: int) -> tuple[list[Item], i
             pos = end + 1
             continue
         method_id = int.from_bytes(data[start : start + 4], "big")
-        after = _SINGLE
+        after = _FRAME_BY_FRAME
         if method_id == _BASIC_PUBLISH and _are_valid_publish_args(data, start + 4, end):
             after = _scan_run(data, frame, frame_max, run_bytes_max, items)
         elif method_id == _BASIC_ACK and end - start == _ACK_PAYLOAD_BYTES:
             after = _scan_acks(data, frame, items)
-        if after == _WAIT:
+        if after == _NEEDS_MORE_BYTES:
             return items, pos
-        if after == _SINGLE:
+        if after == _FRAME_BY_FRAME:
             items.append((METHOD, channel, method_id, data[start + 4 : end]))
             after = end + 1
         pos = after
@@ -144,14 +144,14 @@ def content_frames(  # noqa: PLR0917 - the hot call of delivery; keywords cost a
         header_start = address_end(data, start, body_start)
         tag = _TAG.pack(first_tag + number) if first_tag >= 0 else b""
         method = head + tag + flags + data[start:header_start] + tail
-        parts.append(_frame(_FRAME_METHOD, channel, method))
+        parts.append(_encode_frame(_FRAME_METHOD, channel, method))
         header = data[header_start:body_start]
         # The original repeats the others, and must not be why a frame is too large.
         if len(header) > body_max:
-            header = without_original(header)
-        parts.append(_frame(_FRAME_HEADER, channel, header))
+            header = without_amqp10_original(header)
+        parts.append(_encode_frame(_FRAME_HEADER, channel, header))
         parts.extend(
-            _frame(_FRAME_BODY, channel, data[start : min(start + body_max, end)])
+            _encode_frame(_FRAME_BODY, channel, data[start : min(start + body_max, end)])
             for start in range(body_start, end, body_max)
         )
         offset = end
@@ -203,7 +203,7 @@ def _are_valid_publish_args(data: bytes, pos: int, end: int) -> bool:
 def _scan_run(data: bytes, method: _Frame, frame_max: int, run_bytes_max: int, items: list[Item]) -> int:
     """Add the run that begins with the basic.publish `method`. It joins the burst before it if the channel is the same.
 
-    Returns the offset of the next item; _WAIT or _SINGLE if there is no complete run.
+    Returns the offset of the next item; _NEEDS_MORE_BYTES or _FRAME_BY_FRAME if there is no complete run.
     """
     _, channel, start, end = method
     head = data[start - 7 : end + 1]
@@ -243,15 +243,18 @@ def _scan_run(data: bytes, method: _Frame, frame_max: int, run_bytes_max: int, i
 
 
 def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[int, bytes, bytes] | int:
-    """The offset after the content that follows a basic.publish, its header and its body. Or _WAIT or _SINGLE."""
+    """The offset after the content that follows a basic.publish, its header and its body.
+
+    Or _NEEDS_MORE_BYTES or _FRAME_BY_FRAME.
+    """
     header = _frame_at(data, pos, frame_max)
     if header is None:
         return _classify_partial_frame(data, pos, channel, _FRAME_HEADER, WAIT_HEADER_BYTES_MAX)
     if isinstance(header, str) or header[:2] != (_FRAME_HEADER, channel):
-        return _SINGLE
+        return _FRAME_BY_FRAME
     payload = data[header[2] : header[3]]
     if not is_valid_header(payload):
-        return _SINGLE
+        return _FRAME_BY_FRAME
     body_size = missing = int.from_bytes(payload[4:12], "big")
     body: list[bytes] = []
     pos = header[3] + 1
@@ -260,25 +263,27 @@ def _scan_content(data: bytes, pos: int, channel: int, frame_max: int) -> tuple[
         if frame is None:
             is_small = body_size <= WAIT_BODY_BYTES_MAX and len(payload) <= WAIT_HEADER_BYTES_MAX
             if not is_small or len(body) > WAIT_BODY_FRAMES_MAX:
-                return _SINGLE
+                return _FRAME_BY_FRAME
             return _classify_partial_frame(data, pos, channel, _FRAME_BODY, missing)
         if isinstance(frame, str) or frame[:2] != (_FRAME_BODY, channel) or frame[3] - frame[2] > missing:
-            return _SINGLE
+            return _FRAME_BY_FRAME
         body.append(data[frame[2] : frame[3]])
         missing -= frame[3] - frame[2]
         pos = frame[3] + 1
     if body_size > _U32_MAX or len(payload) > _U32_MAX - _ADDRESS_BYTES_MAX:
-        return _SINGLE
+        return _FRAME_BY_FRAME
     return pos, payload, b"".join(body)
 
 
 def _classify_partial_frame(data: bytes, pos: int, channel: int, frame_type: int, bytes_max: int) -> int:
-    """Return _WAIT if the incomplete frame at `pos` may become the frame that must come next, else _SINGLE."""
+    """Return _NEEDS_MORE_BYTES if the incomplete frame at `pos` may become the frame that must come next,
+    else _FRAME_BY_FRAME.
+    """
     if len(data) - pos < 7:
-        return _WAIT
+        return _NEEDS_MORE_BYTES
     actual_type, actual_channel, size = _FRAME_HEAD.unpack_from(data, pos)
     is_due = actual_type == frame_type and actual_channel == channel and size <= bytes_max
-    return _WAIT if is_due else _SINGLE
+    return _NEEDS_MORE_BYTES if is_due else _FRAME_BY_FRAME
 
 
 def _scan_acks(data: bytes, method: _Frame, items: list[Item]) -> int:
@@ -304,5 +309,5 @@ def _scan_acks(data: bytes, method: _Frame, items: list[Item]) -> int:
     return pos
 
 
-def _frame(frame_type: int, channel: int, payload: bytes) -> bytes:
+def _encode_frame(frame_type: int, channel: int, payload: bytes) -> bytes:
     return _FRAME_HEAD.pack(frame_type, channel, len(payload)) + payload + bytes((FRAME_END,))

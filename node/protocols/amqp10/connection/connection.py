@@ -50,7 +50,7 @@ class HandshakeState(Enum):
     OPEN = auto()  # the client's, and then the answer to `Opened`
 
 
-_IN_SASL = (HandshakeState.SASL_INIT, HandshakeState.SASL_RESPONSE, HandshakeState.SASL_LOGIN)
+_SASL_STATES = (HandshakeState.SASL_INIT, HandshakeState.SASL_RESPONSE, HandshakeState.SASL_LOGIN)
 
 
 class Connection(ProtocolConnection[Event]):
@@ -134,7 +134,7 @@ class Connection(ProtocolConnection[Event]):
 
     @property
     def is_sole(self) -> bool:
-        return handshake.is_sole(self._options, self.peer_open)
+        return handshake.wants_sole_connection(self._options, self.peer_open)
 
     def open_accepted(self) -> None:
         if self.state is LOGGING_IN:
@@ -169,7 +169,7 @@ class Connection(ProtocolConnection[Event]):
         if is_header:
             self._receive_header(data[offset:end], events)
         else:
-            self._receive_early(frames.decode_frame(data, offset).body, events)
+            self._receive_handshake_frame(frames.decode_frame(data, offset).body, events)
         return end
 
     def _receive_header(self, header: bytes, events: Events) -> None:
@@ -192,7 +192,7 @@ class Connection(ProtocolConnection[Event]):
                 else f"bad protocol header {header!r}"
             )
 
-    def _receive_early(self, body: Any, events: Events) -> None:
+    def _receive_handshake_frame(self, body: Any, events: Events) -> None:
         match self._step, body:
             case HandshakeState.SASL_INIT, p.SaslInit(handshake.PLAIN, None):
                 self._write(p.SaslChallenge(b""))
@@ -314,7 +314,7 @@ class Connection(ProtocolConnection[Event]):
     def _write_close_frames(self, error: AmqpError | None) -> int:
         if self._step is HandshakeState.FIRST_HEADER:
             return 0
-        if self._step in _IN_SASL:
+        if self._step in _SASL_STATES:
             # The node's own trouble gets no outcome: even after "sys-temp", Proton and rhea try no other node.
             if isinstance(error, SoftError | FrameError | UnexpectedFrame):
                 self._write(p.SaslOutcome(p.SASL_AUTH))

@@ -4,10 +4,10 @@ from collections.abc import Callable
 
 from node.errors import AmqpError, ContentTooLarge, ResourceError, SoftError
 from node.limits import AMQP10_TRANSACTIONS_MAX
-from node.protocols.amqp10.connection.events import Control, Verb
+from node.protocols.amqp10.connection.events import TxnAction, TxnControl
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
-from node.protocols.amqp10.connection.transactions import Txn, unknown_id
+from node.protocols.amqp10.connection.transactions import Txn, unknown_txn_error
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.composites import from_described
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, DecodeError
@@ -15,7 +15,7 @@ from node.protocols.amqp10.wire.performatives import Attach, Declare, Discharge
 from node.protocols.amqp10.wire.sections import decode_message
 
 CONTROL_BYTES_MAX = 4096
-TRANSACTION_BYTES = 3 << 10
+TRANSACTION_CHARGE_BYTES = 3 << 10
 """What an open transaction is charged, beside what it holds."""
 
 
@@ -40,22 +40,22 @@ class CoordinatorLink(IncomingLink):
                 if isinstance(error, Amqp10Error) and error.condition is Condition.ROLLBACK:
                     raise
                 error.drop_traceback()
-                control = Control(self, seq, Verb.REFUSE, error=error)
+                control = TxnControl(self, seq, TxnAction.REFUSE, error=error)
             self.windows.shared.events.append(control)
 
     def _post(self, _txn_id: bytes, _delivery_id: int, _message: bytes, /, *, is_settled: bool) -> None:  # noqa: ARG002 - an override
         raise Amqp10Error(Condition.ILLEGAL_STATE, "declare and discharge cannot be part of a transaction")
 
-    def _receive_control(self, seq: int, body: Declare | Discharge) -> "Control[CoordinatorLink]":
+    def _receive_control(self, seq: int, body: Declare | Discharge) -> "TxnControl[CoordinatorLink]":
         if isinstance(body, Declare):
-            return Control(self, seq, Verb.DECLARE, self._declare(body))
+            return TxnControl(self, seq, TxnAction.DECLARE, self._declare(body))
         txn = self.transactions.get(body.txn_id)
         if txn is None:
-            raise unknown_id(body.txn_id)
-        if txn.partial_count and not body.fail:  # it ends the link (section 4.4.1)
+            raise unknown_txn_error(body.txn_id)
+        if txn.partial_message_count and not body.fail:  # it ends the link (section 4.4.1)
             raise Amqp10Error(Condition.ROLLBACK, "a message of the transaction is not complete")
         self._end(txn, is_commit=not body.fail)
-        return Control(self, seq, Verb.ROLL_BACK if body.fail else Verb.COMMIT, txn)
+        return TxnControl(self, seq, TxnAction.ROLL_BACK if body.fail else TxnAction.COMMIT, txn)
 
     def _declare(self, body: Declare) -> Txn:
         shared = self.windows.shared
@@ -65,7 +65,7 @@ class CoordinatorLink(IncomingLink):
             )
         if len(shared.transactions.open) >= AMQP10_TRANSACTIONS_MAX:
             raise ResourceError(f"this connection has {AMQP10_TRANSACTIONS_MAX} open transactions")
-        shared.keep(TRANSACTION_BYTES)
+        shared.keep(TRANSACTION_CHARGE_BYTES)
         txn = shared.transactions.declare()
         self.transactions[txn.id] = txn
         return txn
@@ -73,18 +73,18 @@ class CoordinatorLink(IncomingLink):
     def _end(self, txn: Txn, *, is_commit: bool) -> None:
         shared = self.windows.shared
         del self.transactions[txn.id], shared.transactions.open[txn.id]
-        shared.keep(-TRANSACTION_BYTES)
+        shared.keep(-TRANSACTION_CHARGE_BYTES)
         txn.end(is_commit=is_commit)
 
     def leave(self, error: AmqpError | None) -> None:
-        self._end_all()
+        self._roll_back_all()
         super().leave(error)
 
     def end(self) -> None:
-        self._end_all()
+        self._roll_back_all()
         super().end()
 
-    def _end_all(self) -> None:
+    def _roll_back_all(self) -> None:
         for txn in list(self.transactions.values()):
             self._end(txn, is_commit=False)
 

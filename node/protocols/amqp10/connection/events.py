@@ -24,7 +24,7 @@ class Opened:
 
 
 @dataclass(slots=True)
-class Grown:
+class MemoryGrew:
     """Sessions and links take so much more memory than ever before. Charge it until the connection ends."""
 
     size_bytes: int
@@ -56,7 +56,7 @@ class TransactionalOutcomes(Generic[L]):
     settle: Settle | None
 
 
-class Verb(Enum):
+class TxnAction(Enum):
     DECLARE = auto()
     COMMIT = auto()
     ROLL_BACK = auto()
@@ -64,12 +64,12 @@ class Verb(Enum):
 
 
 @dataclass(slots=True)
-class Control(Generic[L]):
+class TxnControl(Generic[L]):
     """A message to a coordinator. Answer with the link's `settle` for `seq`. It has `txn`, or else `error`."""
 
     link: L
     seq: int
-    verb: Verb
+    verb: TxnAction
     txn: Txn | None = None
     error: AmqpError | None = None
 
@@ -81,6 +81,6 @@ class CreditChange(Enum):
     WINDOW = auto()  # the session can send again
 
 
-OwnEvent = Login | Opened | Grown | Attached[Any] | TransactionalOutcomes[Any] | Control[Any]
-Event = OwnEvent | Transfers[Any] | ChannelEvent
+ControlEvent = Login | Opened | MemoryGrew | Attached[Any] | TransactionalOutcomes[Any] | TxnControl[Any]
+Event = ControlEvent | Transfers[Any] | ChannelEvent
 Events = EventsOf[Event]

@@ -98,7 +98,7 @@ def vhost_of(peer: Open) -> str | None:
     return hostname.removeprefix(_VHOST_PREFIX) if hostname.startswith(_VHOST_PREFIX) else None
 
 
-def is_sole(options: Amqp10Options, peer: Open) -> bool:
+def wants_sole_connection(options: Amqp10Options, peer: Open) -> bool:
     """Whether the connection is to be the only one of its container."""
     return SOLE_CONNECTION in (peer.desired_capabilities or ()) and (
         options.has_sole_connections or _ENFORCEMENT_POLICY in (peer.properties or {})
@@ -118,10 +118,12 @@ def open_frame(
         max_frame_size=options.frame_bytes_max,
         channel_max=channel_max,
         idle_time_out=options.idle_ms or None,
-        offered_capabilities=(*CAPABILITIES, SOLE_CONNECTION) if is_sole(options, peer) else CAPABILITIES,
+        offered_capabilities=(*CAPABILITIES, SOLE_CONNECTION)
+        if wants_sole_connection(options, peer)
+        else CAPABILITIES,
         properties={
             **options.properties,
-            **(_WEAK_DETECTION if is_sole(options, peer) else {}),
+            **(_WEAK_DETECTION if wants_sole_connection(options, peer) else {}),
             **({"amqp:connection-establishment-failed": True} if is_refusal else {}),
         },
     )

@@ -8,7 +8,7 @@ from node.limits import ASSEMBLY_MESSAGES_MAX
 from node.protocols.amqp10.connection.events import Transfers
 from node.protocols.amqp10.connection.link import ACTIVE, Link
 from node.protocols.amqp10.connection.serial import unwrap
-from node.protocols.amqp10.connection.transactions import Txn, unknown_id
+from node.protocols.amqp10.connection.transactions import Txn, unknown_txn_error
 from node.protocols.amqp10.connection.windows import Windows
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import (
@@ -26,7 +26,7 @@ TAG_BYTES_MAX = 32
 
 
 @dataclass(slots=True)
-class _Partial:
+class _PartialDelivery:
     """`txn` is the transaction with `txn_id`, if that was open."""
 
     delivery_id: int
@@ -45,7 +45,7 @@ class IncomingLink(Link):
     def __init__(self, windows: Windows, attach: Attach, on_end: Callable[[Link], None]) -> None:
         super().__init__(windows, attach, on_end)
         self.delivery_count = attach.initial_delivery_count or 0
-        self._partial: _Partial | None = None
+        self._partial: _PartialDelivery | None = None
 
     def grant(self, credit: int) -> None:
         """Raise the credit to so many messages. It is never taken back, since transfers may be on their way."""
@@ -72,23 +72,23 @@ class IncomingLink(Link):
         if count:
             self._emit(first_id, payloads[:count], is_settled=is_settled)
         if count < len(payloads):
-            self._check_room(len(payloads[count]))
+            self._check_credit_and_size(len(payloads[count]))
 
     def receive_transfer(self, transfer: Transfer, payload: bytes) -> None:
         _check_supported(transfer)
         partial = self._partial_for(transfer)
         if type(transfer.state) is TransactionalState:
-            self._enlist(partial, transfer.state.txn_id)
-        self._check_room(0 if transfer.aborted else len(partial.data) + len(payload))
+            self._enlist_in_txn(partial, transfer.state.txn_id)
+        self._check_credit_and_size(0 if transfer.aborted else len(partial.data) + len(payload))
         if transfer.aborted:
             self._drop_partial()
-            self._skip()
+            self._skip_delivery()
             return
         partial.data += payload
         self.windows.shared.arrived_bytes += len(payload)
         partial.is_settled |= bool(transfer.settled)
         if transfer.more:
-            self._reserve(partial)
+            self._reserve_input_budget(partial)
             return
         self._drop_partial()
         if partial.txn_id is None:
@@ -99,38 +99,38 @@ class IncomingLink(Link):
             )
 
     def leave(self, error: AmqpError | None) -> None:
-        self._lose_partial()  # now, since the input budget learns of it only after a read
+        self._abort_partial()  # now, since the input budget learns of it only after a read
         super().leave(error)
 
     def end(self) -> None:
-        self._lose_partial()
+        self._abort_partial()
         super().end()
 
-    def _partial_for(self, transfer: Transfer) -> _Partial:
+    def _partial_for(self, transfer: Transfer) -> _PartialDelivery:
         if self._partial is None:
             if transfer.delivery_id is None or transfer.delivery_tag is None:
                 raise Amqp10Error(
                     Condition.INVALID_FIELD, "a delivery begins without delivery-id or delivery-tag"
                 )
-            self._partial = _Partial(transfer.delivery_id)
+            self._partial = _PartialDelivery(transfer.delivery_id)
         elif transfer.delivery_id not in (None, self._partial.delivery_id):
             raise Amqp10Error(
                 Condition.INVALID_FIELD, f"delivery {self._partial.delivery_id} is not complete"
             )
         return self._partial
 
-    def _enlist(self, partial: _Partial, txn_id: bytes) -> None:
+    def _enlist_in_txn(self, partial: _PartialDelivery, txn_id: bytes) -> None:
         """One frame that names the transaction is enough."""
         if partial.txn_id is None:
             partial.txn_id, partial.txn = txn_id, self.windows.shared.transactions.open.get(txn_id)
             if partial.txn is not None:
-                partial.txn.partial_count += 1
+                partial.txn.partial_message_count += 1
         elif partial.txn_id != txn_id:
             raise Amqp10Error(
                 Condition.INVALID_FIELD, f"delivery {partial.delivery_id} names two transactions"
             )
 
-    def _check_room(self, size_bytes: int) -> None:
+    def _check_credit_and_size(self, size_bytes: int) -> None:
         if not self.credit:
             raise Amqp10Error(Condition.TRANSFER_LIMIT_EXCEEDED, "the link has no credit")
         if size_bytes > (bytes_max := self.windows.shared.message_bytes_max):
@@ -147,9 +147,9 @@ class IncomingLink(Link):
         txn = shared.transactions.open.get(txn_id)
         if txn is None:
             if is_settled:
-                raise unknown_id(txn_id)
-            self.settle(seq, seq, Rejected(error_of(unknown_id(txn_id))))
-            self._skip()
+                raise unknown_txn_error(txn_id)
+            self.settle(seq, seq, Rejected(error_of(unknown_txn_error(txn_id))))
+            self._skip_delivery()
             return
         self.credit -= 1
         self.delivery_count += 1
@@ -161,12 +161,12 @@ class IncomingLink(Link):
             case _:
                 shared.events.append(Transfers(self, [message], seq, txn))
 
-    def _skip(self) -> None:
+    def _skip_delivery(self) -> None:
         """The broker never learns of this delivery, so its credit is renewed here."""
         self.delivery_count += 1
         self.send_flow()
 
-    def _reserve(self, partial: _Partial) -> None:
+    def _reserve_input_budget(self, partial: _PartialDelivery) -> None:
         """Reserve the whole message early: clients that each hold a part of the input budget could not finish.
 
         A body that outgrows what it has announced may have any size. Then the connection reserves the largest message.
@@ -174,7 +174,7 @@ class IncomingLink(Link):
         if len(partial.data) <= partial.reserved_bytes:
             return
         shared = self.windows.shared
-        size_bytes = min(announced_bytes(partial.data), shared.message_bytes_max)
+        size_bytes = min(estimate_message_bytes(partial.data), shared.message_bytes_max)
         outgrown_bytes = len(partial.data) if size_bytes < len(partial.data) else partial.reserved_bytes
         size_bytes = max(size_bytes, outgrown_bytes)
         if outgrown_bytes > HEADERS_BYTES_MAX:
@@ -187,7 +187,7 @@ class IncomingLink(Link):
                 f"the unfinished messages of this connection have more than {bytes_max} bytes"
             )
 
-    def _lose_partial(self) -> None:
+    def _abort_partial(self) -> None:
         if self._partial is not None and self._partial.txn is not None:
             self._partial.txn.set_rollback_only("a link has ended in the middle of a message")
         self._drop_partial()
@@ -195,7 +195,7 @@ class IncomingLink(Link):
     def _drop_partial(self) -> None:
         if self._partial is not None:
             if self._partial.txn is not None:
-                self._partial.txn.partial_count -= 1
+                self._partial.txn.partial_message_count -= 1
             self.windows.shared.partial_bytes -= self._partial.reserved_bytes
             self.windows.shared.arrived_bytes -= len(self._partial.data)
             self._partial = None
@@ -218,7 +218,7 @@ _SECTIONS_SCANNED_MAX = 8
 _DESCRIPTOR_BYTES = {b"\x00\x53": 3, b"\x00\x80": 10}
 
 
-def announced_bytes(start: bytearray) -> int:
+def estimate_message_bytes(start: bytearray) -> int:
     """Where the last section ends that has begun, as far as that is easy to see. No frame tells a message's size."""
     end = 0
     for _ in range(_SECTIONS_SCANNED_MAX):

@@ -10,7 +10,7 @@ from enum import Enum, auto
 from typing import Any
 
 from node.errors import AmqpError
-from node.limits import LEAVING_TIMEOUT_MS
+from node.limits import CLOSE_DRAIN_TIMEOUT_MS
 from node.message.channel_events import ChannelClosed, ChannelClosing
 from node.protocols.amqp10.connection.serial import MASK
 from node.protocols.amqp10.connection.windows import Windows
@@ -32,8 +32,10 @@ from node.protocols.amqp10.wire.performatives import (
     error_of,
 )
 
-NOT_STORED = Error(Condition.RESOURCE_LIMIT_EXCEEDED, "a queue is full, or cannot store the message now")
-_REJECTED = Rejected(NOT_STORED)
+NOT_STORED_ERROR = Error(
+    Condition.RESOURCE_LIMIT_EXCEEDED, "a queue is full, or cannot store the message now"
+)
+_REJECTED = Rejected(NOT_STORED_ERROR)
 
 
 class LinkState(Enum):
@@ -57,8 +59,20 @@ class Link(ABC):
     """
 
     __slots__ = (
-        "_error", "_is_answered", "_on_end", "_owes_flow", "_size_bytes", "attach", "credit", "delivery_count",
-        "handle", "number", "peer_detach", "session", "state", "windows",
+        "_charged_bytes",
+        "_error",
+        "_is_answered",
+        "_on_end",
+        "_owes_flow",
+        "attach",
+        "credit",
+        "delivery_count",
+        "handle",
+        "number",
+        "peer_detach",
+        "session",
+        "state",
+        "windows",
     )  # fmt: skip
 
     def __init__(self, windows: Windows, attach: Attach, on_end: "Callable[[Link], None]") -> None:
@@ -73,8 +87,8 @@ class Link(ABC):
         self._on_end = on_end
         self._error: AmqpError | None = None
         self._is_answered = self._owes_flow = False
-        self._size_bytes = memory_bytes(attach)
-        windows.shared.keep(self._size_bytes)
+        self._charged_bytes = memory_bytes(attach)
+        windows.shared.keep(self._charged_bytes)
 
     # For the broker
 
@@ -163,7 +177,7 @@ class Link(ABC):
         if self.state is ACTIVE:
             shared = self.windows.shared
             self.state, self._error = LEAVING, error
-            shared.leaving[self] = shared.now_ms + LEAVING_TIMEOUT_MS
+            shared.leaving[self] = shared.now_ms + CLOSE_DRAIN_TIMEOUT_MS
             shared.events.append(ChannelClosing(self, None))
 
     def finish_early(self) -> None:
@@ -175,7 +189,7 @@ class Link(ABC):
         """Free what it holds, and send nothing."""
         self.state, self.credit = ENDED, 0
         self.windows.shared.leaving.pop(self, None)
-        self.windows.shared.keep(-self._size_bytes)
+        self.windows.shared.keep(-self._charged_bytes)
 
     def send_flow(self) -> None:
         self._owes_flow = True

@@ -24,7 +24,7 @@ from node.protocols.amqp10.wire.performatives import (
 from node.protocols.amqp10.wire.reference import message_frames
 from node.protocols.amqp10.wire.types import Symbol
 
-IS_ACTIVE: Final = Symbol("rabbitmq:active")
+ACTIVE_PROPERTY: Final = Symbol("rabbitmq:active")
 
 
 class OutgoingLink(Link):
@@ -38,7 +38,7 @@ class OutgoingLink(Link):
 
     __slots__ = (
         "_has_had_flow",
-        "_holders",
+        "_holder_ids",
         "_is_active",
         "_told_active",
         "_wants_drain",
@@ -55,7 +55,7 @@ class OutgoingLink(Link):
         self.is_draining = False
         self.unsettled_count = 0
         self._wants_drain = False  # as the client's last flow said, also when the drain is over
-        self._holders: list[int] = []
+        self._holder_ids: list[int] = []
         self._has_had_flow = False
         self._is_active: bool | None = None
         self._told_active: bool | None = None
@@ -95,7 +95,7 @@ class OutgoingLink(Link):
             self.unsettled_count += count
             if holder not in windows.handles:
                 windows.handles[holder] = self.handle
-                self._holders.append(holder)
+                self._holder_ids.append(holder)
         return len(frames)
 
     def send_message(self, message: bytes) -> int:
@@ -137,15 +137,15 @@ class OutgoingLink(Link):
         """Tell the client that its deliveries are back in their queue. It still has to settle them."""
         unsettled = self.windows.unsettled
         for first, last, holder, _ in unsettled.runs_within(0, unsettled.next_tag):
-            if holder in self._holders:
+            if holder in self._holder_ids:
                 self.windows.write(
                     Disposition(SENDER, first & MASK, last & MASK, settled=False, state=RELEASED)
                 )
 
     def forget_holders(self) -> None:
         """All their deliveries must be settled."""
-        self.windows.forget(self.handle, self._holders, 0)
-        self._holders = []
+        self.windows.forget(self.handle, self._holder_ids, 0)
+        self._holder_ids = []
 
     def receive_flow(self, flow: Flow) -> None:
         if flow.properties and flow.properties.get("txn-id") is not None:
@@ -164,7 +164,7 @@ class OutgoingLink(Link):
             self.send_flow()
 
     def end(self) -> None:
-        self.windows.forget(self.handle, self._holders, self.unsettled_count)
+        self.windows.forget(self.handle, self._holder_ids, self.unsettled_count)
         self.unsettled_count, self.is_draining = 0, False
         super().end()
 
@@ -176,4 +176,4 @@ class OutgoingLink(Link):
         if self._is_active == self._told_active:
             return {"drain": self._wants_drain}
         self._told_active = self._is_active
-        return {"drain": self._wants_drain, "properties": {IS_ACTIVE: self._is_active}}
+        return {"drain": self._wants_drain, "properties": {ACTIVE_PROPERTY: self._is_active}}

@@ -16,13 +16,13 @@ from node.protocols.amqp10.connection.link import ACTIVE, LEAVING, Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.serial import HALF, MASK
 from node.protocols.amqp10.connection.shared import SharedOutput
-from node.protocols.amqp10.connection.transactions import Provisional, Txn, unknown_id
+from node.protocols.amqp10.connection.transactions import ProvisionalRun, Txn, unknown_txn_error
 from node.protocols.amqp10.connection.windows import OUTGOING_WINDOW, Windows
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 
-SESSION_BYTES = 4 << 10
-HANDLE_BYTES = 512
+SESSION_CHARGE_BYTES = 4 << 10
+HANDLE_CHARGE_BYTES = 512
 """What they are charged. A link is also charged its `attach`."""
 _REFUSAL_BYTES = 64
 """The most that an `attach` without termini has, besides its name."""
@@ -57,7 +57,7 @@ class Session:
         self.handle_max = min(begin.handle_max, AMQP10_LINKS_MAX - 1)
         self._error: p.Error | None = None
         self._on_end = on_end
-        shared.keep(SESSION_BYTES)
+        shared.keep(SESSION_CHARGE_BYTES)
         self.windows.write(
             p.Begin(
                 remote_channel=channel,
@@ -96,10 +96,10 @@ class Session:
         if len(attach.name.encode()) + _REFUSAL_BYTES > shared.frame_max:
             raise Amqp10Error(Condition.FRAME_SIZE_TOO_SMALL, "the name of a link does not fit into a frame")
         if shared.leaving:
-            self._finish_predecessors(attach)
+            self._finish_replaced_links(attach)
         if handle in self.links or handle in self._detached_handles:
             raise Amqp10Error(Condition.HANDLE_IN_USE, f"handle {handle} is in use")
-        shared.keep(HANDLE_BYTES)
+        shared.keep(HANDLE_CHARGE_BYTES)
         incoming = CoordinatorLink if type(attach.target) is p.Coordinator else IncomingLink
         kind = OutgoingLink if attach.role is p.RECEIVER else incoming
         link = self.links[handle] = kind(self.windows, attach, self._link_ended)
@@ -108,7 +108,7 @@ class Session:
         else:
             shared.events.append(Attached(link))
 
-    def _finish_predecessors(self, attach: p.Attach) -> None:
+    def _finish_replaced_links(self, attach: p.Attach) -> None:
         """A client may use a handle or a name again without waiting. The old link's `detach` must go first."""
         for link in [link for link in self.links.values() if link.state is LEAVING]:
             if link.handle == attach.handle or (link.attach.name, link.attach.role) == (
@@ -121,7 +121,7 @@ class Session:
         link = self._link(detach.handle)
         if link is None:
             self._detached_handles.remove(detach.handle)
-            self.windows.shared.keep(-HANDLE_BYTES)
+            self.windows.shared.keep(-HANDLE_CHARGE_BYTES)
         else:
             link.peer_detach = detach
             link.leave(None)
@@ -137,7 +137,7 @@ class Session:
         if link.peer_detach is None:
             self._detached_handles.add(link.handle)
         else:
-            self.windows.shared.keep(-HANDLE_BYTES)
+            self.windows.shared.keep(-HANDLE_CHARGE_BYTES)
         self._end_when_done()
 
     def _receive_flow(self, flow: p.Flow) -> None:
@@ -209,7 +209,7 @@ class Session:
     def _receive_disposition(self, body: p.Disposition) -> None:
         last = body.first if body.last is None else body.last
         if isinstance(body.state, p.TransactionalState):
-            self._retire(body.first, last, body.state, is_settled=body.settled)
+            self._retire_in_txn(body.first, last, body.state, is_settled=body.settled)
             return
         outcome = body.state if isinstance(body.state, p.Outcome) else None
         if outcome is None and not body.settled:
@@ -225,29 +225,29 @@ class Session:
         if width >= HALF:
             raise _reversed_range_error(first, last)
         if windows.provisional.runs:
-            self._supersede(*windows.sent_tags(first, width), outcome, txn)
+            self._supersede_provisional(*windows.sent_tag_range(first, width), outcome, txn)
         by_handle: dict[int, Deliveries] = {}
         for run in windows.take_unsettled(first, width):
             if run[0] in windows.handles:
                 by_handle.setdefault(windows.handles[run[0]], []).append(run)
-        due_ms = _due_ms(outcome) if type(outcome) is p.Modified else 0
+        due_ms = _redelivery_due_ms(outcome) if type(outcome) is p.Modified else 0
         for handle, deliveries in by_handle.items():
             link = self.links[handle]
             assert type(link) is OutgoingLink, "it has sent them"
             link.unsettled_count -= sum([last_id - first_id + 1 for _, first_id, last_id in deliveries])
             if link.state is ACTIVE:
-                event = Settle(link, effect_of(outcome or link.default_outcome), deliveries, due_ms)
+                event = Settle(link, disposition_of(outcome or link.default_outcome), deliveries, due_ms)
                 windows.shared.events.append(
                     event if txn is None else TransactionalOutcomes(link, txn, event)
                 )
 
     # Dispositions in transactions (section 4.4.2)
 
-    def _retire(self, first: int, last: int, state: p.TransactionalState, *, is_settled: bool) -> None:
+    def _retire_in_txn(self, first: int, last: int, state: p.TransactionalState, *, is_settled: bool) -> None:
         """Clients repeat the state when they settle after the discharge, so an id that has ended is no error."""
         windows, width = self.windows, (last - first) & MASK
         if not windows.shared.transactions.was_declared(state.txn_id):
-            raise unknown_id(state.txn_id)
+            raise unknown_txn_error(state.txn_id)
         if width >= HALF:
             self._fail_transaction(state, "a disposition is reversed")
             raise _reversed_range_error(first, last)
@@ -256,41 +256,43 @@ class Session:
             if is_settled:
                 self.settle(first, last, None, txn)
             return
-        tags = windows.sent_tags(first, width)
+        tags = windows.sent_tag_range(first, width)
         runs = self._runs_to_retire(*tags, txn, state.outcome)
         if is_settled:
             self.settle(first, last, state.outcome, txn)
             return
-        self._supersede(*tags, state.outcome, txn)
-        txn.provisional[windows.provisional] = self._finalize
+        self._supersede_provisional(*tags, state.outcome, txn)
+        txn.provisional[windows.provisional] = self._commit_provisional
         for run in runs:
             if windows.provisional.add(run):
                 windows.shared.events.append(TransactionalOutcomes(run.link, txn, None))
 
     def _runs_to_retire(
         self, first_tag: int, last_tag: int, txn: Txn, outcome: p.Outcome
-    ) -> list[Provisional]:
+    ) -> list[ProvisionalRun]:
         """The unsettled deliveries in a range. The disposition may have crossed the `detach` of their link."""
-        windows, runs = self.windows, list[Provisional]()
+        windows, runs = self.windows, list[ProvisionalRun]()
         if first_tag > last_tag:
             return runs
         if isinstance(outcome, p.Modified):  # what is ignored is not kept
             given = outcome.message_annotations or {}
-            kept = {_DELIVERY_TIME: given[_DELIVERY_TIME]} if _due_ms(outcome) else None
+            kept = {_DELIVERY_TIME: given[_DELIVERY_TIME]} if _redelivery_due_ms(outcome) else None
             outcome = p.Modified(outcome.delivery_failed, outcome.undeliverable_here, kept)
         elif isinstance(outcome, p.Rejected):
             outcome = p.Rejected()
         for first, last, holder, _ in windows.unsettled.runs_within(first_tag, last_tag):
             if holder in windows.handles and (link := self.links[windows.handles[holder]]).state is ACTIVE:
-                runs.append(Provisional(max(first, first_tag), min(last, last_tag), link, txn, outcome))
+                runs.append(ProvisionalRun(max(first, first_tag), min(last, last_tag), link, txn, outcome))
             else:
                 txn.set_rollback_only(REQUEUED_TEXT)
         count = sum([run.last_tag - run.first_tag + 1 for run in runs])
-        if count <= last_tag - first_tag and first_tag < windows.lost_tag:
+        if count <= last_tag - first_tag and first_tag < windows.orphaned_before_tag:
             txn.set_rollback_only(REQUEUED_TEXT)
         return runs
 
-    def _supersede(self, first_tag: int, last_tag: int, outcome: p.Outcome | None, txn: Txn | None) -> None:
+    def _supersede_provisional(
+        self, first_tag: int, last_tag: int, outcome: p.Outcome | None, txn: Txn | None
+    ) -> None:
         """A later disposition replaces a provisional outcome. One without an outcome only settles it."""
         for run in self.windows.provisional.take_within(first_tag, last_tag):
             if outcome is None:
@@ -298,7 +300,7 @@ class Session:
             elif run.txn is not txn:
                 run.txn.set_rollback_only("one of its deliveries has got another outcome outside it")
 
-    def _finalize(self, run: Provisional) -> None:
+    def _commit_provisional(self, run: ProvisionalRun) -> None:
         """The commit settles them before it is decided. So if it fails, they get their default outcome."""
         assert isinstance(run.link, Link)
         if run.link.state is not ACTIVE:
@@ -347,7 +349,7 @@ class Session:
 
     def _unmap(self) -> None:
         self.state = UNMAPPED
-        self.windows.shared.keep(-SESSION_BYTES - HANDLE_BYTES * len(self._detached_handles))
+        self.windows.shared.keep(-SESSION_CHARGE_BYTES - HANDLE_CHARGE_BYTES * len(self._detached_handles))
         self._on_end(self.windows.channel)
 
     def lose(self) -> None:
@@ -374,13 +376,13 @@ def _reversed_range_error(first: int, last: int) -> Amqp10Error:
     return Amqp10Error(Condition.INVALID_FIELD, f"a disposition ends at {last}, before its first id {first}")
 
 
-def _due_ms(outcome: p.Modified) -> int:
+def _redelivery_due_ms(outcome: p.Modified) -> int:
     """When the client wants the messages again. 0: it names no time. As in RabbitMQ, any integer type is one."""
     time = (outcome.message_annotations or {}).get(_DELIVERY_TIME)
     return max(0, int(time)) if isinstance(time, int) else 0
 
 
-def effect_of(outcome: p.Outcome) -> Disposition:
+def disposition_of(outcome: p.Outcome) -> Disposition:
     match outcome:
         case p.Accepted():
             return ACKED

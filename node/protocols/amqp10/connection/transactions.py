@@ -22,18 +22,18 @@ class Txn:
     Attributes:
         work: the broker's side of it.
         fault: why it can only be rolled back; "": it can be committed.
-        partial_count: its messages that have begun to arrive.
+        partial_message_count: its messages that have begun to arrive.
         provisional: the sessions in which it has provisional outcomes, each with a function that makes one final.
     """
 
-    __slots__ = ("fault", "id", "partial_count", "provisional", "work")
+    __slots__ = ("fault", "id", "partial_message_count", "provisional", "work")
 
     def __init__(self, txn_id: bytes) -> None:
         self.id = txn_id
         self.work: Any = None
         self.fault = ""
-        self.partial_count = 0
-        self.provisional: dict[ProvisionalOutcomes, Callable[[Provisional], None]] = {}
+        self.partial_message_count = 0
+        self.provisional: dict[ProvisionalOutcomes, Callable[[ProvisionalRun], None]] = {}
 
     @property
     def provisional_count(self) -> int:
@@ -72,11 +72,11 @@ class Transactions:
         return len(txn_id) == _ID_BYTES and 0 < int.from_bytes(txn_id) <= self._declared_count
 
 
-def unknown_id(txn_id: bytes) -> Amqp10Error:
+def unknown_txn_error(txn_id: bytes) -> Amqp10Error:
     return Amqp10Error(Condition.UNKNOWN_TRANSACTION, f"no open transaction has the id 0x{txn_id[:32].hex()}")
 
 
-class Provisional(NamedTuple):
+class ProvisionalRun(NamedTuple):
     """The outcome that a commit will give to neighbouring deliveries of a link. The client has not settled them."""
 
     first_tag: int
@@ -92,9 +92,9 @@ class ProvisionalOutcomes:
     __slots__ = ("runs",)
 
     def __init__(self) -> None:
-        self.runs: list[Provisional] = []
+        self.runs: list[ProvisionalRun] = []
 
-    def add(self, run: Provisional) -> bool:
+    def add(self, run: ProvisionalRun) -> bool:
         """False: it has only extended the run before it."""
         at = bisect_left(self.runs, run.first_tag, key=_FIRST_TAG)
         if at and (before := self.runs[at - 1]).last_tag + 1 == run.first_tag and before[2:] == run[2:]:
@@ -103,7 +103,7 @@ class ProvisionalOutcomes:
         self.runs.insert(at, run)
         return True
 
-    def take_within(self, first_tag: int, last_tag: int) -> list[Provisional]:
+    def take_within(self, first_tag: int, last_tag: int) -> list[ProvisionalRun]:
         start = bisect_left(self.runs, first_tag, key=_LAST_TAG)
         stop = bisect_right(self.runs, last_tag, lo=start, key=_FIRST_TAG)
         if start == stop or first_tag > last_tag:
@@ -115,7 +115,7 @@ class ProvisionalOutcomes:
         taken[-1] = taken[-1]._replace(last_tag=min(taken[-1].last_tag, last_tag))
         return taken
 
-    def take_outcomes(self, txn: Txn) -> list[Provisional]:
+    def take_outcomes(self, txn: Txn) -> list[ProvisionalRun]:
         taken = [run for run in self.runs if run.txn is txn]
         self.runs = [run for run in self.runs if run.txn is not txn]
         return taken

@@ -31,19 +31,20 @@ class Windows:
         unsettled: the deliveries to the client. Their tags are their delivery ids, unwrapped.
         handles: the link of each holder in `unsettled`, unless it has ended. No two links ever have the same holder.
         provisional: what open transactions have said of deliveries in `unsettled`.
-        lost_tag: deliveries before this one may have been unsettled when their link ended.
+        orphaned_before_tag: deliveries before this one may have been unsettled when their link ended.
     """
 
     __slots__ = (
-        "_announced_id",
+        "_announced_incoming_id",
+        "_first_unsent_tag",
         "_held_frames",
-        "_orphans", "_unsent_tag",
+        "_orphan_delivery_count",
         "channel",
         "handles",
         "held_handle",
-        "lost_tag",
         "next_incoming_id",
         "next_outgoing_id",
+        "orphaned_before_tag",
         "provisional",
         "remote_outgoing_window",
         "room",
@@ -61,17 +62,18 @@ class Windows:
         self.unsettled = UnackedWindow(first_tag=0)
         self.handles: dict[int, int] = {}
         self.provisional = ProvisionalOutcomes()
-        self.lost_tag = 0
-        self.next_incoming_id = self._announced_id = begin.next_outgoing_id
+        self.orphaned_before_tag = 0
+        self.next_incoming_id = self._announced_incoming_id = begin.next_outgoing_id
         self._held_frames: deque[bytes] = deque()
-        self._orphans = 0  # at most so many deliveries in `unsettled` are of links that have ended
-        self._unsent_tag = 0  # while frames are held: the first delivery of which none has gone
+        # At most so many deliveries in `unsettled` are of links that have ended.
+        self._orphan_delivery_count = 0
+        self._first_unsent_tag = 0  # while frames are held: the first delivery of which none has gone
 
     def write(self, body: Composite) -> None:
         self.shared.chunks.append(encode_frame(self.channel, body))
 
     def write_flow(self, **of_link: Any) -> None:
-        self._announced_id = self.next_incoming_id
+        self._announced_incoming_id = self.next_incoming_id
         self.write(
             Flow(
                 next_incoming_id=self.next_incoming_id & MASK,
@@ -85,7 +87,7 @@ class Windows:
     def count_received(self, frame_count: int) -> None:
         """The server's window never closes: link credit and the socket slow a publisher down."""
         self.next_incoming_id += frame_count
-        if 2 * (self.next_incoming_id - self._announced_id) >= AMQP10_WINDOW_FRAMES:
+        if 2 * (self.next_incoming_id - self._announced_incoming_id) >= AMQP10_WINDOW_FRAMES:
             self.write_flow()
 
     def update(self, flow: Flow) -> None:
@@ -94,7 +96,7 @@ class Windows:
             flow.incoming_window, seen=flow.next_incoming_id or 0, sent=self.next_outgoing_id
         )
         if self._held_frames:
-            self._release()
+            self._send_held_frames()
 
     def send(self, handle: int, frames: bytes, frame_count: int) -> None:
         """Send or hold the transfers of deliveries, before they take their tags in `unsettled`."""
@@ -104,16 +106,16 @@ class Windows:
             self.shared.chunks.append(frames)
             return
         if self.held_handle is None:
-            self.held_handle, self._unsent_tag = handle, self.unsettled.next_tag
+            self.held_handle, self._first_unsent_tag = handle, self.unsettled.next_tag
         assert self.held_handle == handle, "a link begins to send only while there is room"
         self.shared.held_bytes += len(frames)
         end = 0
         while end < len(frames):
             start, end = end, end + int.from_bytes(frames[end : end + 4])
             self._held_frames.append(frames[start:end])
-        self._release()
+        self._send_held_frames()
 
-    def _release(self) -> None:
+    def _send_held_frames(self) -> None:
         frames = [self._held_frames.popleft() for _ in range(min(self.room, len(self._held_frames)))]
         self.room -= len(frames)
         self.next_outgoing_id += len(frames)
@@ -122,11 +124,13 @@ class Windows:
         if not self._held_frames:
             self.held_handle = None
         elif frames:
-            self._unsent_tag = unwrap(decode_frame(frames[-1]).body.delivery_id, near=self._unsent_tag) + 1
+            self._first_unsent_tag = (
+                unwrap(decode_frame(frames[-1]).body.delivery_id, near=self._first_unsent_tag) + 1
+            )
 
     def take_unsettled(self, first: int, width: int) -> Deliveries:
         """Of a range of delivery ids, those that are unsettled, and of which the client has been sent a frame."""
-        end_tag = self.unsettled.next_tag if self.held_handle is None else self._unsent_tag
+        end_tag = self.unsettled.next_tag if self.held_handle is None else self._first_unsent_tag
         first_tag = unwrap(first, near=end_tag)
         return (
             self.unsettled.take_within(first_tag, min(first_tag + width, end_tag - 1))
@@ -134,9 +138,9 @@ class Windows:
             else []
         )
 
-    def sent_tags(self, first: int, width: int) -> tuple[int, int]:
+    def sent_tag_range(self, first: int, width: int) -> tuple[int, int]:
         """The first and the last tag that `take_unsettled` would look at. The range may be empty."""
-        end_tag = self.unsettled.next_tag if self.held_handle is None else self._unsent_tag
+        end_tag = self.unsettled.next_tag if self.held_handle is None else self._first_unsent_tag
         first_tag = unwrap(first, near=end_tag)
         return first_tag, min(first_tag + width, end_tag - 1)
 
@@ -147,14 +151,14 @@ class Windows:
         if self.held_handle == handle:
             self._drop_held()
         if unsettled_count:
-            self.lost_tag = self.unsettled.next_tag
-        self._orphans += unsettled_count
-        if 2 * self._orphans > self.unsettled.count:
+            self.orphaned_before_tag = self.unsettled.next_tag
+        self._orphan_delivery_count += unsettled_count
+        if 2 * self._orphan_delivery_count > self.unsettled.count:
             self.unsettled.retain(self.handles)
-            self._orphans = 0
+            self._orphan_delivery_count = 0
 
     def _drop_held(self) -> None:
-        self.unsettled.take_within(self._unsent_tag, self.unsettled.next_tag)
+        self.unsettled.take_within(self._first_unsent_tag, self.unsettled.next_tag)
         self.shared.held_bytes -= sum(map(len, self._held_frames))
         self._held_frames.clear()
-        self.held_handle, self.unsettled.next_tag = None, self._unsent_tag
+        self.held_handle, self.unsettled.next_tag = None, self._first_unsent_tag

@@ -5,7 +5,7 @@ Values convert as those of a message do, so that a binding matches its headers. 
 
 from typing import Any
 
-from node.broker.argument_tables import Arguments, check_size_and_depth, check_unframed
+from node.broker.argument_tables import Arguments, check_fits_frame, check_size_and_depth
 from node.message.field_types import FieldValue, Reader, Table, encode_value
 from node.protocols.amqp10.session.addresses import check_length, invalid_field
 from node.protocols.amqp10.wire.field_values import from_field, to_field
@@ -16,7 +16,7 @@ def to_table(arguments: dict[Any, Any]) -> Table:
     """Raises amqp:invalid-field, or 406 if they are too large."""
     check_size_and_depth(arguments)
     table = _table(arguments)
-    check_unframed(table)
+    check_fits_frame(table)
     return table
 
 

@@ -19,7 +19,7 @@ from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Modified
 from node.session.channels.consume import consume
 from node.session.channels.holder import ConsumerOptions
-from node.session.channels.settle import RETURNS
+from node.session.channels.settle import REQUEUE_DISPOSITIONS
 from node.session.clients.client import ClientSession
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.consumer import ClientConsumer
@@ -27,11 +27,11 @@ from node.session.delivery.shared_slices import SharedRecords
 from node.session.pending_requests import Script
 from node.session.topology.lookup import query_state
 
-TIMEOUT = "rabbitmq:consumer-timeout"
+CONSUMER_TIMEOUT_PROPERTY = "rabbitmq:consumer-timeout"
 _FLOW = CreditChange.FLOW  # enum attribute access is slow
 
 
-class _Retire(NamedTuple):
+class _TxnSettlement(NamedTuple):
     work: Work
     event: Settle | None
 
@@ -43,7 +43,7 @@ class ConsumingLink(LinkChannel):
     starts a new one. `_cancelled_consumer` is the old one meanwhile.
     """
 
-    __slots__ = ("_cancelled_consumer", "_credit", "_on_held")
+    __slots__ = ("_cancelled_consumer", "_credit", "_on_window_full")
 
     wire: OutgoingLink
 
@@ -52,7 +52,7 @@ class ConsumingLink(LinkChannel):
     ) -> None:
         super().__init__(session, wire, on_end)
         self.limit = self._credit = ClientCredit(session, wire)
-        self._on_held = on_held
+        self._on_window_full = on_held
         self._cancelled_consumer: ClientConsumer | None = None
 
     def _attach(self, terminus: Terminus, /) -> Script:
@@ -68,22 +68,22 @@ class ConsumingLink(LinkChannel):
             filter=outbound.filter,
             bound=outbound.bound,
         )
-        if (timeout_ms := self._own_timeout_ms) is not None:
+        if (timeout_ms := self._consumer_timeout_ms) is not None:
             options = options._replace(arguments={**options.arguments, "x-consumer-timeout": timeout_ms})
         yield from consume(self, outbound.queue, tag, options)
         source = terminus.attached(outbound)
         self.address, self.queue = source.address, outbound.queue
         self.wire.accept(source, attach.target)
         self.session.touch()
-        self._begin(self.consumers[tag])
+        self._start_deliveries(self.consumers[tag])
 
     @property
-    def _own_timeout_ms(self) -> int | None:
+    def _consumer_timeout_ms(self) -> int | None:
         """A value that is no duration is ignored, as in release 1.0."""
-        value = (self.wire.attach.properties or {}).get(TIMEOUT)
+        value = (self.wire.attach.properties or {}).get(CONSUMER_TIMEOUT_PROPERTY)
         return int(value) if isinstance(value, int) and not isinstance(value, bool) and value >= 0 else None
 
-    def _begin(self, consumer: ClientConsumer) -> None:
+    def _start_deliveries(self, consumer: ClientConsumer) -> None:
         """RabbitMQ 4.3 calls each competing consumer active. A program of Warren 1.0 must not get that flow."""
         settings = consumer.settings
         if settings.timeout_action == "release" and not settings.single_active:
@@ -91,18 +91,18 @@ class ConsumingLink(LinkChannel):
         self._credit.start(consumer)
 
     @property
-    def _fails_by_default(self) -> bool:
+    def _is_default_outcome_failed(self) -> bool:
         default = self.wire.default_outcome
         return isinstance(default, Modified) and default.delivery_failed
 
-    def execute(self, method: CreditChange | ClientConsumer | _Retire | Work, /) -> None:
+    def execute(self, method: CreditChange | ClientConsumer | _TxnSettlement | Work, /) -> None:
         if method is _FLOW:
             self._credit.update()
             if self._cancelled_consumer is not None:
                 self._end_idle_drain()
         elif isinstance(method, CreditChange):
             self._credit.resume()
-        elif isinstance(method, _Retire):
+        elif isinstance(method, _TxnSettlement):
             method.work.retire(self, method.event)
             if self._cancelled_consumer is not None:
                 self._lose_deliveries(self._cancelled_consumer)
@@ -113,13 +113,13 @@ class ConsumingLink(LinkChannel):
 
     def retire(self, work: Work, event: Settle | None) -> None:
         work.expect(self)
-        self.handle(Request(self.wire, _Retire(work, event)))
+        self.handle(Request(self.wire, _TxnSettlement(work, event)))
 
     def settle(self, event: Settle) -> None:
         if self._credit.is_exact:
             self._credit.before_settling(sum([last - first + 1 for _, first, last in event.deliveries]))
         super().settle(event)
-        if event.outcome in RETURNS:
+        if event.outcome in REQUEUE_DISPOSITIONS:
             self._credit.returned()
         if (cancelled := self._cancelled_consumer) is not None:
             cancelled.unacked -= sum([last - first + 1 for _, first, last in event.deliveries])
@@ -147,7 +147,7 @@ class ConsumingLink(LinkChannel):
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
         wire = self.wire
         _, _, _, count, first_id, redelivered, _, delivery_count = piece
-        if redelivered and not delivery_count and self._may_lack_count:
+        if redelivered and not delivery_count and self._may_lack_delivery_count:
             delivery_count = 1
         self.count_output(
             wire.send_records(
@@ -163,13 +163,13 @@ class ConsumingLink(LinkChannel):
         if wire.is_presettled:
             self._credit.presettled = piece.ids
         if wire.windows.held_handle is not None:
-            self._on_held()
+            self._on_window_full()
 
     @property
-    def _may_lack_count(self) -> bool:
+    def _may_lack_delivery_count(self) -> bool:
         """A leader of release 1.0 relays no count of a classic queue, and JMS has no other sign of a redelivery."""
         metadata = self.session.node.metadata
-        if metadata.version >= Behaviour.RELEASE_1_1 or not self._fails_by_default:
+        if metadata.version >= Behaviour.RELEASE_1_1 or not self._is_default_outcome_failed:
             return False
         record = metadata.topology.queue(self.session.vhost, self.queue)
         return record is not None and not record.settings.attempts_mask
@@ -178,7 +178,7 @@ class ConsumingLink(LinkChannel):
 
     def cancelled(self, consumer: ClientConsumer) -> None:
         super().cancelled(consumer)
-        is_asked = consumer.settings.timeout_action == "release" or self._own_timeout_ms is not None
+        is_asked = consumer.settings.timeout_action == "release" or self._consumer_timeout_ms is not None
         if is_asked and not (consumer.reads_stream or self.transactions):
             self._cancelled_consumer = consumer
             self.handle(Request(self.wire, consumer))
@@ -225,7 +225,7 @@ class ConsumingLink(LinkChannel):
         self.wire.forget_holders()
         self.limit = self._credit = ClientCredit(self.session, self.wire)
         yield from consume(self, self.queue, cancelled.tag, options)
-        self._begin(self.consumers[cancelled.tag])
+        self._start_deliveries(self.consumers[cancelled.tag])
 
     def free(self, *, is_awaited: bool) -> None:
         """Unsettled deliveries have failed only if the connection breaks, or the source's default outcome says so.
@@ -233,7 +233,7 @@ class ConsumingLink(LinkChannel):
         Clients take hundreds in advance. Those must not reach their delivery limit because links come and go.
         """
         if not self.session.ended and (
-            not self._fails_by_default or (is_awaited and self._holds_only_prefetch)
+            not self._is_default_outcome_failed or (is_awaited and self._holds_only_prefetch)
         ):
             for consumer in self.consumers.values():
                 consumer.release_all()

@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 from node.errors import AmqpError, PreconditionFailed
 from node.message.channel_events import Request
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
-from node.protocols.amqp10.connection.events import Control, Verb
+from node.protocols.amqp10.connection.events import TxnAction, TxnControl
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
 from node.protocols.amqp10.session.termini import Terminus
 from node.protocols.amqp10.session.work import Work
@@ -17,10 +17,10 @@ from node.session.pending_requests import Script
 
 CONTROL_CREDIT: Final = 32
 """An alarm does not withhold it: receivers must commit to empty their queues."""
-_COORDINATOR: Final = p.Coordinator(
+_COORDINATOR_TARGET: Final = p.Coordinator(
     ("amqp:local-transactions", "amqp:multi-txns-per-ssn", "amqp:multi-ssns-per-txn")
 )
-_PARTIAL: Final = (
+_PARTIAL_COMMIT_TEXT: Final = (
     "partial tx completion: a full queue has refused messages; "
     "other messages may be committed, and the deliveries come again"
 )
@@ -49,22 +49,22 @@ class CoordinatingLink(LinkChannel):
         self.declared: dict[Work, None] = {}
 
     def _attach(self, _terminus: Terminus, /) -> Script:
-        self.wire.accept(self.wire.attach.source, _COORDINATOR)
+        self.wire.accept(self.wire.attach.source, _COORDINATOR_TARGET)
         self.wire.grant(CONTROL_CREDIT)
         yield from ()
 
-    def receive(self, event: Control[CoordinatorLink]) -> None:
+    def receive(self, event: TxnControl[CoordinatorLink]) -> None:
         """This part does not wait for the link's earlier events, since other links may get the next ones."""
         if event.txn is None:
             assert event.error is not None
             self.handle(Request(self.wire, _Answer(event.seq, event.error)))
-        elif event.verb is Verb.DECLARE:
+        elif event.verb is TxnAction.DECLARE:
             self.declared[event.txn.work] = None
             self.handle(Request(self.wire, _Answer(event.seq, p.Declared(event.txn.id))))
         else:
             work = event.txn.work
             work.on_discharge()
-            self.handle(Request(self.wire, _Discharge(event.seq, work, event.verb is Verb.COMMIT)))
+            self.handle(Request(self.wire, _Discharge(event.seq, work, event.verb is TxnAction.COMMIT)))
 
     def execute(self, method: _Answer | _Discharge, /) -> None:
         if isinstance(method, _Answer):
@@ -83,7 +83,7 @@ class CoordinatingLink(LinkChannel):
                     raise Amqp10Error(Condition.PRECONDITION_FAILED, failure.text) from None
                 error = Amqp10Error(Condition.ROLLBACK, failure.text)
             except PreconditionFailed:  # it ends the link: clients take `rejected` for a rollback
-                raise Amqp10Error(Condition.RESOURCE_LIMIT_EXCEEDED, _PARTIAL) from None
+                raise Amqp10Error(Condition.RESOURCE_LIMIT_EXCEEDED, _PARTIAL_COMMIT_TEXT) from None
         self._answer(seq, error or p.ACCEPTED)
         self.declared.pop(work, None)
         work.end()

@@ -10,31 +10,33 @@ from typing import Any, Final, NamedTuple
 
 from node.protocols.amqp10.session.addresses import invalid_field
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
-from node.protocols.amqp10.wire.sections import Properties, filter_view
+from node.protocols.amqp10.wire.sections import Properties, filterable_properties
 from node.protocols.amqp10.wire.types import Described
 from node.session.clients.connection import ClientConnection
-from node.session.delivery.filtered_reader import STEP_BYTES, RecordFilter
+from node.session.delivery.filtered_reader import SKIP_COST_BYTES, RecordFilter
 
 FIELDS_MAX: Final = 16
 """In one filter, as in RabbitMQ."""
-ENTRY_BYTES: Final = STEP_BYTES // 16
+PROPERTY_COST_BYTES: Final = SKIP_COST_BYTES // 16
 """Decoding an application property takes so much of the connection's budget for a turn."""
 
-PROPERTIES: Final = "amqp:properties-filter"
-APPLICATION_PROPERTIES: Final = "amqp:application-properties-filter"
+PROPERTIES_FILTER: Final = "amqp:properties-filter"
+APP_PROPERTIES_FILTER: Final = "amqp:application-properties-filter"
 STREAM_ARGUMENTS: Final = {
     "rabbitmq:stream-offset-spec": "x-stream-offset",
     "rabbitmq:stream-filter": "x-stream-filter",
     "rabbitmq:stream-match-unfiltered": "x-stream-match-unfiltered",
 }
 _KINDS: Final[dict[str | int, str]] = {
-    0x173: PROPERTIES,
-    0x174: APPLICATION_PROPERTIES,
-    **{kind: kind for kind in (PROPERTIES, APPLICATION_PROPERTIES, *STREAM_ARGUMENTS)},
+    0x173: PROPERTIES_FILTER,
+    0x174: APP_PROPERTIES_FILTER,
+    **{kind: kind for kind in (PROPERTIES_FILTER, APP_PROPERTIES_FILTER, *STREAM_ARGUMENTS)},
 }
-_POSITIONS: Final = {name.replace("_", "-"): position for position, name in enumerate(Properties._fields)}
+_PROPERTY_POSITIONS: Final = {
+    name.replace("_", "-"): position for position, name in enumerate(Properties._fields)
+}
 
-Test = Callable[[Any], bool]
+Predicate = Callable[[Any], bool]
 
 
 class Filters(NamedTuple):
@@ -46,20 +48,21 @@ class Filters(NamedTuple):
 
 def read_filters(session: ClientConnection, filter_set: dict[Any, Any]) -> Filters:
     """Raises amqp:not-implemented or amqp:invalid-field."""
-    values = _by_kind(filter_set)
+    values = _values_by_kind(filter_set)
     arguments = {name: values[kind] for kind, name in STREAM_ARGUMENTS.items() if kind in values}
     properties, application = (
-        _tests(kind, values[kind]) if kind in values else {} for kind in (PROPERTIES, APPLICATION_PROPERTIES)
+        _field_predicates(kind, values[kind]) if kind in values else {}
+        for kind in (PROPERTIES_FILTER, APP_PROPERTIES_FILTER)
     )
     for name in properties:
-        if name not in _POSITIONS:
-            raise invalid_field(f"{PROPERTIES}: a message has no property '{name}'")
+        if name not in _PROPERTY_POSITIONS:
+            raise invalid_field(f"{PROPERTIES_FILTER}: a message has no property '{name}'")
     matches = partial(_matches, properties, application)
-    expression = partial(_verdicts, session, matches) if properties or application else None
+    expression = partial(_match_records, session, matches) if properties or application else None
     return Filters(arguments, expression)
 
 
-def _by_kind(filter_set: dict[Any, Any]) -> dict[str, Any]:
+def _values_by_kind(filter_set: dict[Any, Any]) -> dict[str, Any]:
     """The descriptor tells the kind. Older clients send a plain value, and then its name does."""
     values = {}
     for name, entry in filter_set.items():
@@ -71,7 +74,7 @@ def _by_kind(filter_set: dict[Any, Any]) -> dict[str, Any]:
             raise Amqp10Error(
                 Condition.NOT_IMPLEMENTED,
                 f"the filter '{name}' is not supported: there is no SQL and no selector, "
-                f"but streams have {PROPERTIES} and {APPLICATION_PROPERTIES}",
+                f"but streams have {PROPERTIES_FILTER} and {APP_PROPERTIES_FILTER}",
             )
         if kind in values:
             raise invalid_field(f"a source can have only one {kind}")
@@ -81,16 +84,16 @@ def _by_kind(filter_set: dict[Any, Any]) -> dict[str, Any]:
     return values
 
 
-def _tests(kind: str, fields: Any) -> dict[str, Test]:
+def _field_predicates(kind: str, fields: Any) -> dict[str, Predicate]:
     if not isinstance(fields, dict) or len(fields) > FIELDS_MAX:
         raise invalid_field(f"{kind} must be a map of at most {FIELDS_MAX} fields")
     for name, wanted in fields.items():
         if not isinstance(name, str) or isinstance(wanted, list | dict | Described):
             raise invalid_field(f"{kind} must map names to simple values")
-    return {name: _test_for(wanted) for name, wanted in fields.items()}
+    return {name: _predicate_for(wanted) for name, wanted in fields.items()}
 
 
-def _test_for(wanted: Any) -> Test:
+def _predicate_for(wanted: Any) -> Predicate:
     if type(wanted) is not str or not wanted.startswith("&"):
         return partial(_equals, wanted)
     if wanted.startswith("&&"):
@@ -107,25 +110,25 @@ def _equals(wanted: Any, value: Any) -> bool:
 
 
 def _matches(
-    of_properties: dict[str, Test],
-    of_application: dict[str, Test],
+    of_properties: dict[str, Predicate],
+    of_application: dict[str, Predicate],
     properties: Properties,
     application: dict[Any, Any],
 ) -> bool:
-    if not all(test(properties[_POSITIONS[name]]) for name, test in of_properties.items()):
+    if not all(test(properties[_PROPERTY_POSITIONS[name]]) for name, test in of_properties.items()):
         return False
     return all(name in application and test(application[name]) for name, test in of_application.items())
 
 
-def _verdicts(
+def _match_records(
     session: ClientConnection, matches: Callable[..., bool], data: bytes, offset: int, count: int
 ) -> bytes:
     """Each message is decoded, so this stops when the connection has used up its turn."""
     verdicts = bytearray()
     for _ in range(count):
-        properties, application, offset = filter_view(data, offset)
+        properties, application, offset = filterable_properties(data, offset)
         verdicts.append(matches(properties, application))
-        session.budget_bytes -= STEP_BYTES + ENTRY_BYTES * len(application)
+        session.budget_bytes -= SKIP_COST_BYTES + PROPERTY_COST_BYTES * len(application)
         if session.budget_bytes <= 0:
             break
     return bytes(verdicts)

@@ -14,7 +14,7 @@ from node.session.pending_requests import Script
 OnEnd = Callable[[ClientChannel], None]
 
 
-class OpenWork(Protocol):
+class OpenTransaction(Protocol):
     """What a link tells a transaction in which it has a part; see `Work`."""
 
     def lose_deliveries(self, link: "LinkChannel") -> None: ...
@@ -34,7 +34,7 @@ class LinkChannel(ClientChannel):
         self._terminus: Terminus | None = None
         self.address: str | None = None
         self.queue = ""
-        self.transactions: dict[OpenWork, None] = {}
+        self.transactions: dict[OpenTransaction, None] = {}
 
     def open(self) -> None:
         self._terminus = Terminus(self)

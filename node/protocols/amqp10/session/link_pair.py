@@ -9,7 +9,7 @@ from node.protocols.amqp10.connection.events import CreditChange
 from node.protocols.amqp10.connection.incoming import IncomingLink
 from node.protocols.amqp10.connection.link import Link
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
-from node.protocols.amqp10.session.addresses import MANAGEMENT
+from node.protocols.amqp10.session.addresses import MANAGEMENT_ADDRESS
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
 from node.protocols.amqp10.session.management.requests import answer
 from node.protocols.amqp10.session.termini import Terminus
@@ -22,10 +22,10 @@ from node.session.pending_requests import Script
 REQUEST_CREDIT: Final = 32
 WAITING_REPLIES_MAX: Final = 256
 """So many may wait for the client's credit. The next request is not executed, and ends its link."""
-_WAITING_REPLY: Final = Charge("reply", AlarmPolicy.OPTIONAL, 2 * EVENT_BYTES, is_shared=False)
+_WAITING_REPLY_CHARGE: Final = Charge("reply", AlarmPolicy.OPTIONAL, 2 * EVENT_BYTES, is_shared=False)
 
 
-class _Call(NamedTuple):
+class _ManagementRequest(NamedTuple):
     message: bytes
     seq: int
     replies: "ReplyLink | None"
@@ -35,7 +35,7 @@ class _PairedLink(LinkChannel):
     __slots__ = ()
 
     def _attach(self, _terminus: Terminus, /) -> Script:
-        self.address = MANAGEMENT
+        self.address = MANAGEMENT_ADDRESS
         self.wire.accept(self.wire.attach.source, self.wire.attach.target, properties={"paired": True})
         if isinstance(self.wire, IncomingLink):
             self.wire.grant(REQUEST_CREDIT)
@@ -45,7 +45,7 @@ class _PairedLink(LinkChannel):
 class ReplyLink(_PairedLink):
     """`on_held` is as for a `ConsumingLink`."""
 
-    __slots__ = ("_on_held", "unsent")
+    __slots__ = ("_on_window_full", "unsent")
 
     wire: OutgoingLink
 
@@ -54,7 +54,7 @@ class ReplyLink(_PairedLink):
     ) -> None:
         super().__init__(session, wire, on_end)
         wire.is_presettled = True
-        self._on_held = on_held
+        self._on_window_full = on_held
         self.unsent: deque[bytes] = deque()
 
     def reply(self, message: bytes) -> None:
@@ -62,7 +62,9 @@ class ReplyLink(_PairedLink):
             return
         if self.wire.sendable and not self.unsent:
             self._send(message)
-        elif refusal := self.session.context.memory.take(self.session, _WAITING_REPLY.plus(len(message))):
+        elif refusal := self.session.context.memory.take(
+            self.session, _WAITING_REPLY_CHARGE.plus(len(message))
+        ):
             raise Amqp10Error(Condition.RESOURCE_LIMIT_EXCEEDED, refusal)
         else:
             self.unsent.append(message)
@@ -79,18 +81,18 @@ class ReplyLink(_PairedLink):
             self._take_unsent()
 
     def _take_unsent(self) -> bytes:
-        self.session.context.memory.release(self.session, _WAITING_REPLY.plus(len(self.unsent[0])))
+        self.session.context.memory.release(self.session, _WAITING_REPLY_CHARGE.plus(len(self.unsent[0])))
         return self.unsent.popleft()
 
     def _send(self, message: bytes) -> None:
         self.count_output(self.wire.send_message(message))
-        self._on_held()
+        self._on_window_full()
 
 
 class RequestLink(_PairedLink):
     """It executes its requests in order. `partner_of` finds the link for their replies."""
 
-    __slots__ = ("_partner_of",)
+    __slots__ = ("_reply_link_of",)
 
     wire: IncomingLink
 
@@ -102,24 +104,24 @@ class RequestLink(_PairedLink):
         partner_of: Callable[[Link], ReplyLink | None],
     ) -> None:
         super().__init__(session, wire, on_end)
-        self._partner_of = partner_of
+        self._reply_link_of = partner_of
 
     def events_of(self, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
-        replies = self._partner_of(self.wire)
+        replies = self._reply_link_of(self.wire)
         for number, message in enumerate(messages):
-            yield Request(self.wire, _Call(message, first_seq and first_seq + number, replies))
+            yield Request(self.wire, _ManagementRequest(message, first_seq and first_seq + number, replies))
 
     def _waiting_bytes(self, event: ChannelEvent) -> int:
         return EVENT_BYTES + (len(event.method.message) if type(event) is Request else 0)
 
-    def execute(self, call: _Call, /) -> None:
+    def execute(self, call: _ManagementRequest, /) -> None:
         self.run(self._answer(call))
 
-    def _answer(self, call: _Call) -> Script:
+    def _answer(self, call: _ManagementRequest) -> Script:
         replies = call.replies
         if replies is None:
             raise Amqp10Error(
-                Condition.PRECONDITION_FAILED, f"no link of this name receives from {MANAGEMENT}"
+                Condition.PRECONDITION_FAILED, f"no link of this name receives from {MANAGEMENT_ADDRESS}"
             )
         if len(replies.unsent) >= WAITING_REPLIES_MAX:
             raise Amqp10Error(

@@ -14,9 +14,9 @@ from node.errors import AmqpError, NotFound, SoftError
 from node.message.channel_events import ChannelEvent, Publish, Request
 from node.message.published_run import PublishedRun
 from node.protocols.amqp10.connection.incoming import IncomingLink
-from node.protocols.amqp10.connection.link import NOT_STORED
+from node.protocols.amqp10.connection.link import NOT_STORED_ERROR
 from node.protocols.amqp10.session.link import LinkChannel, OnEnd
-from node.protocols.amqp10.session.termini import Inbound, Terminus
+from node.protocols.amqp10.session.termini import ResolvedTarget, Terminus
 from node.protocols.amqp10.session.work import Work
 from node.protocols.amqp10.wire.codec import to_runs
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
@@ -39,7 +39,7 @@ CREDIT_MAX: Final = 8192
 """A link's credit and its messages without an outcome, together. A quarter is renewed at a time."""
 
 
-class _Declare(NamedTuple):
+class _DeclareQueue(NamedTuple):
     """The queue of the next burst is missing. `last_seq` is that of its last message; 0: they came settled."""
 
     path: Path
@@ -65,13 +65,19 @@ class _Malformed(NamedTuple):
     outcome: Rejected
 
 
-_UNROUTABLE: Final = "a message has reached no queue"
+_UNROUTABLE_TEXT: Final = "a message has reached no queue"
 
 
 class PublishingLink(LinkChannel, ExplainingPublisher):
     """It is its own `Outcomes`. `unconfirmed` counts the messages that wait for one."""
 
-    __slots__ = ("_inbound", "_is_detach_pending", "_transactional_publish", "_unroutable", "unconfirmed")
+    __slots__ = (
+        "_is_detach_pending",
+        "_resolved_target",
+        "_transactional_publish",
+        "_unroutable_outcome",
+        "unconfirmed",
+    )
 
     wire: IncomingLink
 
@@ -79,13 +85,14 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         super().__init__(session, wire, on_end)
         self.outcomes = self
         self.unconfirmed = 0
-        self._inbound: Inbound | None = None
+        self._resolved_target: ResolvedTarget | None = None
         self._transactional_publish: _TransactionalPublish | None = None
         self._is_detach_pending = False  # its target is gone, and its detach waits for earlier events
-        self._unroutable: tuple[int, Outcome] = 0, RELEASED  # up to this number, the outcome without a queue
+        # Up to this number, the outcome without a queue.
+        self._unroutable_outcome: tuple[int, Outcome] = 0, RELEASED
 
     def _attach(self, terminus: Terminus, /) -> Script:
-        inbound = self._inbound = yield from terminus.open_target(self.wire.attach.target)
+        inbound = self._resolved_target = yield from terminus.open_target(self.wire.attach.target)
         self.address, self.queue = inbound.target.address, inbound.queue
         self.wire.accept(self.wire.attach.source, inbound.target)
         self.renew_credit()
@@ -95,9 +102,9 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         self, messages: list[bytes], first_seq: int, *, is_posted: bool = False
     ) -> Iterator[ChannelEvent]:
         """The bursts of transfers. A wrong message is rejected; if the client has settled it, it ends the link."""
-        if self.is_silenced and self._inbound is None:
+        if self.is_silenced and self._resolved_target is None:
             return
-        inbound = self._inbound
+        inbound = self._resolved_target
         assert inbound is not None, "credit is granted after the attach"
         if first_seq:
             self.unconfirmed += len(messages)
@@ -120,7 +127,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         if not first_seq:
             self.renew_credit()
 
-    def events_in(self, work: Work, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
+    def events_in_txn(self, work: Work, messages: list[bytes], first_seq: int) -> Iterator[ChannelEvent]:
         work.expect(self)
         posting = _TransactionalPublish(work, first_seq, first_seq and first_seq + len(messages))
         yield Request(self.wire, posting)
@@ -134,23 +141,25 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
             burst = list(neighbours)
             next_seq = first_seq and first_seq + sum([count for _, count, _ in burst])
             if path is not None:
-                yield Request(self.wire, _Declare(path, next_seq and next_seq - 1))
+                yield Request(self.wire, _DeclareQueue(path, next_seq and next_seq - 1))
             yield Publish(self.wire, burst, first_seq)
             first_seq = next_seq
 
-    def execute(self, method: AmqpError | _Declare | _TransactionalPublish | _Malformed | Work, /) -> None:
+    def execute(
+        self, method: AmqpError | _DeclareQueue | _TransactionalPublish | _Malformed | Work, /
+    ) -> None:
         match method:
             case _TransactionalPublish() if method is not self._transactional_publish:
                 self._transactional_publish, self.transaction = method, method.work
             case _TransactionalPublish(work, _, end_seq):
-                self._answer_posted(method, end_seq)
+                self._settle_txn_publishes(method, end_seq)
                 self._transactional_publish = self.transaction = None
-                work.executed(self)
+                work.on_part_executed(self)
             case _Malformed(seq, outcome):
                 self._refuse(seq, seq, outcome)
             case Work():
                 self.run(method.await_discharge(self))
-            case _Declare(path, last_seq):
+            case _DeclareQueue(path, last_seq):
                 self.run(self._declare(path, last_seq))
             case AmqpError():
                 self.run(self._fail_when_confirmed(method))
@@ -161,12 +170,12 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         """A refusal concerns only the next burst: the link's other messages have other addresses."""
         assert self._terminus is not None, "an ended link executes nothing"
         try:
-            if self._terminus.is_missing(path.key):
+            if self._terminus.is_queue_missing(path.key):
                 yield from self._terminus.check_target(path)
         except SoftError as error:
             if not last_seq:
                 yield from self._fail_when_confirmed(error)
-            self._unroutable = last_seq, Rejected(error_of(error))
+            self._unroutable_outcome = last_seq, Rejected(error_of(error))
 
     def _fail_when_confirmed(self, error: AmqpError) -> Script:
         yield from self._await_in_flight()
@@ -192,7 +201,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
             return
         name, reason = record.name.encode(errors="replace").decode(), "maxlen" if is_full else "unavailable"
         outcome = Rejected(
-            replace(NOT_STORED, info={Symbol("queue"): name, Symbol("reason"): Symbol(reason)})
+            replace(NOT_STORED_ERROR, info={Symbol("queue"): name, Symbol("reason"): Symbol(reason)})
         )
         for first_seq, last_seq in ranges:
             self.traffic.confirm += last_seq - first_seq + 1
@@ -200,15 +209,15 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
             self._settle(first_seq, last_seq, outcome)
 
     def unroutable(self, first_seq: int, last_seq: int) -> None:
-        until_seq, outcome = self._unroutable
+        until_seq, outcome = self._unroutable_outcome
         self._refuse(first_seq, last_seq, outcome if last_seq <= until_seq else RELEASED)
-        self._detach_from_queue()
+        self._detach_if_queue_gone()
 
     def return_unroutable(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - an override
         """The client has settled these messages."""
         if self._transactional_publish is not None:
-            self._transactional_publish.work.set_rollback_only(_UNROUTABLE)
-        self._detach_from_queue()
+            self._transactional_publish.work.set_rollback_only(_UNROUTABLE_TEXT)
+        self._detach_if_queue_gone()
 
     def refused(self, first_seq: int, last_seq: int, error: AmqpError) -> None:
         self._refuse(first_seq, last_seq, Rejected(error_of(error)))
@@ -221,15 +230,15 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         if posting is None:
             self._settle(first_seq, last_seq, outcome)
             return
-        self._answer_posted(posting, first_seq)
+        self._settle_txn_publishes(posting, first_seq)
         self._settle(first_seq, last_seq, TransactionalState(posting.work.txn.id, outcome))
         posting.next_seq = last_seq + 1
         error = outcome.error if isinstance(outcome, Rejected) else None
         posting.work.set_rollback_only(
-            _UNROUTABLE if error is None else f"a message was rejected: {error.description}"
+            _UNROUTABLE_TEXT if error is None else f"a message was rejected: {error.description}"
         )
 
-    def _answer_posted(self, posting: _TransactionalPublish, end_seq: int) -> None:
+    def _settle_txn_publishes(self, posting: _TransactionalPublish, end_seq: int) -> None:
         """The messages before `end_seq` are accepted, unless their transaction can only roll back."""
         if (count := end_seq - posting.next_seq) > 0:
             error = posting.work.error
@@ -244,7 +253,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         self.renew_credit()
         self.session.touch()
 
-    def _detach_from_queue(self) -> None:
+    def _detach_if_queue_gone(self) -> None:
         """If the target is a queue, only its deletion makes a message unroutable."""
         if self.queue:
             queue = resource_name("queue", self.queue, self.session.vhost)
@@ -264,7 +273,8 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
     def end(self) -> None:
         # The transaction is not its own, and outlives it.
         self._transactional_publish = self.transaction = None
-        self._inbound = None  # that of an anonymous link refers to the link, which would stay in memory
+        # That of an anonymous link refers to the link, which would stay in memory.
+        self._resolved_target = None
         super().end()
 
     # Credit
@@ -274,7 +284,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         if (
             credit - self.wire.credit >= CREDIT_MAX // 4
             and not self.session.context.pressure.is_notified(self.session)
-            and self._inbound is not None
+            and self._resolved_target is not None
         ):
             self.wire.grant(credit)
             self.session.touch()

@@ -14,13 +14,13 @@ from node.protocols.amqp10.connection.connection import Connection
 from node.protocols.amqp10.connection.coordinator import CoordinatorLink
 from node.protocols.amqp10.connection.events import (
     Attached,
-    Control,
-    Grown,
+    ControlEvent,
+    MemoryGrew,
     Opened,
-    OwnEvent,
     TransactionalOutcomes,
     Transfers,
-    Verb,
+    TxnAction,
+    TxnControl,
 )
 from node.protocols.amqp10.connection.handshake import Amqp10Options, closes_existing
 from node.protocols.amqp10.connection.incoming import IncomingLink
@@ -29,7 +29,7 @@ from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.connection.session import REQUEUED_TEXT
 from node.protocols.amqp10.connection.transactions import Txn
 from node.protocols.amqp10.session import sole_connection
-from node.protocols.amqp10.session.addresses import MANAGEMENT
+from node.protocols.amqp10.session.addresses import MANAGEMENT_ADDRESS
 from node.protocols.amqp10.session.arguments import to_table
 from node.protocols.amqp10.session.consuming import ConsumingLink
 from node.protocols.amqp10.session.coordinator import CoordinatingLink
@@ -39,7 +39,7 @@ from node.protocols.amqp10.session.publishing import PublishingLink
 from node.protocols.amqp10.session.stats import session_row
 from node.protocols.amqp10.session.subscribing import SubscribingLink
 from node.protocols.amqp10.session.subscriptions import subscription_of
-from node.protocols.amqp10.session.work import Wakeups, Work
+from node.protocols.amqp10.session.work import SignalQueue, Work
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Target
 from node.session.access import login
@@ -51,21 +51,21 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
 
-_LINK = charges.CHANNEL._replace(what="link")
+_LINK_CHARGE = charges.CHANNEL._replace(what="link")
 
 
 @dataclass(slots=True)
-class _LinkGroup:
+class _SessionLinks:
     """The links of one AMQP session, by their ids. For limits and events they are one channel, which has `id`."""
 
     id: int
     links: dict[int, LinkChannel]
 
 
-class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
+class Amqp10Session(SessionWithChannels[LinkChannel, ControlEvent]):
     """The `ClientSession` of AMQP 1.0. `default_vhost` is for a client that names none."""
 
-    __slots__ = ("_default_vhost", "_link_groups", "_properties", "_timeout_s", "_wakeups")
+    __slots__ = ("_client_properties", "_default_vhost", "_idle_timeout_s", "_links_by_session", "_wakeups")
 
     core: Connection
     keeps_original = publishes_by_credit = renews_tokens = True
@@ -86,16 +86,16 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
         core = Connection(options, context.node.now_ms(), client.get("certified_user"))
         super().__init__(context, conn, core=core, **client)
         self._default_vhost = default_vhost
-        self._timeout_s = options.idle_ms // 1000
-        self._properties: Table = {}
-        self._link_groups: dict[int, _LinkGroup] = {}  # by channel number
-        self._wakeups = Wakeups()
+        self._idle_timeout_s = options.idle_ms // 1000
+        self._client_properties: Table = {}
+        self._links_by_session: dict[int, _SessionLinks] = {}  # by channel number
+        self._wakeups = SignalQueue()
 
     # Events
 
     def handle(self, received: Iterable[Any]) -> None:
         if self.held_bytes:
-            self._count_held()
+            self._update_held_bytes()
         super().handle(self._translate_events(received))
 
     def _translate_events(self, received: Iterable[Any]) -> Iterator[object]:
@@ -107,7 +107,7 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
             elif event.link.session is not None:
                 yield from event.link.session.events_of(event.messages, event.first_seq)
 
-    def _control(self, event: OwnEvent) -> None:
+    def _control(self, event: ControlEvent) -> None:
         match event:
             case Attached(link):
                 self._attach(link)
@@ -115,13 +115,13 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
                 link.session.retire(self._work_of(txn), settle)
             case TransactionalOutcomes(_, txn):
                 txn.set_rollback_only(REQUEUED_TEXT)
-            case Control(link, _, verb, txn):
+            case TxnControl(link, _, verb, txn):
                 if link.session is not None:  # otherwise the end of the link has answered it
-                    if verb is Verb.DECLARE and txn is not None:
+                    if verb is TxnAction.DECLARE and txn is not None:
                         txn.work = Work(self, txn, self._wakeups)
                     link.session.receive(event)
-            case Grown(size_bytes):
-                self._try_charge_memory(_LINK._replace(size_bytes=size_bytes))
+            case MemoryGrew(size_bytes):
+                self._try_charge_memory(_LINK_CHARGE._replace(size_bytes=size_bytes))
             case Login():
                 check = partial(login.authenticate, session=self, credentials=event, charge=charges.LOGIN)
                 self.log_in(check, self.core.login_accepted)
@@ -140,8 +140,8 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     def _open(self, task: Task, vhost: str) -> Script:
         for name, value in (self.core.peer_open.properties or {}).items():
             with suppress(AmqpError):  # they are only shown
-                self._properties |= to_table({name: value})
-        login.take(self, charges.LOGIN.with_table(self._properties))
+                self._client_properties |= to_table({name: value})
+        login.charge_memory(self, charges.LOGIN.with_arguments(self._client_properties))
         yield from self.enter(task, vhost)
         if self.core.is_sole:
             peer = self.core.peer_open
@@ -154,11 +154,13 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     def _transactional_events(self, event: Transfers[IncomingLink], txn: Txn) -> Iterator[ChannelEvent]:
         link = event.link.session
         if isinstance(link, PublishingLink):
-            yield from link.events_in(self._work_of(txn), event.messages, event.first_seq)
+            yield from link.events_in_txn(self._work_of(txn), event.messages, event.first_seq)
         elif link is None:
             txn.set_rollback_only("a message was sent on a link that had ended")
         else:
-            error = Amqp10Error(Condition.NOT_IMPLEMENTED, f"{MANAGEMENT} takes no part in transactions")
+            error = Amqp10Error(
+                Condition.NOT_IMPLEMENTED, f"{MANAGEMENT_ADDRESS} takes no part in transactions"
+            )
             txn.set_rollback_only(error.text)
             link.fail(error)
 
@@ -173,14 +175,14 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     # Links
 
     def _attach(self, wire: IncomingLink | OutgoingLink) -> None:
-        if not self._try_charge_memory(_LINK):
+        if not self._try_charge_memory(_LINK_CHARGE):
             return
-        group = self._link_groups.get(wire.number)
+        group = self._links_by_session.get(wire.number)
         if group is None:
             if error := self.admit_channel():
                 self.fail(error)
                 return
-            group = self._link_groups[wire.number] = _LinkGroup(self.node.next_id(), {})
+            group = self._links_by_session[wire.number] = _SessionLinks(self.node.next_id(), {})
             self.count_channel(group.id, wire.number)
         link = self._new_link(wire)
         wire.session = self.channels[link.id] = group.links[link.id] = link
@@ -190,28 +192,28 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
         source, target = wire.attach.source, wire.attach.target
         if isinstance(wire, OutgoingLink):
             if subscription := subscription_of(wire.attach, self.core.peer_open.container_id):
-                return SubscribingLink(self, wire, self.channel_closed, self._count_held, subscription)
-            kind = ReplyLink if source is not None and source.address == MANAGEMENT else ConsumingLink
-            return kind(self, wire, self.channel_closed, self._count_held)
+                return SubscribingLink(self, wire, self.channel_closed, self._update_held_bytes, subscription)
+            kind = ReplyLink if source is not None and source.address == MANAGEMENT_ADDRESS else ConsumingLink
+            return kind(self, wire, self.channel_closed, self._update_held_bytes)
         if isinstance(wire, CoordinatorLink):
             return CoordinatingLink(self, wire, self.channel_closed)
-        if isinstance(target, Target) and target.address == MANAGEMENT:
-            return RequestLink(self, wire, self.channel_closed, self._partner_of)
+        if isinstance(target, Target) and target.address == MANAGEMENT_ADDRESS:
+            return RequestLink(self, wire, self.channel_closed, self._reply_link_of)
         return PublishingLink(self, wire, self.channel_closed)
 
-    def _partner_of(self, wire: Link) -> ReplyLink | None:
-        for link in self._link_groups[wire.number].links.values():
+    def _reply_link_of(self, wire: Link) -> ReplyLink | None:
+        for link in self._links_by_session[wire.number].links.values():
             if isinstance(link, ReplyLink) and link.wire.attach.name == wire.attach.name:
                 return link
         return None
 
     def _forget_channel(self, channel: ClientChannel) -> None:
-        self.context.memory.release(self, _LINK)
-        self._count_held()
+        self.context.memory.release(self, _LINK_CHARGE)
+        self._update_held_bytes()
         number = channel.wire.number
-        del self._link_groups[number].links[channel.id]
-        if not self._link_groups[number].links:
-            self.uncount_channel(self._link_groups.pop(number).id, number)
+        del self._links_by_session[number].links[channel.id]
+        if not self._links_by_session[number].links:
+            self.uncount_channel(self._links_by_session.pop(number).id, number)
 
     # Flow control
 
@@ -222,9 +224,9 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
                 link.renew_credit()
         return True
 
-    def _count_held(self) -> None:
+    def _update_held_bytes(self) -> None:
         """Frames may wait for a session window."""
-        self.set_held(self.core.held_bytes)
+        self.set_held_output(self.core.held_bytes)
 
     # Stats
 
@@ -232,7 +234,12 @@ class Amqp10Session(SessionWithChannels[LinkChannel, OwnEvent]):
     def handshake(self) -> Handshake:
         core = self.core
         return Handshake(
-            "{1,0}", core.mechanism, self._properties, self._timeout_s, core.frame_max, core.channel_max
+            "{1,0}",
+            core.mechanism,
+            self._client_properties,
+            self._idle_timeout_s,
+            core.frame_max,
+            core.channel_max,
         )
 
     def connection_details(self) -> Row:

@@ -22,21 +22,22 @@ from node.session.pending_requests import Script, Task
 LOCK_PREFIX: Final = "amq.container."
 ATTEMPTS_MAX: Final = 3
 """Other connections may take the lock between two attempts."""
-_USER: Final = "x-user"
+_USER_ARGUMENT: Final = "x-user"
 
 
 def acquire(task: Task, session: ClientSession, container_id: str, *, closes_existing: bool) -> Script:
     """Raises the error that refuses the connection."""
     name = LOCK_PREFIX + sha256(container_id.encode("utf-8", "surrogateescape")).hexdigest()[:32]
     declare = partial(
-        changes.declare_queue, vhost=session.vhost, name=name, arguments={_USER: session.user}, session=session.id,
+        changes.declare_queue, vhost=session.vhost, name=name,
+        arguments={_USER_ARGUMENT: session.user}, session=session.id,
         durable=False, exclusive=True, auto_delete=False, server_named=True, group=0,
     )  # fmt: skip
-    login.take(session, charges.QUEUE)
+    login.charge_memory(session, charges.QUEUE)
     for attempts_left in reversed(range(ATTEMPTS_MAX)):
         if session.ended:  # nothing would release the lock
             return
-        session.may_own = True
+        session.has_metadata_state = True
         answer = yield from task.ask(METADATA_GROUP, declare)
         lock = session.node.metadata.topology.queue(session.vhost, name)
         if not isinstance(answer, AmqpError):
@@ -47,7 +48,7 @@ def acquire(task: Task, session: ClientSession, container_id: str, *, closes_exi
         if not isinstance(answer, ResourceLocked):
             raise answer
         if lock is not None and not session.ended:
-            may_take = lock.arguments.get(_USER) == session.user or has_tag(session, "administrator")
+            may_take = lock.arguments.get(_USER_ARGUMENT) == session.user or has_tag(session, "administrator")
             if not (closes_existing and attempts_left and may_take):
                 break
             yield from task.ask(METADATA_GROUP, changes.delete_queue, lock.uid)
@@ -57,7 +58,11 @@ def acquire(task: Task, session: ClientSession, container_id: str, *, closes_exi
 
 def _close_displaced(session: ClientSession) -> None:
     """The lock also ends with its own connection, and with its vhost."""
-    if session.may_own and not session.ended and session.node.metadata.vhosts.uid_of(session.vhost):
+    if (
+        session.has_metadata_state
+        and not session.ended
+        and session.node.metadata.vhosts.uid_of(session.vhost)
+    ):
         text = "another connection has taken over this container id"
         session.log(text)
         session.fail(Amqp10Error(Condition.RESOURCE_LOCKED, text, {"sole-connection-enforcement": True}))

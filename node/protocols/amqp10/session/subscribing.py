@@ -37,12 +37,12 @@ class SubscribingLink(ConsumingLink):
 
     def _attach(self, terminus: Terminus, /) -> Script:
         terminus.subscription = self._subscription
-        for retries in reversed(range(1 if self._is_lookup else ATTEMPTS_MAX)):
+        for retries in reversed(range(1 if self._is_null_source_lookup else ATTEMPTS_MAX)):
             try:
                 yield from super()._attach(terminus)
             except (AccessRefused, NotFound) as error:
                 if self._is_caused_by(error, Rejection.EXCLUSIVE_USE):
-                    raise self._subscription.in_use from None  # JMS would report a missing permission
+                    raise self._subscription.in_use_error from None  # JMS would report a missing permission
                 if not (retries and self._is_caused_by(error, Rejection.NO_QUEUE)):
                     raise
             else:
@@ -54,14 +54,18 @@ class SubscribingLink(ConsumingLink):
         return error.text == rejection_error(self.session, rejection, self._subscription.queue).text
 
     @property
-    def _is_lookup(self) -> bool:
+    def _is_null_source_lookup(self) -> bool:
         return self.wire.attach.source is None
 
     def _leave(self, error: AmqpError | None) -> None:
         """Qpid JMS also closes a link whose attach has timed out. It unsubscribes only by a lookup."""
         detach = self.wire.peer_detach
         is_closed = detach is not None and detach.closed and detach.error is None
-        if is_closed and self._subscription.is_durable and (self._is_lookup or not self._is_qpid_jms):
+        if (
+            is_closed
+            and self._subscription.is_durable
+            and (self._is_null_source_lookup or not self._is_qpid_jms)
+        ):
             self.run(self._unsubscribe())
         else:
             super()._leave(error)

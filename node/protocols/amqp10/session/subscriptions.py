@@ -26,16 +26,18 @@ from node.session.flow_control import charges
 from node.session.pending_requests import Script
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 from node.session.topology import declare
-from node.session.topology.destinations import Path, PathKind, QueueOptions, bound_queue, ensure_queue
+from node.session.topology.destinations import Path, PathKind, QueueOptions, declare_and_bind, ensure_queue
 from node.session.topology.lookup import await_metadata, find_queue
 
 SHARED: Final = "shared"
 GLOBAL: Final = "global"
-_DURABLE: Final = QueueOptions({"x-queue-type": "classic"})
+_DURABLE_QUEUE_OPTIONS: Final = QueueOptions({"x-queue-type": "classic"})
 """The default type of a vhost may be the stream, whose readers begin at its end."""
-_VOLATILE: Final = QueueOptions({**_DURABLE.arguments, "x-expires": 60_000}, durable=False, auto_delete=True)
+_VOLATILE_QUEUE_OPTIONS: Final = QueueOptions(
+    {**_DURABLE_QUEUE_OPTIONS.arguments, "x-expires": 60_000}, durable=False, auto_delete=True
+)
 """It expires if its first consumer never starts."""
-_ESCAPED: Final = re.compile("[%:\0-\x1f]")
+_CHARS_TO_ESCAPE: Final = re.compile("[%:\0-\x1f]")
 _UNSETTLED_STATE: Final = 2
 
 
@@ -48,7 +50,7 @@ class Subscription(NamedTuple):
     capabilities: tuple[str, ...]
 
     @property
-    def in_use(self) -> Amqp10Error:
+    def in_use_error(self) -> Amqp10Error:
         text = f"the subscription '{self.queue}' has another consumer: close that first"
         return Amqp10Error(Condition.RESOURCE_LOCKED, text)
 
@@ -76,7 +78,7 @@ def _is_exchange(source: Source) -> bool:
 
 def queue_name(client_id: str | None, name: str, *, is_durable: bool) -> str:
     """No two subscriptions have the same: escaping yields neither a lone % nor %%. It must never change."""
-    escape = partial(_ESCAPED.sub, lambda match: f"%{ord(match[0]):02X}")
+    escape = partial(_CHARS_TO_ESCAPE.sub, lambda match: f"%{ord(match[0]):02X}")
     client = "" if client_id is None else escape(client_id) or "%"
     whole = f"jms-{'subscription' if is_durable else 'shared'}:{client}:{escape(name)}".encode()
     digest = "%%" + sha256(whole).hexdigest()[:32] if len(whole) > NAME_BYTES_MAX else ""
@@ -87,13 +89,18 @@ def subscribe(
     script: Sequencer[Any], subscription: Subscription, path: Path
 ) -> Generator[None, Any, BindingRecord]:
     """Create or resume it."""
-    queue, options = subscription.queue, _DURABLE if subscription.is_durable else _VOLATILE
+    queue, options = (
+        subscription.queue,
+        _DURABLE_QUEUE_OPTIONS if subscription.is_durable else _VOLATILE_QUEUE_OPTIONS,
+    )
     yield from require_access(script, "read", "queue", queue)
-    yield from bound_queue(script, path, queue, options, partial(_ensure, subscription, path))
+    yield from declare_and_bind(
+        script, path, queue, options, partial(_ensure_topic_queue, subscription, path)
+    )
     return BindingRecord(script.session.vhost, path.exchange, queue, False, path.key, {})
 
 
-def _ensure(
+def _ensure_topic_queue(
     subscription: Subscription, path: Path, script: Sequencer[Any], name: str, options: QueueOptions
 ) -> Generator[None, Any, str]:
     """A subscription to another topic is replaced, as JMS demands. An operator may have added bindings."""
@@ -148,4 +155,4 @@ def unsubscribe(script: Sequencer[Any], subscription: Subscription) -> Script:
     try:
         yield from declare.delete_queue(script, subscription.queue, if_unused=True, if_empty=False)
     except PreconditionFailed:
-        raise subscription.in_use from None
+        raise subscription.in_use_error from None

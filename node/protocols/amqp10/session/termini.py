@@ -41,19 +41,19 @@ TEMPORARY_TOPIC: Final = "temporary-topic"
 VOLATILE_QUEUE: Final = "rabbitmq:volatile-queue"
 CAPABILITIES: Final = ("queue", "temporary-queue", TOPIC, TEMPORARY_TOPIC, VOLATILE_QUEUE)
 OUTCOMES: Final = tuple(f"amqp:{name}:list" for name in ("accepted", "rejected", "released", "modified"))
-PRIORITY: Final = "rabbitmq:priority"
+PRIORITY_PROPERTY: Final = "rabbitmq:priority"
 DYNAMIC_PREFIX: Final = "amq.dyn-"
-_JMS_QUEUE: Final = 0
-_JMS_TOPICS: Final = (1, 3)
+_JMS_QUEUE_KIND: Final = 0
+_JMS_TOPIC_KINDS: Final = (1, 3)
 """Values of the annotation x-opt-jms-dest. A temporary queue is 2, and a temporary topic 3."""
 _DELETE_ON_CLOSE: Final = Described(Ulong(0x2B), [])
-_PLAIN_TO: Final = re.compile(rb"/exchanges/(?!amq\.default/)([^/%]{1,255})/([^/%]{0,255})")
+_PLAIN_ADDRESS_PATTERN: Final = re.compile(rb"/exchanges/(?!amq\.default/)([^/%]{1,255})/([^/%]{0,255})")
 """An address that needs no decoding. Keys often have an id, so no cache would spare the parsing of each."""
 
 TerminusT = TypeVar("TerminusT", Source, Target)
 
 
-class Inbound(NamedTuple):
+class ResolvedTarget(NamedTuple):
     """Where the messages of a link go.
 
     Args:
@@ -66,7 +66,7 @@ class Inbound(NamedTuple):
     queue: str = ""
 
 
-class Outbound(NamedTuple):
+class ResolvedSource(NamedTuple):
     """What the consumer of a link is started with."""
 
     source: Source
@@ -107,36 +107,38 @@ class Terminus:
 
     # Targets
 
-    def open_target(self, target: Target | Coordinator | None) -> Generator[None, Any, Inbound]:
+    def open_target(self, target: Target | Coordinator | None) -> Generator[None, Any, ResolvedTarget]:
         if not isinstance(target, Target):
             raise invalid_field("a sender needs a target")
-        target = yield from self._with_node(target)
+        target = yield from self._with_dynamic_node(target)
         if target.address is None:
-            return Inbound(target, self._by_to)
+            return ResolvedTarget(target, self._anonymous_destination)
         path = addresses.parse_target(target.address, is_topic=_is_topic(target))
         yield from self.check_target(path)
-        by_subject = partial(_destination, path, _flags(path, is_topic=_is_topic(target)))
+        by_subject = partial(_encode_destination, path, _publish_flags(path, is_topic=_is_topic(target)))
         if not path.has_key:
-            return Inbound(target, lambda _to, subject, _jms_kind: by_subject(subject))
-        return Inbound(target, by_subject(None), "" if path.exchange else path.key)
+            return ResolvedTarget(target, lambda _to, subject, _jms_kind: by_subject(subject))
+        return ResolvedTarget(target, by_subject(None), "" if path.exchange else path.key)
 
-    def _by_to(self, to: str | None, subject: str | None, jms_kind: int | None) -> bytes:
+    def _anonymous_destination(self, to: str | None, subject: str | None, jms_kind: int | None) -> bytes:
         """The kind that JMS gives a message counts like the capability of a target."""
         if to is None:
             raise Amqp10Error(
                 Condition.PRECONDITION_FAILED, "the link has no address, so a message needs 'to'"
             )
-        is_topic = jms_kind in _JMS_TOPICS
-        if plain := _PLAIN_TO.fullmatch(to.encode()):
+        is_topic = jms_kind in _JMS_TOPIC_KINDS
+        if plain := _PLAIN_ADDRESS_PATTERN.fullmatch(to.encode()):
             exchange, key = plain.groups()
             return b"%c%b%c%b%c" % (len(exchange), exchange, len(key), key, 0 if is_topic else MANDATORY_FLAG)
         path = _parse_to(to, is_topic=is_topic)
-        args = _destination(path, _flags(path, is_topic=True) if is_topic else MANDATORY_FLAG, subject)
-        if jms_kind == _JMS_QUEUE and path.kind is PathKind.QUEUE and self.is_missing(path.key):
+        args = _encode_destination(
+            path, _publish_flags(path, is_topic=True) if is_topic else MANDATORY_FLAG, subject
+        )
+        if jms_kind == _JMS_QUEUE_KIND and path.kind is PathKind.QUEUE and self.is_queue_missing(path.key):
             self.missing[args[:-1]] = path
         return args
 
-    def is_missing(self, queue: str) -> bool:
+    def is_queue_missing(self, queue: str) -> bool:
         session = self._channel.session
         is_direct_reply = queue.startswith(direct_reply.QUEUE)
         return not is_direct_reply and session.node.metadata.topology.queue(session.vhost, queue) is None
@@ -160,21 +162,25 @@ class Terminus:
 
     def open_source(
         self, source: Source | None, *, is_settled: bool, properties: dict[Any, Any] | None = None
-    ) -> Generator[None, Any, Outbound]:
+    ) -> Generator[None, Any, ResolvedSource]:
         """`properties` are the link's. Start the consumer next, and answer with `attached`."""
         subscription = self.subscription
         if source is None:
             assert subscription is not None, "a link without a source looks one up"
             source, bound = yield from subscriptions.look_up(self._channel, subscription)
-            return Outbound(source, subscription.queue, {}, None, bound, subscription.is_exclusive)
+            return ResolvedSource(source, subscription.queue, {}, None, bound, subscription.is_exclusive)
         filters = read_filters(self._channel.session, source.filter or {})
-        priority = {"x-priority": properties[PRIORITY]} if properties and PRIORITY in properties else {}
+        priority = (
+            {"x-priority": properties[PRIORITY_PROPERTY]}
+            if properties and PRIORITY_PROPERTY in properties
+            else {}
+        )
         arguments = to_table(filters.arguments | priority)
         if source.dynamic and VOLATILE_QUEUE in source.capabilities:
             if not is_settled or any(filters):
                 raise invalid_field(f"{VOLATILE_QUEUE} needs the sender settle mode 'settled', and no filter")
-            return Outbound(_as_dynamic(source, None), direct_reply.QUEUE, arguments, None)
-        source = yield from self._with_node(source)
+            return ResolvedSource(_as_dynamic(source, None), direct_reply.QUEUE, arguments, None)
+        source = yield from self._with_dynamic_node(source)
         path = addresses.parse_source(source.address or "", is_topic=_is_topic(source))
         if subscription is not None:
             if any(filters):
@@ -182,18 +188,24 @@ class Terminus:
             bound = yield from subscriptions.subscribe(self._channel, subscription, path)
             capabilities = source.capabilities + subscription.capabilities
             source = replace(source, distribution_mode="copy", capabilities=capabilities)
-            return Outbound(source, subscription.queue, arguments, None, bound, subscription.is_exclusive)
+            return ResolvedSource(
+                source, subscription.queue, arguments, None, bound, subscription.is_exclusive
+            )
         if any(filters):  # a queue would take the name of the stream that is meant
             path = path._replace(kind=PathKind.EXISTING_QUEUE)
-        record = yield from (self._subscribe(path) if path.exchange else self._find(path))
+        record = yield from (
+            self._declare_bound_queue(path) if path.exchange else self._find_source_queue(path)
+        )
         if any(filters) and not record.settings.is_stream:
             raise _unsupported(f"only streams have filters, and '{source.address}' is none")
         mode = "copy" if path.exchange or record.settings.is_stream else "move"
         if (source.distribution_mode, mode) == ("copy", "move"):
             raise _unsupported("a queue cannot be browsed: only streams have the distribution mode 'copy'")
-        return Outbound(replace(source, distribution_mode=mode), record.name, arguments, filters.expression)
+        return ResolvedSource(
+            replace(source, distribution_mode=mode), record.name, arguments, filters.expression
+        )
 
-    def attached(self, outbound: Outbound) -> Source:
+    def attached(self, outbound: ResolvedSource) -> Source:
         """The source for the answer. The address for direct replies is known only once their consumer runs."""
         source = outbound.source
         return replace(
@@ -202,21 +214,21 @@ class Terminus:
             outcomes=tuple(each for each in source.outcomes if each in OUTCOMES) or OUTCOMES,
         )
 
-    def _find(self, path: Path) -> Generator[None, Any, QueueRecord]:
+    def _find_source_queue(self, path: Path) -> Generator[None, Any, QueueRecord]:
         yield from require_access(self._channel, "read", "queue", path.key)
         if path.kind is PathKind.QUEUE:
             yield from ensure_queue(self._channel, path.key)
         return (yield from find_queue(self._channel, path.key))
 
-    def _subscribe(self, path: Path) -> Generator[None, Any, QueueRecord]:
-        record = yield from self._declare(declare.SERVER_NAME_PREFIX)
+    def _declare_bound_queue(self, path: Path) -> Generator[None, Any, QueueRecord]:
+        record = yield from self._declare_owned_queue(declare.SERVER_NAME_PREFIX)
         binding = BindingRecord(record.vhost, path.exchange, record.name, False, path.key, {})
         yield from declare.bind(self._channel, binding)
         return record
 
     # Nodes that are made for a link
 
-    def _with_node(self, end: TerminusT) -> Generator[None, Any, TerminusT]:
+    def _with_dynamic_node(self, end: TerminusT) -> Generator[None, Any, TerminusT]:
         """The terminus with the capabilities that are known here, and with a new node if it asks for one."""
         end = replace(end, capabilities=tuple(each for each in end.capabilities if each in CAPABILITIES))
         if not end.dynamic:
@@ -226,10 +238,10 @@ class Terminus:
         if TEMPORARY_TOPIC in end.capabilities:
             key = generate_name(self._channel.session, TEMPORARY_KEY_PREFIX)
             return _as_dynamic(end, addresses.topic_address(key))
-        record = yield from self._declare(DYNAMIC_PREFIX)
+        record = yield from self._declare_owned_queue(DYNAMIC_PREFIX)
         return _as_dynamic(end, addresses.queue_address(record.name))
 
-    def _declare(self, prefix: str) -> Generator[None, Any, QueueRecord]:
+    def _declare_owned_queue(self, prefix: str) -> Generator[None, Any, QueueRecord]:
         """Not auto-delete: the consumers of a temporary queue of JMS come and go."""
         options = QueueOptions({"x-name-prefix": prefix}, durable=False, exclusive=True)
         name = yield from declare_with(self._channel, "", options)
@@ -253,7 +265,7 @@ def _is_topic(end: Source | Target) -> bool:
     return TOPIC in end.capabilities or TEMPORARY_TOPIC in end.capabilities
 
 
-def _flags(path: Path, *, is_topic: bool) -> int:
+def _publish_flags(path: Path, *, is_topic: bool) -> int:
     """JMS takes `released` for a failure, and a topic without subscribers is none."""
     return 0 if path.exchange and is_topic else MANDATORY_FLAG
 
@@ -261,7 +273,7 @@ def _flags(path: Path, *, is_topic: bool) -> int:
 _parse_to = lru_cache(1024)(addresses.parse_target)  # only valid addresses are kept, and those are short
 
 
-def _destination(path: Path, flags: int, subject: str | None) -> bytes:
+def _encode_destination(path: Path, flags: int, subject: str | None) -> bytes:
     key = path.key if path.has_key else addresses.check_length(subject or "")
     return encode_shortstr(path.exchange) + encode_shortstr(key) + bytes((flags,))
 

@@ -13,7 +13,7 @@ from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, DecodeErro
 from node.protocols.amqp10.wire.types import Array, Described, Symbol, Ubyte, Uint, Ulong, Ushort
 
 
-class _Form(NamedTuple):
+class _FieldCodec(NamedTuple):
     """How a field is converted. `read` returns None for a value of a wrong type."""
 
     read: Callable[[Any], Any]
@@ -24,7 +24,7 @@ class Composite:
     __slots__ = ()
     CODE: ClassVar[int]
     NAME: ClassVar[str]
-    FIELDS: ClassVar[tuple[tuple[str, _Form, Any], ...]]  # name, form, default
+    FIELDS: ClassVar[tuple[tuple[str, _FieldCodec, Any], ...]]  # name, form, default
 
 
 _BY_DESCRIPTOR: dict[int | str, type[Composite]] = {}
@@ -36,7 +36,9 @@ def composite(code: int, name: str) -> Callable[[type[C]], type[C]]:
     def register(plain: type[C]) -> type[C]:
         made: Any = dataclass(frozen=True, slots=True)(plain)
         made.CODE, made.NAME = code, name
-        made.FIELDS = tuple((field.name, _form_of(field.type), field.default) for field in fields(made))
+        made.FIELDS = tuple(
+            (field.name, _field_codec_of(field.type), field.default) for field in fields(made)
+        )
         kind: type[C] = made
         _BY_DESCRIPTOR[code] = _BY_DESCRIPTOR[f"amqp:{name}:list"] = kind
         return kind
@@ -96,22 +98,22 @@ def memory_bytes(value: Any) -> int:
     return getsizeof(value) + sum(map(memory_bytes, parts))
 
 
-def _form_of(annotation: Any) -> _Form:
+def _field_codec_of(annotation: Any) -> _FieldCodec:
     options = (annotation,) if get_origin(annotation) is Annotated else get_args(annotation) or (annotation,)
     first = options[0]
     if get_origin(first) is Annotated:
-        form: _Form = first.__metadata__[0]
+        form: _FieldCodec = first.__metadata__[0]
         return form
     if issubclass(first, Composite):
-        return _Form(lambda item: from_described(item, options), to_described)
-    return _Form(lambda item: first(item) if isinstance(item, first) else None, first)
+        return _FieldCodec(lambda item: from_described(item, options), to_described)
+    return _FieldCodec(lambda item: first(item) if isinstance(item, first) else None, first)
 
 
-def _unsigned(kind: type, bits: int) -> _Form:
+def _unsigned_codec(kind: type, bits: int) -> _FieldCodec:
     def read(item: Any) -> int | None:
         return int(item) if type(item) in (Uint, Ubyte, Ushort, Ulong) and not item >> bits else None
 
-    return _Form(read, kind)
+    return _FieldCodec(read, kind)
 
 
 def _read_symbols(item: Any) -> tuple[str, ...] | None:
@@ -120,7 +122,7 @@ def _read_symbols(item: Any) -> tuple[str, ...] | None:
     return tuple(map(str, items)) if all(isinstance(one, str) for one in items) else None
 
 
-def _with_symbols(entries: dict[Any, Any]) -> dict[Any, Any]:
+def _with_symbol_keys(entries: dict[Any, Any]) -> dict[Any, Any]:
     return {Symbol(key) if isinstance(key, str) else key: value for key, value in entries.items()}
 
 
@@ -128,14 +130,14 @@ def _read_map(item: Any) -> Any:
     return item if type(item) is dict else None
 
 
-U8 = Annotated[int, _unsigned(Ubyte, 8)]
-U16 = Annotated[int, _unsigned(Ushort, 16)]
-U32 = Annotated[int, _unsigned(Uint, 32)]
-U64 = Annotated[int, _unsigned(Ulong, 64)]
-Sym = Annotated[str, _Form(lambda item: str(item) if isinstance(item, str) else None, Symbol)]
+U8 = Annotated[int, _unsigned_codec(Ubyte, 8)]
+U16 = Annotated[int, _unsigned_codec(Ushort, 16)]
+U32 = Annotated[int, _unsigned_codec(Uint, 32)]
+U64 = Annotated[int, _unsigned_codec(Ulong, 64)]
+Sym = Annotated[str, _FieldCodec(lambda item: str(item) if isinstance(item, str) else None, Symbol)]
 Symbols = Annotated[
-    tuple[str, ...], _Form(_read_symbols, lambda items: Array(Symbol, items) if items else None)
+    tuple[str, ...], _FieldCodec(_read_symbols, lambda items: Array(Symbol, items) if items else None)
 ]
-Anything = Annotated[Any, _Form(lambda item: item, lambda item: item)]
-Fields = Annotated[dict[Any, Any], _Form(_read_map, _with_symbols)]
+Anything = Annotated[Any, _FieldCodec(lambda item: item, lambda item: item)]
+Fields = Annotated[dict[Any, Any], _FieldCodec(_read_map, _with_symbol_keys)]
 """A map with typed values. Keys that are text are written as symbols."""

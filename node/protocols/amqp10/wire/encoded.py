@@ -25,12 +25,12 @@ SYMBOL: Final = 0xA3
 UINTS: Final = b"\x43\x52\x70"
 ULONGS: Final = b"\x44\x53\x80"
 BINARIES: Final = b"\xa0\xb0"
-TEXTS: Final = b"\xa1\xb1\xa3\xb3"
+TEXT_CODES: Final = b"\xa1\xb1\xa3\xb3"
 LISTS: Final = b"\x45\xc0\xd0"
 MAPS: Final = b"\xc1\xd1"
 ARRAYS: Final = b"\xe0\xf0"
 BOOLEANS: Final = {TRUE: True, b"\x56\x01": True, FALSE: False, b"\x56\x00": False}
-FLAGS: Final = {NULL: False, **BOOLEANS}
+NULLABLE_BOOLEANS: Final = {NULL: False, **BOOLEANS}
 """The values of a boolean field that is false by default."""
 
 WIDTHS: Final = {
@@ -67,7 +67,7 @@ def _content_end(data: bytes, code: int, pos: int, end: int, depth: int) -> int:
     after = _unchecked_end(data, code, pos)
     if after > end or (code == 0x56 and data[pos] > 1):
         raise ValueError("a value is cut off, or no boolean")
-    if code in TEXTS:
+    if code in TEXT_CODES:
         data[start:after].decode()
     elif code >= 0xC0 and _elements_end(data, code, start, after, depth + 1) != after:
         raise ValueError("the elements do not fill their size")
@@ -109,7 +109,7 @@ def content(value: bytes) -> bytes:
 
 
 def text_of(value: bytes) -> bytes | None:
-    return content(value) if value[0] in TEXTS else None
+    return content(value) if value[0] in TEXT_CODES else None
 
 
 def unsigned(value: bytes) -> int:
@@ -169,7 +169,7 @@ def uint(number: int) -> bytes:
 
 
 def list_of(values: Sequence[bytes]) -> bytes:
-    return _compound(b"\xd0", len(values), b"".join(values))
+    return _encode_compound(b"\xd0", len(values), b"".join(values))
 
 
 def short_list_of(values: Sequence[bytes]) -> bytes:
@@ -179,16 +179,16 @@ def short_list_of(values: Sequence[bytes]) -> bytes:
 
 def map_of(entries: Iterable[tuple[bytes, bytes]]) -> bytes:
     joined = [key + value for key, value in entries]
-    return _compound(b"\xd1", 2 * len(joined), b"".join(joined))
+    return _encode_compound(b"\xd1", 2 * len(joined), b"".join(joined))
 
 
 def array_of(code: bytes, contents: Sequence[bytes]) -> bytes:
-    return _compound(b"\xf0", len(contents), code + b"".join(contents))
+    return _encode_compound(b"\xf0", len(contents), code + b"".join(contents))
 
 
 def described(descriptor: int, value: bytes) -> bytes:
     return bytes((DESCRIBED, 0x53, descriptor)) + value
 
 
-def _compound(code: bytes, count: int, joined: bytes) -> bytes:
+def _encode_compound(code: bytes, count: int, joined: bytes) -> bytes:
     return code + (len(joined) + 4).to_bytes(4) + count.to_bytes(4) + joined

@@ -21,19 +21,19 @@ CODES_BY_TAG: Final = dict(
 )
 """The types whose bytes are the same on both sides."""
 TAGS_BY_CODE: Final = {code: tag for tag, code in CODES_BY_TAG.items()}
-_FLOATS: Final = {0x72: struct.Struct(">f"), 0x82: struct.Struct(">d")}
+_FLOAT_STRUCTS: Final = {0x72: struct.Struct(">f"), 0x82: struct.Struct(">d")}
 _SMALL_SIGNED: Final = {0x54: (b"I", 4), 0x55: (b"l", 8)}
 
 
 def to_field(value: bytes, depth: int = 1) -> bytes | None:
     """The tagged value for a checked value of AMQP 1.0. It will be inside `depth` tables and arrays."""
     code = value[0]
-    if code in encoded.TEXTS + encoded.BINARIES:
+    if code in encoded.TEXT_CODES + encoded.BINARIES:
         return b"S" + encode_longstr(encoded.content(value))
     if code in encoded.LISTS + encoded.ARRAYS + encoded.MAPS:
         return _to_nested(value, depth + 1) if depth < TABLE_DEPTH_MAX else None
     if code == encoded.UUID:
-        return b"S" + encode_longstr(urn_of(value))
+        return b"S" + encode_longstr(uuid_urn_of(value))
     if code == encoded.TIMESTAMP:
         seconds = seconds_of(value)
         return seconds and b"T" + seconds
@@ -44,7 +44,7 @@ def to_field(value: bytes, depth: int = 1) -> bytes | None:
 
 def _to_number(value: bytes) -> bytes | None:
     code = value[0]
-    if code in _FLOATS and not math.isfinite(_FLOATS[code].unpack(value[1:])[0]):
+    if code in _FLOAT_STRUCTS and not math.isfinite(_FLOAT_STRUCTS[code].unpack(value[1:])[0]):
         return None
     if code in encoded.UINTS:
         return b"i" + encoded.unsigned(value).to_bytes(4)
@@ -79,7 +79,7 @@ def table_of(fields: dict[bytes, bytes]) -> bytes:
     return encode_longstr(b"".join([len(name).to_bytes() + name + tagged for name, tagged in fields.items()]))
 
 
-def urn_of(value: bytes) -> bytes:
+def uuid_urn_of(value: bytes) -> bytes:
     return f"urn:uuid:{value[1:5].hex()}-{value[5:11].hex('-', 2)}-{value[11:].hex()}".encode()
 
 

@@ -17,12 +17,22 @@ FRAME_BYTES_MIN = 512
 """Each peer accepts frames of this size."""
 
 _HEADER = struct.Struct(">IBBH")  # size, offset of the body in words, type, channel
-_AMQP, _SASL = 0, 1
-_BODIES: dict[int, tuple[type, ...]] = {
-    _AMQP: (p.Transfer, p.Disposition, p.Flow, p.Attach, p.Detach, p.Begin, p.End, p.Open, p.Close),
-    _SASL: (p.SaslMechanisms, p.SaslInit, p.SaslChallenge, p.SaslResponse, p.SaslOutcome),
+_AMQP_FRAME_TYPE, _SASL_FRAME_TYPE = 0, 1
+_BODY_TYPES: dict[int, tuple[type, ...]] = {
+    _AMQP_FRAME_TYPE: (
+        p.Transfer,
+        p.Disposition,
+        p.Flow,
+        p.Attach,
+        p.Detach,
+        p.Begin,
+        p.End,
+        p.Open,
+        p.Close,
+    ),
+    _SASL_FRAME_TYPE: (p.SaslMechanisms, p.SaslInit, p.SaslChallenge, p.SaslResponse, p.SaslOutcome),
 }
-EMPTY_FRAME = _HEADER.pack(HEADER_BYTES, 2, _AMQP, 0)
+EMPTY_FRAME = _HEADER.pack(HEADER_BYTES, 2, _AMQP_FRAME_TYPE, 0)
 
 
 class Frame(NamedTuple):
@@ -33,7 +43,7 @@ class Frame(NamedTuple):
 
 def encode_frame(channel: int, body: Composite, payload: bytes = b"") -> bytes:
     encoded = encode(to_described(body))
-    frame_type = _SASL if type(body) in _BODIES[_SASL] else _AMQP
+    frame_type = _SASL_FRAME_TYPE if type(body) in _BODY_TYPES[_SASL_FRAME_TYPE] else _AMQP_FRAME_TYPE
     return (
         _HEADER.pack(HEADER_BYTES + len(encoded) + len(payload), 2, frame_type, channel) + encoded + payload
     )
@@ -52,7 +62,7 @@ def frame_size(data: bytes, offset: int, bytes_max: int) -> int:
         raise FrameError(f"a frame has {size} bytes, and the limit is {bytes_max}")
     if not HEADER_BYTES <= 4 * words <= size:
         raise FrameError(f"the body of a frame of {size} bytes cannot begin at byte {4 * words}")
-    if frame_type not in _BODIES:
+    if frame_type not in _BODY_TYPES:
         raise FrameError(f"unknown frame type {frame_type}")
     return size
 
@@ -66,10 +76,10 @@ def decode_frame(data: bytes, offset: int = 0) -> Frame:
     return Frame(channel, *decode_body(data[start:end], frame_type))
 
 
-def decode_body(data: bytes, frame_type: int = _AMQP) -> tuple[Any, bytes]:
+def decode_body(data: bytes, frame_type: int = _AMQP_FRAME_TYPE) -> tuple[Any, bytes]:
     """The performative and the payload of a frame that is not empty. Raises Amqp10Error."""
     value, end = decode(data)
-    body = from_described(value, _BODIES[frame_type])
+    body = from_described(value, _BODY_TYPES[frame_type])
     if body is None:
         raise DecodeError("the body of a frame is no performative")
     if end < len(data) and type(body) is not p.Transfer:

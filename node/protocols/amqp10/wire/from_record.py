@@ -22,18 +22,18 @@ from node.protocols.amqp10.wire.field_values import (
     timestamp_of,
 )
 from node.protocols.amqp10.wire.layout import SectionFinder
-from node.protocols.amqp10.wire.to_record import ENCODED_TYPE, QUEUES, user_of
+from node.protocols.amqp10.wire.to_record import ENCODED_BODY_TYPE, QUEUE_ADDRESS_PREFIX, user_of
 
 _UINT_MAX: Final = 0xFFFFFFFF
-_URN: Final = re.compile(rb"urn:uuid:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_BROKER_HEADER: Final = re.compile(
+_UUID_URN_PATTERN: Final = re.compile(rb"urn:uuid:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+_BROKER_HEADER_PATTERN: Final = re.compile(
     rb"x-(stream-offset|(delivery|acquired)-count|delay|death|received-from|shovelled(-timestamp)?)\Z|x-(first|last)-death-"
     rb"|x-original-(exchange|routing-key|stream-offset)\Z"
 )
 """What the broker or a link writes after a publish. It counts more than the original."""
-_ROUTE: Final = (b"x-exchange", b"x-routing-key")
+_ROUTE_ANNOTATIONS: Final = (b"x-exchange", b"x-routing-key")
 _REPLY_TO_TOPIC: Final = b"x-reply-to-topic"
-_HIDDEN_HEADERS: Final = frozenset((ORIGINAL, _REPLY_TO_TOPIC, *_ROUTE))
+_HIDDEN_HEADERS: Final = frozenset((ORIGINAL, _REPLY_TO_TOPIC, *_ROUTE_ANNOTATIONS))
 
 
 class StoredRecord(NamedTuple):
@@ -66,21 +66,27 @@ def from_record(
 ) -> bytes:
     """A message with a new header section, whose delivery-count is `attempts`."""
     headers, kept = stored.headers, []
-    added = dict(zip(_ROUTE, map(string_or_binary, stored.route), strict=True))
+    added = dict(zip(_ROUTE_ANNOTATIONS, map(string_or_binary, stored.route), strict=True))
     if restored := _original_sections(stored, find_sections):
         annotations, bare = restored
-        added |= _annotations({name: headers[name] for name in headers if _BROKER_HEADER.match(name)})
+        added |= _annotations({name: headers[name] for name in headers if _BROKER_HEADER_PATTERN.match(name)})
         for key, value in encoded.pairs(annotations):
             name = encoded.text_of(key) or b""
-            if name not in added and not _BROKER_HEADER.match(name):
+            if name not in added and not _BROKER_HEADER_PATTERN.match(name):
                 kept.append((key, value))
     else:
-        bare = _properties(stored) + _application_properties(headers) + _body(stored, find_sections)
+        bare = (
+            _properties_section(stored)
+            + _application_properties(headers)
+            + _body_sections(stored, find_sections)
+        )
         added |= _annotations(headers)
         if (kind := _bytes(stored.properties.type)) is not None:
             added[b"x-basic-type"] = string_or_binary(kind)
     entries = [(encode_sized(SYMBOL, name), value) for name, value in added.items()] + kept
-    header = _header(stored, attempts, is_first=not (redelivered or attempts or b"x-death" in headers))
+    header = _header_section(
+        stored, attempts, is_first=not (redelivered or attempts or b"x-death" in headers)
+    )
     return header + described(layout.ANNOTATIONS, encoded.map_of(entries)) + bare
 
 
@@ -104,7 +110,7 @@ def _original_sections(stored: StoredRecord, find_sections: SectionFinder) -> tu
     return layout.value_of(message, sections, layout.ANNOTATIONS), message[bare_at:]
 
 
-def _header(stored: StoredRecord, attempts: int, *, is_first: bool) -> bytes:
+def _header_section(stored: StoredRecord, attempts: int, *, is_first: bool) -> bytes:
     priority, ttl_ms = priority_and_ttl(stored.header)
     values = (
         TRUE if stored.properties.delivery_mode == 2 else FALSE,
@@ -120,7 +126,7 @@ def _annotations(headers: dict[bytes, bytes]) -> dict[bytes, bytes]:
     found = {}
     for name, tagged in headers.items():
         is_shown = name.startswith(b"x-") and name.isascii() and not name.startswith(b"x-mqtt-")
-        if name == b"x-death" and (deaths := _deaths(tagged)):
+        if name == b"x-death" and (deaths := _encode_deaths(tagged)):
             found[b"x-opt-deaths"] = deaths
         elif name == b"CC" and tagged.startswith(b"A"):
             found[b"x-cc"] = from_field(tagged) or NULL
@@ -129,26 +135,26 @@ def _annotations(headers: dict[bytes, bytes]) -> dict[bytes, bytes]:
     return found
 
 
-def _deaths(tagged: bytes) -> bytes | None:
+def _encode_deaths(tagged: bytes) -> bytes | None:
     """None: the header is not as a broker writes it."""
     tables: Any = Reader(tagged, text_errors="surrogateescape").value()
     try:
-        return encoded.array_of(b"\xd1", [_death(table)[1:] for table in tables]) if tables else None
+        return encoded.array_of(b"\xd1", [_encode_death(table)[1:] for table in tables]) if tables else None
     except (TypeError, LookupError, AttributeError, ValueError, OverflowError):
         return None
 
 
-def _death(table: Any) -> bytes:
+def _encode_death(table: Any) -> bytes:
     """x-death has only the time of the first death, which stands for the last one too."""
     time = timestamp_of(table["time"]) or NULL
-    keys = [_readable(key) for key in table["routing-keys"]]
+    keys = [_valid_utf8(key) for key in table["routing-keys"]]
     entries = {
-        b"queue": encode_sized(encoded.STRING, _readable(table["queue"])),
+        b"queue": encode_sized(encoded.STRING, _valid_utf8(table["queue"])),
         b"reason": encode_sized(SYMBOL, table["reason"].encode("ascii")),
         b"count": b"\x80" + table["count"].to_bytes(8),
         b"first-time": time,
         b"last-time": time,
-        b"exchange": encode_sized(encoded.STRING, _readable(table["exchange"])),
+        b"exchange": encode_sized(encoded.STRING, _valid_utf8(table["exchange"])),
         b"routing-keys": encoded.array_of(b"\xb1", [len(key).to_bytes(4) + key for key in keys]),
     }
     if "original-expiration" in table:
@@ -156,11 +162,11 @@ def _death(table: Any) -> bytes:
     return encoded.map_of((encode_sized(SYMBOL, name), value) for name, value in entries.items())
 
 
-def _properties(stored: StoredRecord) -> bytes:
+def _properties_section(stored: StoredRecord) -> bytes:
     properties = stored.properties
     user = _bytes(properties.user_id)
     values = (
-        _id(_bytes(properties.message_id)),
+        _encode_id(_bytes(properties.message_id)),
         None if user is None else encode_sized(BINARY, user),
         None,  # to
         None,  # subject
@@ -179,8 +185,8 @@ def _properties(stored: StoredRecord) -> bytes:
     )
 
 
-def _id(text: bytes | None) -> bytes | None:
-    if text is not None and _URN.fullmatch(text):
+def _encode_id(text: bytes | None) -> bytes | None:
+    if text is not None and _UUID_URN_PATTERN.fullmatch(text):
         return encoded.UUID.to_bytes() + bytes.fromhex(text[9:].replace(b"-", b"").decode())
     return None if text is None else string_or_binary(text)
 
@@ -191,8 +197,8 @@ def _correlation_id(stored: StoredRecord) -> bytes | None:
     if text is not None:
         return (
             encode_sized(BINARY, text)
-            if _REPLY_TO_TOPIC in stored.headers and not _URN.fullmatch(text)
-            else _id(text)
+            if _REPLY_TO_TOPIC in stored.headers and not _UUID_URN_PATTERN.fullmatch(text)
+            else _encode_id(text)
         )
     is_binary = tagged.startswith(b"S") and string_or_binary(tagged[5:])[0] != encoded.STRING
     return encode_sized(BINARY, tagged[5:]) if is_binary or tagged.startswith(b"x") else None
@@ -201,7 +207,7 @@ def _correlation_id(stored: StoredRecord) -> bytes | None:
 def _reply_address(stored: StoredRecord) -> bytes | None:
     queue, topic = _bytes(stored.properties.reply_to), stored.headers.get(_REPLY_TO_TOPIC, b"")
     if queue is not None:
-        return QUEUES + quote_from_bytes(queue, "").encode()
+        return QUEUE_ADDRESS_PREFIX + quote_from_bytes(queue, "").encode()
     return (
         b"/exchanges/amq.topic/" + quote_from_bytes(topic[5:], "").encode()
         if topic.startswith(b"S")
@@ -220,10 +226,10 @@ def _application_properties(headers: dict[bytes, bytes]) -> bytes:
     return described(layout.APPLICATION_PROPERTIES, encoded.map_of(entries)) if entries else b""
 
 
-def _body(stored: StoredRecord, find_sections: SectionFinder) -> bytes:
+def _body_sections(stored: StoredRecord, find_sections: SectionFinder) -> bytes:
     """A body that only claims to be encoded sections is data."""
     body = stored.body
-    sections = find_sections(body) if _bytes(stored.properties.type) == ENCODED_TYPE else []
+    sections = find_sections(body) if _bytes(stored.properties.type) == ENCODED_BODY_TYPE else []
     if sections and layout.DATA <= sections[0][0] <= layout.VALUE and layout.end_of(sections) == len(body):
         return body
     return described(layout.DATA, encoded.sized_head(BINARY, len(body))) + body
@@ -233,5 +239,5 @@ def _bytes(text: str | None) -> bytes | None:
     return None if text is None else text.encode(errors="surrogateescape")
 
 
-def _readable(text: str | bytes) -> bytes:
+def _valid_utf8(text: str | bytes) -> bytes:
     return (text.decode(errors="replace") if isinstance(text, bytes) else text).encode(errors="replace")

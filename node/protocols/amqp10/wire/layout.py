@@ -33,7 +33,7 @@ CODES_BY_NAME: Final = {
     b"amqp:amqp-value:*": VALUE,
     b"amqp:footer:map": FOOTER,
 }
-_FORMATS: Final = {HEADER: LISTS, PROPERTIES: LISTS, DATA: BINARIES, SEQUENCE: LISTS}
+_FORMAT_CODES_BY_SECTION: Final = {HEADER: LISTS, PROPERTIES: LISTS, DATA: BINARIES, SEQUENCE: LISTS}
 
 
 def find_sections(message: bytes) -> Sections:
@@ -46,11 +46,11 @@ def find_sections(message: bytes) -> Sections:
     has_footer = False
     while pos < len(message) and len(sections) < SECTIONS_MAX:
         try:
-            code, value_at = _descriptor(message, pos)
+            code, value_at = _read_descriptor(message, pos)
             end = encoded.checked_end(message, value_at, len(message))
         except ValueError:
             break
-        if code != VALUE and message[value_at] not in _FORMATS.get(code, MAPS) + NULL:
+        if code != VALUE and message[value_at] not in _FORMAT_CODES_BY_SECTION.get(code, MAPS) + NULL:
             break
         if code == FOOTER and not has_footer:
             has_footer, last = True, FOOTER if last >= DATA else APPLICATION_PROPERTIES
@@ -95,7 +95,7 @@ def restore_body(original: bytes, body: bytes) -> bytes:
     pos = taken = 0
     has_data = False
     while pos < len(original):
-        code, value_at = _descriptor(original, pos)
+        code, value_at = _read_descriptor(original, pos)
         size = 0
         if code == DATA and value_at < len(original) and original[value_at] in BINARIES:
             end = value_at + 1 + WIDTHS[original[value_at]]
@@ -111,7 +111,7 @@ def restore_body(original: bytes, body: bytes) -> bytes:
     return b"".join((*parts, body[taken:]))
 
 
-def _descriptor(data: bytes, pos: int) -> tuple[int, int]:
+def _read_descriptor(data: bytes, pos: int) -> tuple[int, int]:
     """The code of the section at `pos`, and the offset of its value. Raises ValueError if it is none."""
     value_at = encoded.checked_end(data, pos + 1, len(data))
     value = data[pos + 1 : value_at]

@@ -14,7 +14,7 @@ from node.message.published_run import SPECIAL_FLAG, PublishedRun
 from node.message.records import joined_record
 from node.message.reference import check_range
 from node.protocols.amqp10.wire import encoded
-from node.protocols.amqp10.wire.encoded import FALSE, FLAGS, NULL, TRUE, UINTS, unsigned
+from node.protocols.amqp10.wire.encoded import FALSE, NULL, NULLABLE_BOOLEANS, TRUE, UINTS, unsigned
 from node.protocols.amqp10.wire.from_record import from_record, stored_at
 from node.protocols.amqp10.wire.layout import find_sections
 from node.protocols.amqp10.wire.scan_items import ACCEPTED, ERROR, FRAME, TRANSFERS, Item
@@ -71,13 +71,13 @@ def _add_transfer(items: list[Item], channel: int, body: bytes) -> bool:
         and tag[0] in encoded.BINARIES
         and len(encoded.content(tag)) <= _TAG_BYTES_MAX
         and not unsigned(message_format)
-        and settled in FLAGS
-        and all(FLAGS.get(field) is False for field in (more, resume, aborted))
+        and settled in NULLABLE_BOOLEANS
+        and all(NULLABLE_BOOLEANS.get(field) is False for field in (more, resume, aborted))
         and mode in (NULL, b"\x50\x00")
         and state == NULL
     ):
         return False
-    link, number, is_settled = unsigned(handle), unsigned(delivery_id), FLAGS[settled]
+    link, number, is_settled = unsigned(handle), unsigned(delivery_id), NULLABLE_BOOLEANS[settled]
     last = items[-1] if items else None
     if last and last[0] == TRANSFERS and last[1:5] == (channel, link, number - len(last[5]), is_settled):
         last[5].append(body[end:])
@@ -92,8 +92,8 @@ def _add_accepted(items: list[Item], channel: int, body: bytes) -> bool:
     is_receiver, first, last, settled, state = encoded.fields(body[3:], 5)
     last = first if last == NULL else last
     if not (
-        FLAGS.get(is_receiver)
-        and FLAGS.get(settled)
+        NULLABLE_BOOLEANS.get(is_receiver)
+        and NULLABLE_BOOLEANS.get(settled)
         and state in _ACCEPTED_STATES
         and first[0] in UINTS
         and last[0] in UINTS

@@ -83,17 +83,17 @@ def encode_message(message: Message) -> bytes:
     """Empty sections are left out."""
     return b"".join(
         (
-            _section(layout.HEADER, _trim_trailing_nulls(message.header)),
-            _section(layout.ANNOTATIONS, message.annotations),
-            _section(layout.PROPERTIES, _trim_trailing_nulls(message.properties)),
-            _section(layout.APPLICATION_PROPERTIES, message.application_properties),
+            _encode_section(layout.HEADER, _trim_trailing_nulls(message.header)),
+            _encode_section(layout.ANNOTATIONS, message.annotations),
+            _encode_section(layout.PROPERTIES, _trim_trailing_nulls(message.properties)),
+            _encode_section(layout.APPLICATION_PROPERTIES, message.application_properties),
             *map(encode, message.body),
-            _section(layout.FOOTER, message.footer),
+            _encode_section(layout.FOOTER, message.footer),
         )
     )
 
 
-def filter_view(data: bytes, offset: int) -> tuple[Properties, dict[Any, Any], int]:
+def filterable_properties(data: bytes, offset: int) -> tuple[Properties, dict[Any, Any], int]:
     """The properties and application properties that a consumer gets of a record, and the offset of the next.
 
     A section that cannot be decoded, such as a map with one key twice, counts as empty.
@@ -115,7 +115,7 @@ def _try_decode(value: bytes) -> Any:
         return None
 
 
-def _section(code: int, value: Any) -> bytes:
+def _encode_section(code: int, value: Any) -> bytes:
     return encode(Described(Ulong(code), value)) if value else b""
 
 

@@ -9,16 +9,16 @@ from node.message.field_types import encode_longstr
 from node.protocols.amqp10.wire import encoded, layout
 from node.protocols.amqp10.wire.encoded import NULL, text_of
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition, DecodeError
-from node.protocols.amqp10.wire.field_values import seconds_of, table_of, to_fields, urn_of
+from node.protocols.amqp10.wire.field_values import seconds_of, table_of, to_fields, uuid_urn_of
 from node.protocols.amqp10.wire.layout import SectionFinder, Sections
 
 HEADERS_BYTES_MAX: Final = FRAME_MAX_BYTES_DEFAULT - 8192
 """Of a message without its body, and of the headers that it converts to. The rest of a frame of AMQP 0-9-1 is for
 properties and deaths."""
 
-ENCODED_TYPE: Final = b"amqp-1.0"
+ENCODED_BODY_TYPE: Final = b"amqp-1.0"
 """The property `type` of a record whose body is encoded sections."""
-QUEUES: Final = b"/queues/"
+QUEUE_ADDRESS_PREFIX: Final = b"/queues/"
 JMS_DESTINATION: Final = b"x-opt-jms-dest"
 """The annotation that says whether `to` is a queue or a topic."""
 
@@ -49,12 +49,14 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
     sections = checked_sections(message, find_sections)
     original, body = layout.cut_body(message, sections)
     _check_size(len(message) - len(body))
-    delivery_mode, priority, expiration = _header(layout.value_of(message, sections, layout.HEADER))
+    delivery_mode, priority, expiration = _read_header_section(
+        layout.value_of(message, sections, layout.HEADER)
+    )
     message_id, user_id, to, subject, reply_to, correlation_id, content_type, encoding, _, time, group_id = (
         encoded.fields(layout.value_of(message, sections, layout.PROPERTIES), 11)
     )
     annotations = to_fields(layout.value_of(message, sections, layout.ANNOTATIONS))
-    headers = _headers(
+    headers = _record_headers(
         annotations, to_fields(layout.value_of(message, sections, layout.APPLICATION_PROPERTIES))
     )
     message_text = _id_text(message_id, b"x-message-id", headers)
@@ -74,7 +76,7 @@ def to_record(message: bytes, find_sections: SectionFinder = layout.find_section
         priority,
         *map(_shortstr, (correlation_text, reply_queue, expiration, message_text)),
         seconds_of(time),
-        *map(_shortstr, (_type(sections, annotations), user or None, text_of(group_id))),
+        *map(_shortstr, (_type_property(sections, annotations), user or None, text_of(group_id))),
     )
     flags = sum(0x8000 >> number for number, value in enumerate(values) if value)
     is_special = bool(user) or reply_queue == REPLY_TO or not _DIRECTIVES.isdisjoint(headers)
@@ -96,25 +98,25 @@ def checked_sections(message: bytes, find_sections: SectionFinder) -> Sections:
 
 def user_of(user_id: bytes) -> bytes:
     """The user that the field user-id claims. Empty: none, which some clients send so."""
-    if user_id[0] not in encoded.BINARIES + encoded.TEXTS + NULL:
+    if user_id[0] not in encoded.BINARIES + encoded.TEXT_CODES + NULL:
         raise DecodeError("user-id is not binary")
     return encoded.content(user_id)
 
 
-def _header(section: bytes) -> tuple[bytes, bytes, bytes | None]:
+def _read_header_section(section: bytes) -> tuple[bytes, bytes, bytes | None]:
     """The delivery mode, the priority and the expiration."""
     durable, priority, ttl = encoded.fields(section, 3)
     if (
-        durable not in encoded.FLAGS
+        durable not in encoded.NULLABLE_BOOLEANS
         or priority[0] not in (encoded.UBYTE, *NULL)
         or ttl[0] not in encoded.UINTS + NULL
     ):
         raise DecodeError("durable, priority or ttl in the header has a wrong type")
     expiration = None if ttl == NULL else b"%d" % encoded.unsigned(ttl)
-    return b"\x02" if encoded.FLAGS[durable] else b"\x01", priority[1:], expiration
+    return b"\x02" if encoded.NULLABLE_BOOLEANS[durable] else b"\x01", priority[1:], expiration
 
 
-def _headers(annotations: dict[bytes, bytes], application: dict[bytes, bytes]) -> dict[bytes, bytes]:
+def _record_headers(annotations: dict[bytes, bytes], application: dict[bytes, bytes]) -> dict[bytes, bytes]:
     headers = {
         b"CC" if name == b"x-cc" else name: tagged
         for name, tagged in annotations.items()
@@ -129,7 +131,7 @@ def _headers(annotations: dict[bytes, bytes], application: dict[bytes, bytes]) -
 def _id_text(value: bytes, name: bytes, headers: dict[bytes, bytes]) -> bytes | None:
     """An id as text. One that is binary or long goes into the header `name`."""
     if value[0] == encoded.UUID:
-        return urn_of(value)
+        return uuid_urn_of(value)
     if value[0] in encoded.ULONGS:
         return b"%d" % encoded.unsigned(value)
     text = text_of(value)
@@ -139,18 +141,18 @@ def _id_text(value: bytes, name: bytes, headers: dict[bytes, bytes]) -> bytes | 
 
 
 def _reply_queue(address: bytes | None) -> bytes | None:
-    if address is None or not address.startswith(QUEUES):
+    if address is None or not address.startswith(QUEUE_ADDRESS_PREFIX):
         return address
-    name = unquote_to_bytes(address[len(QUEUES) :])
+    name = unquote_to_bytes(address[len(QUEUE_ADDRESS_PREFIX) :])
     return name if encoded.is_utf8(name) else None
 
 
-def _type(sections: Sections, annotations: dict[bytes, bytes]) -> bytes | None:
+def _type_property(sections: Sections, annotations: dict[bytes, bytes]) -> bytes | None:
     if any(section[0] in (layout.SEQUENCE, layout.VALUE) for section in sections):
-        return ENCODED_TYPE
+        return ENCODED_BODY_TYPE
     tagged = annotations.get(b"x-basic-type", b"")
     text = tagged[5:]
-    return text if tagged.startswith(b"S") and text != ENCODED_TYPE and encoded.is_utf8(text) else None
+    return text if tagged.startswith(b"S") and text != ENCODED_BODY_TYPE and encoded.is_utf8(text) else None
 
 
 def _jms_kind(annotations: dict[bytes, bytes]) -> int | None:

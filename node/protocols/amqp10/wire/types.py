@@ -15,7 +15,7 @@ from node.protocols.amqp10.wire.errors import DecodeError
 
 DEPTH_MAX = 32
 """Levels of lists, maps, arrays and descriptors in one value."""
-WIDTHLESS_MAX = 1024
+ZERO_WIDTH_ELEMENTS_MAX = 1024
 """Elements without bytes, such as null, in all arrays of one value. Ten bytes can announce billions of them."""
 
 
@@ -97,7 +97,7 @@ class Array(list[Any]):
 
 
 _DESCRIBED, _EMPTY_LIST, _WIDE_SIZE_BIT = 0x00, 0x45, 0x10
-_CONSTANTS: dict[int, Any] = {0x40: None, 0x41: True, 0x42: False, 0x43: Uint(0), 0x44: Ulong(0)}
+_CONSTANTS_BY_CODE: dict[int, Any] = {0x40: None, 0x41: True, 0x42: False, 0x43: Uint(0), 0x44: Ulong(0)}
 _FIXED_WIDTH_TYPES: dict[int, tuple[type, struct.Struct]] = {
     code: (kind, struct.Struct(">" + layout))
     for code, kind, layout in (
@@ -121,19 +121,19 @@ _VARIABLE_WIDTH_TYPES = {
     code | wide: kind for kind, code in _NARROW_SIZE_CODES.items() for wide in (0, _WIDE_SIZE_BIT)
 }
 _KINDS: dict[int, type] = {
-    **{code: type(value) for code, value in _CONSTANTS.items()},
+    **{code: type(value) for code, value in _CONSTANTS_BY_CODE.items()},
     _EMPTY_LIST: list,
     **{code: kind for code, (kind, _) in _FIXED_WIDTH_TYPES.items()},
     **_VARIABLE_WIDTH_TYPES,
 }
-_WIDEST = {kind: code for code, kind in sorted(_KINDS.items())}
-_SMALL: dict[type, tuple[int, range]] = {
+_WIDEST_CODE_BY_TYPE = {kind: code for code, kind in sorted(_KINDS.items())}
+_SMALL_INT_ENCODINGS: dict[type, tuple[int, range]] = {
     Uint: (0x52, range(256)),
     Ulong: (0x53, range(256)),
     Int: (0x54, range(-128, 128)),
     int: (0x55, range(-128, 128)),
 }
-_CUT_SHORT = "a value is longer than what contains it"
+_TRUNCATED_TEXT = "a value is longer than what contains it"
 
 
 # Decoding
@@ -148,24 +148,24 @@ def decode(data: bytes, offset: int = 0, end: int | None = None) -> tuple[Any, i
 class _Reader:
     """In each method, `end` is where the enclosing value ends, and `levels` is how many more may be nested."""
 
-    __slots__ = ("_data", "_widthless", "offset")
+    __slots__ = ("_data", "_zero_width_count", "offset")
 
     def __init__(self, data: bytes, offset: int) -> None:
         self._data = data
         self.offset = offset
-        self._widthless = 0
+        self._zero_width_count = 0
 
     def value(self, end: int, levels: int) -> Any:
-        code = self._code(end)
+        code = self._read_byte(end)
         if code != _DESCRIBED:
-            return self._content(code, end, levels)
+            return self._read_content(code, end, levels)
         levels = _descend_level(levels)
         return Described(self.value(end, levels), self.value(end, levels))
 
-    def _code(self, end: int) -> int:
+    def _read_byte(self, end: int) -> int:
         offset = self.offset
         if offset >= end:
-            raise DecodeError(_CUT_SHORT)
+            raise DecodeError(_TRUNCATED_TEXT)
         self.offset = offset + 1
         return self._data[offset]
 
@@ -173,15 +173,15 @@ class _Reader:
         start = self.offset
         self.offset = stop = start + size
         if stop > end:
-            raise DecodeError(_CUT_SHORT)
+            raise DecodeError(_TRUNCATED_TEXT)
         return self._data[start:stop]
 
-    def _size(self, code: int, end: int) -> int:
-        return int.from_bytes(self._take(4, end)) if code & _WIDE_SIZE_BIT else self._code(end)
+    def _read_size(self, code: int, end: int) -> int:
+        return int.from_bytes(self._take(4, end)) if code & _WIDE_SIZE_BIT else self._read_byte(end)
 
-    def _content(self, code: int, end: int, levels: int) -> Any:
-        if code in _CONSTANTS:
-            return _CONSTANTS[code]
+    def _read_content(self, code: int, end: int, levels: int) -> Any:
+        if code in _CONSTANTS_BY_CODE:
+            return _CONSTANTS_BY_CODE[code]
         if code in _FIXED_WIDTH_TYPES:
             kind, layout = _FIXED_WIDTH_TYPES[code]
             (raw,) = layout.unpack(self._take(layout.size, end))
@@ -190,18 +190,18 @@ class _Reader:
             return Char(_text(raw, "utf-32-be")) if kind is Char else kind(raw)
         if code == _EMPTY_LIST:
             return []
-        kind = _kind(code)
-        size = self._size(code, end)
+        kind = _type_of_code(code)
+        size = self._read_size(code, end)
         if kind is bytes:
             return self._take(size, end)
         if kind is str or kind is Symbol:  # clients also put other characters than ASCII into symbols
             return kind(_text(self._take(size, end), "utf-8"))
         if self.offset + size > end:
-            raise DecodeError(_CUT_SHORT)
+            raise DecodeError(_TRUNCATED_TEXT)
         return self._compound(code, self.offset + size, _descend_level(levels))
 
     def _compound(self, code: int, end: int, levels: int) -> Any:
-        kind, count = _VARIABLE_WIDTH_TYPES[code], self._size(code, end)
+        kind, count = _VARIABLE_WIDTH_TYPES[code], self._read_size(code, end)
         elements = (
             self._array(count, end, levels)
             if kind is Array
@@ -215,18 +215,18 @@ class _Reader:
         if not count and self.offset == end:  # some clients leave out the constructor of no elements
             return Array(NoneType)
         descriptors = []
-        while (code := self._code(end)) == _DESCRIBED:
+        while (code := self._read_byte(end)) == _DESCRIBED:
             levels = _descend_level(levels)
             descriptors.append(self.value(end, levels))
-        kind = _kind(code)
+        kind = _type_of_code(code)
         if code <= _EMPTY_LIST:
-            self._widthless += count
-            if self._widthless > WIDTHLESS_MAX:
-                raise DecodeError(f"arrays have more than {WIDTHLESS_MAX} elements without width")
-        return Array(kind, [self._content(code, end, levels) for _ in range(count)], tuple(descriptors))
+            self._zero_width_count += count
+            if self._zero_width_count > ZERO_WIDTH_ELEMENTS_MAX:
+                raise DecodeError(f"arrays have more than {ZERO_WIDTH_ELEMENTS_MAX} elements without width")
+        return Array(kind, [self._read_content(code, end, levels) for _ in range(count)], tuple(descriptors))
 
 
-def _kind(code: int) -> type:
+def _type_of_code(code: int) -> type:
     if code not in _KINDS:
         raise DecodeError(f"no type has the code {code:#04x}")
     return _KINDS[code]
@@ -269,30 +269,32 @@ def encode(value: Any) -> bytes:
         return b"\x41" if value else b"\x42"
     if kind is Described:
         return b"\x00" + encode(value.descriptor) + encode(value.value)
-    if kind in _SMALL:
+    if kind in _SMALL_INT_ENCODINGS:
         if not value and (kind is Uint or kind is Ulong):
             return b"\x43" if kind is Uint else b"\x44"
-        code, small = _SMALL[kind]
+        code, small = _SMALL_INT_ENCODINGS[kind]
         if small.start <= value < small.stop:
             return bytes((code, value & 0xFF))
     if kind not in _NARROW_SIZE_CODES:
-        return bytes((_WIDEST[kind],)) + _widest(kind, value)
+        return bytes((_WIDEST_CODE_BY_TYPE[kind],)) + _encode_widest(kind, value)
     if kind is list and not value:
         return b"\x45"
-    count, content = _CONTENTS[kind](value)
+    count, content = _CONTENT_ENCODERS[kind](value)
     head = (len(content),) if count is None else (len(content) + 1, count)
     if max(head) <= 0xFF:
         return bytes((_NARROW_SIZE_CODES[kind], *head)) + content
-    return bytes((_WIDEST[kind],)) + _with_wide_size(count, content)
+    return bytes((_WIDEST_CODE_BY_TYPE[kind],)) + _with_wide_size(count, content)
 
 
-def _widest(kind: type, value: Any) -> bytes:
+def _encode_widest(kind: type, value: Any) -> bytes:
     """A value without its constructor, in the encoding that holds every value of the type."""
     if kind is NoneType:
         return b""
     if kind in _NARROW_SIZE_CODES:
-        return _with_wide_size(*_CONTENTS[kind](value))
-    return _FIXED_WIDTH_TYPES[_WIDEST[kind]][1].pack(value.encode("utf-32-be") if kind is Char else value)
+        return _with_wide_size(*_CONTENT_ENCODERS[kind](value))
+    return _FIXED_WIDTH_TYPES[_WIDEST_CODE_BY_TYPE[kind]][1].pack(
+        value.encode("utf-32-be") if kind is Char else value
+    )
 
 
 def _with_wide_size(count: int | None, content: bytes) -> bytes:
@@ -307,11 +309,11 @@ def _text_content(text: str) -> tuple[None, bytes]:
 
 def _array_content(array: Array) -> tuple[int, bytes]:
     parts = [b"\x00" + encode(descriptor) for descriptor in array.descriptors]
-    parts.append(bytes((_WIDEST[array.kind],)))
-    return len(array), b"".join(parts + [_widest(array.kind, element) for element in array])
+    parts.append(bytes((_WIDEST_CODE_BY_TYPE[array.kind],)))
+    return len(array), b"".join(parts + [_encode_widest(array.kind, element) for element in array])
 
 
-_CONTENTS: dict[type, Callable[[Any], tuple[int | None, bytes]]] = {
+_CONTENT_ENCODERS: dict[type, Callable[[Any], tuple[int | None, bytes]]] = {
     bytes: lambda value: (None, value),
     str: _text_content,
     Symbol: _text_content,

@@ -23,8 +23,8 @@ from node.protocols.mqtt.connection.events import Closed, Event, Events, Publish
 from node.protocols.mqtt.connection.inbound import (
     ACK_TYPES,
     add_acks,
-    read_head,
-    read_repeats,
+    read_publish_header,
+    read_same_header_publishes,
     read_short_acks,
     resolve_alias,
 )
@@ -34,12 +34,12 @@ from node.protocols.mqtt.options import MqttOptions
 from node.protocols.mqtt.wire import packets
 from node.protocols.mqtt.wire.fields import Reader, read_varint
 from node.protocols.mqtt.wire.packets import PACKET_BYTES_MAX, PacketType
-from node.protocols.mqtt.wire.publishes import shared_template, with_packet_ids
+from node.protocols.mqtt.wire.publishes import cached_template, with_packet_ids
 from node.protocols.mqtt.wire.reasons import PacketError, Reason, protocol_error
 
 COPIED_BYTES_MAX: Final = 4096
 """A larger message is not joined with its packet id, so that its subscribers share its bytes."""
-_REFUSALS_OF_3: Final = (Reason.UNSUPPORTED_PROTOCOL_VERSION, Reason.CLIENT_IDENTIFIER_NOT_VALID)
+_V3_CONNACK_REASONS: Final = (Reason.UNSUPPORTED_PROTOCOL_VERSION, Reason.CLIENT_IDENTIFIER_NOT_VALID)
 """The faults of a packet for which 3.x has a return code. After any other, the server just closes."""
 _new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
@@ -61,8 +61,18 @@ class Connection(ProtocolConnection[Event]):
     """
 
     __slots__ = (
-        "_aliases", "_is_persistent", "_options", "_packet_bytes_max", "_topics", "_wants_reasons", "is_bridge",
-        "keep_alive_s", "new_alias_bytes", "receive_maximum", "version", "wall_ms",
+        "_is_persistent",
+        "_options",
+        "_outbound_aliases",
+        "_packet_bytes_max",
+        "_topics_by_alias",
+        "_wants_reason_strings",
+        "is_bridge",
+        "keep_alive_s",
+        "new_alias_bytes",
+        "receive_maximum",
+        "version",
+        "wall_ms",
     )  # fmt: skip
 
     early_bytes_max = MQTT_EARLY_BYTES_MAX
@@ -73,9 +83,9 @@ class Connection(ProtocolConnection[Event]):
         self.receive_maximum = 0xFFFF
         self._options = options
         self._packet_bytes_max = PACKET_BYTES_MAX  # the client's
-        self._topics: dict[int, str] | None = None  # by the client's aliases
-        self._aliases: Aliases | None = None
-        self.is_bridge = self._is_persistent = self._wants_reasons = False
+        self._topics_by_alias: dict[int, str] | None = None  # by the client's aliases
+        self._outbound_aliases: Aliases | None = None
+        self.is_bridge = self._is_persistent = self._wants_reason_strings = False
 
     @property
     def is_open(self) -> bool:
@@ -173,8 +183,8 @@ class Connection(ProtocolConnection[Event]):
             return 0, ()
         expiry_s = -1 if header.expiry_s < 0 else header.expiry_left_s(now_ms)
         variant = (self.version, qos, retain, is_dup, subscription_ids, expiry_s)
-        pieces, size_bytes, largest_bytes = shared_template(header, payloads, variant)
-        if largest_bytes > self._packet_bytes_max or self._aliases is not None:
+        pieces, size_bytes, largest_bytes = cached_template(header, payloads, variant)
+        if largest_bytes > self._packet_bytes_max or self._outbound_aliases is not None:
             data, skipped = encode_publishes(
                 header,
                 payloads,
@@ -182,7 +192,7 @@ class Connection(ProtocolConnection[Event]):
                 variant,
                 largest_bytes=largest_bytes,
                 packet_bytes_max=self._packet_bytes_max,
-                aliases=self._aliases,
+                aliases=self._outbound_aliases,
             )
             if data:
                 self._chunks.append(data)
@@ -214,7 +224,7 @@ class Connection(ProtocolConnection[Event]):
 
     # Reading
 
-    def _frame(self, data: bytes, offset: int, bytes_max: int) -> tuple[int, int]:
+    def _packet_bounds(self, data: bytes, offset: int, bytes_max: int) -> tuple[int, int]:
         """Where the fields of the packet at `offset` start and end. An incomplete one is buffered, and its end is 0."""
         length, start = read_varint(data, offset + 1, len(data))
         end = start + length if length >= 0 else offset
@@ -239,8 +249,8 @@ class Connection(ProtocolConnection[Event]):
 
     def _parse_handshake(self, data: bytes, offset: int, events: Events) -> int:
         if len(data) >= 2:
-            handshake.check_start(data[:2])
-        start, end = self._frame(data, offset, MQTT_CONNECT_BYTES_MAX)
+            handshake.check_first_bytes(data[:2])
+        start, end = self._packet_bounds(data, offset, MQTT_CONNECT_BYTES_MAX)
         if not end:
             return len(data)
         reader = Reader(data, start, end)
@@ -250,9 +260,13 @@ class Connection(ProtocolConnection[Event]):
             raise error
         requests.type_of(data[0], self.version)
         connect, terms, error = handshake.read_connect(reader, self.version)
-        self.keep_alive_s, self.receive_maximum, self._packet_bytes_max, aliases_max, self._wants_reasons = (
-            terms
-        )
+        (
+            self.keep_alive_s,
+            self.receive_maximum,
+            self._packet_bytes_max,
+            aliases_max,
+            self._wants_reason_strings,
+        ) = terms
         if error is not None:
             raise error
         if self._packet_bytes_max < packets.CONNACK_BYTES_MIN:
@@ -260,7 +274,7 @@ class Connection(ProtocolConnection[Event]):
             raise PacketError(Reason.PACKET_TOO_LARGE, text)
         self._is_persistent = connect.session_expiry_s > 0
         if aliases_max:
-            self._aliases = Aliases(min(aliases_max, MQTT_TOPIC_ALIASES_MAX))
+            self._outbound_aliases = Aliases(min(aliases_max, MQTT_TOPIC_ALIASES_MAX))
         events.append(connect)
         return end
 
@@ -271,7 +285,7 @@ class Connection(ProtocolConnection[Event]):
             first, length, start = data[offset], data[offset + 1], offset + 2
             end = start + length
             if length > 0x7F or end > size or length + 2 > bytes_max:
-                start, end = self._frame(data, offset, bytes_max)
+                start, end = self._packet_bounds(data, offset, bytes_max)
                 if not end:
                     return
             if first >> 4 == 3:
@@ -288,19 +302,19 @@ class Connection(ProtocolConnection[Event]):
 
     def _read_publishes(self, data: bytes, first: int, start: int, end: int, events: Events) -> int:
         """Returns the offset behind those that it has read. 0: the first must wait, as a backlog."""
-        topic, properties, header, alias = read_head(data, first, start, end, self.version)
+        topic, properties, header, alias = read_publish_header(data, first, start, end, self.version)
         id_at = start + len(topic)
         packet_id = data[id_at] << 8 | data[id_at + 1] if first & 6 else -1
         if not packet_id:
             raise protocol_error("the packet id is 0")
         is_alone = end == len(data)
         if alias:
-            if self._topics is None:
-                self._topics = {}
+            if self._topics_by_alias is None:
+                self._topics_by_alias = {}
             if header.topic:
-                self.new_alias_bytes += max(len(header.topic) - len(self._topics.get(alias, "")), 0)
+                self.new_alias_bytes += max(len(header.topic) - len(self._topics_by_alias.get(alias, "")), 0)
             is_named = bool(header.topic)
-            header = resolve_alias(header, alias, self._topics)
+            header = resolve_alias(header, alias, self._topics_by_alias)
             if not is_named and len(header.topic) > SHORT_TOPIC_SIZE_MAX:
                 self.wanted_bytes, is_alone = len(header.topic.encode()), True
                 if not self.may_expand(self.wanted_bytes):
@@ -318,7 +332,7 @@ class Connection(ProtocolConnection[Event]):
         if is_alone:
             return end
         bytes_max = self._options.packet_bytes_max
-        return read_repeats(
+        return read_same_header_publishes(
             data, first, end, topic=topic, properties=properties, event=event, bytes_max=bytes_max
         )
 
@@ -332,11 +346,11 @@ class Connection(ProtocolConnection[Event]):
             add_acks(requests.read_ack(reader, kind, version), events)
         elif kind is PacketType.SUBSCRIBE:
             subscribe = requests.read_subscribe(reader, version)
-            self._check_answer(len(subscribe.requests))
+            self._check_suback_size(len(subscribe.requests))
             events.append(subscribe)
         elif kind is PacketType.UNSUBSCRIBE:
             unsubscribe = requests.read_unsubscribe(reader, version)
-            self._check_answer(len(unsubscribe.filters))
+            self._check_suback_size(len(unsubscribe.filters))
             events.append(unsubscribe)
         elif kind is PacketType.DISCONNECT:
             events.append(requests.read_disconnect(reader, version, is_persistent=self._is_persistent))
@@ -346,7 +360,7 @@ class Connection(ProtocolConnection[Event]):
         elif kind is not PacketType.PINGRESP or version == 5:
             raise protocol_error(f"the client must not send {kind.name}")
 
-    def _check_answer(self, count: int) -> None:
+    def _check_suback_size(self, count: int) -> None:
         """Raise if the client could not take the SUBACK or UNSUBACK for so many filters."""
         is_limited = self._packet_bytes_max < PACKET_BYTES_MAX
         if is_limited and len(packets.suback(5, 1, bytes(count))) > self._packet_bytes_max:
@@ -373,7 +387,7 @@ class Connection(ProtocolConnection[Event]):
 
     def _abort(self, error: AmqpError, events: Events) -> None:
         assert isinstance(error, PacketError), error
-        if self.version == 5 or error.reason in _REFUSALS_OF_3:
+        if self.version == 5 or error.reason in _V3_CONNACK_REASONS:
             self.fail(error)
         self.lose()
         events.append(Closed(error.reason, error.text))
@@ -381,18 +395,20 @@ class Connection(ProtocolConnection[Event]):
     def _write_close_frames(self, error: AmqpError | None) -> int:
         assert isinstance(error, PacketError), error
         if self.state is LOGGING_IN:
-            self._write_last(partial(packets.refusal, self.version, error.reason), error.text)
+            self._write_closing_packet(
+                partial(packets.refusing_connack, self.version, error.reason), error.text
+            )
         elif self.state is OPEN and self.version == 5:
-            self._write_last(partial(packets.disconnect, error.reason), error.text)
+            self._write_closing_packet(partial(packets.disconnect, error.reason), error.text)
         return 0
 
     def _release(self) -> None:
-        self._topics = self._aliases = None
+        self._topics_by_alias = self._outbound_aliases = None
         self.has_backlog = False
 
-    def _write_last(self, encode: Callable[[str], bytes], text: str) -> None:
+    def _write_closing_packet(self, encode: Callable[[str], bytes], text: str) -> None:
         """Write the packet that ends the connection: with its text, if the client wants that and can take it."""
-        for each in (text, "") if self._wants_reasons else ("",):
+        for each in (text, "") if self._wants_reason_strings else ("",):
             packet = encode(each)
             if len(packet) <= self._packet_bytes_max:
                 self._chunks.append(packet)

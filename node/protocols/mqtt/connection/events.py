@@ -43,7 +43,7 @@ class Acks(NamedTuple):
     reason: int
 
 
-class Request(NamedTuple):
+class FilterRequest(NamedTuple):
     """One filter of a SUBSCRIBE. The session checks its syntax."""
 
     filter: str
@@ -57,7 +57,7 @@ class Subscribe(NamedTuple):
     """Answer with `send_suback`. `subscription_id` is 0 if there is none."""
 
     packet_id: int
-    requests: list[Request]
+    requests: list[FilterRequest]
     subscription_id: int
 
 

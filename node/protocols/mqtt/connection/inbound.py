@@ -11,12 +11,17 @@ from node.protocols.mqtt.connection.events import Acks, Events, Publish
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import Reader, check_topic, decode_name, read_varint
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
-from node.protocols.mqtt.wire.properties import MESSAGE_EXPIRY, OF_PUBLISH, TOPIC_ALIAS, read_properties
+from node.protocols.mqtt.wire.properties import (
+    ALLOWED_IN_PUBLISH,
+    MESSAGE_EXPIRY,
+    TOPIC_ALIAS,
+    read_properties,
+)
 from node.protocols.mqtt.wire.reasons import PacketError, Reason, malformed, protocol_error
 
-CACHED_MAX: Final = 4096
+CACHED_HEADERS_MAX: Final = 4096
 """Decoded headers that all connections share. Most clients repeat a few."""
-CACHED_BYTES_MAX: Final = 512
+CACHED_HEADER_BYTES_MAX: Final = 512
 """The topic and properties of the longest of them."""
 
 ACK_TYPES: Final = {
@@ -50,7 +55,7 @@ def add_acks(acks: Acks, events: Events) -> None:
         events.append(acks)
 
 
-def read_head(
+def read_publish_header(
     data: bytes, first: int, start: int, end: int, version: int
 ) -> tuple[bytes, bytes, Header, int]:
     """Decode the PUBLISH whose fields lie between `start` and `end`.
@@ -70,7 +75,7 @@ def read_head(
     if properties_end > end:
         raise malformed("PUBLISH ends before its payload")
     topic, properties = data[start:topic_end], data[properties_at:properties_end]
-    decode = _decode_cached if properties_end - start <= CACHED_BYTES_MAX else _decode
+    decode = _decode_header_cached if properties_end - start <= CACHED_HEADER_BYTES_MAX else _decode_header
     header, alias = decode(first, topic, properties)
     return topic, properties, header, alias
 
@@ -85,7 +90,7 @@ def resolve_alias(header: Header, alias: int, topics: dict[int, str]) -> Header:
     return Header(topics[alias], *header[1:])
 
 
-def read_repeats(
+def read_same_header_publishes(
     data: bytes, first: int, offset: int, *, topic: bytes, properties: bytes, event: Publish, bytes_max: int
 ) -> int:
     """Add the packets from `offset` on to `event`, while they differ from its last only in packet id and payload.
@@ -123,7 +128,7 @@ def read_repeats(
         offset = end
 
 
-def _decode(first: int, topic_field: bytes, properties: bytes) -> tuple[Header, int]:
+def _decode_header(first: int, topic_field: bytes, properties: bytes) -> tuple[Header, int]:
     qos = first >> 1 & 3
     if qos == 3:
         raise malformed("PUBLISH has QoS 3")
@@ -133,7 +138,9 @@ def _decode(first: int, topic_field: bytes, properties: bytes) -> tuple[Header, 
     if len(properties) <= 1:
         check_topic(topic, "the topic")
         return Header(topic, qos, bool(first & 1)), 0
-    values, _, forwarded = read_properties(Reader(properties, 0, len(properties)), OF_PUBLISH, "PUBLISH")
+    values, _, forwarded = read_properties(
+        Reader(properties, 0, len(properties)), ALLOWED_IN_PUBLISH, "PUBLISH"
+    )
     alias = values.get(TOPIC_ALIAS)
     if alias is not None and not 1 <= alias <= MQTT_TOPIC_ALIASES_MAX:
         text = f"the topic alias {alias} is not between 1 and {MQTT_TOPIC_ALIASES_MAX}"
@@ -143,4 +150,4 @@ def _decode(first: int, topic_field: bytes, properties: bytes) -> tuple[Header, 
     return Header(topic, qos, bool(first & 1), forwarded, values.get(MESSAGE_EXPIRY, -1)), alias or 0
 
 
-_decode_cached = lru_cache(CACHED_MAX)(_decode)
+_decode_header_cached = lru_cache(CACHED_HEADERS_MAX)(_decode_header)

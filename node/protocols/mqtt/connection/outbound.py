@@ -8,7 +8,7 @@ from node.protocols.mqtt.wire.publishes import Variant, template, with_packet_id
 
 ALIASED_TOPIC_SIZE_MAX: Final = 256
 """Characters in a topic that gets an alias. The connection keeps it for as long as it lasts."""
-_ALIAS_BYTES_MAX: Final = 5
+_ALIAS_OVERHEAD_BYTES_MAX: Final = 5
 """What an alias adds to a packet: its property, and a byte in each of two lengths."""
 
 
@@ -58,7 +58,7 @@ def encode_publishes(
             else:
                 skipped.append(packet_id)
         return b"".join(fitting), skipped
-    has_space = largest_bytes + _ALIAS_BYTES_MAX <= packet_bytes_max
+    has_space = largest_bytes + _ALIAS_OVERHEAD_BYTES_MAX <= packet_bytes_max
     alias, is_known = aliases.assign(header.topic) if aliases and payloads and has_space else (0, False)
     if not alias:
         return _encode(header, payloads, packet_ids, variant, 0), ()

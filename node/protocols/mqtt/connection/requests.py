@@ -5,7 +5,7 @@ Mosquitto 2.0.11 overlooks passes here too, if its meaning is clear.
 """
 
 from node.limits import MQTT_FILTERS_MAX
-from node.protocols.mqtt.connection.events import Acks, Disconnect, Request, Subscribe, Unsubscribe
+from node.protocols.mqtt.connection.events import Acks, Disconnect, FilterRequest, Subscribe, Unsubscribe
 from node.protocols.mqtt.wire import properties
 from node.protocols.mqtt.wire.fields import Reader, check_levels
 from node.protocols.mqtt.wire.packets import FIRST_BYTES, PacketType
@@ -21,7 +21,7 @@ from node.protocols.mqtt.wire.reasons import (
 )
 
 _TYPES = tuple(PacketType)
-_ANY_FLAGS_IN_4 = (
+_V311_ANY_FLAGS_TYPES = (
     PacketType.PUBACK,
     PacketType.PUBREC,
     PacketType.PUBCOMP,
@@ -33,7 +33,7 @@ _ANY_FLAGS_IN_4 = (
 def type_of(first: int, version: int) -> PacketType:
     """The type in a first byte whose flags are right, or do not matter. 3.1 prescribes none."""
     kind = _TYPES[first >> 4]
-    if first != FIRST_BYTES[kind] and version != 3 and not (version == 4 and kind in _ANY_FLAGS_IN_4):
+    if first != FIRST_BYTES[kind] and version != 3 and not (version == 4 and kind in _V311_ANY_FLAGS_TYPES):
         raise malformed(f"{kind.name} has the flags {first & 15:04b}")
     return kind
 
@@ -46,7 +46,7 @@ def read_ack(reader: Reader, kind: PacketType, version: int) -> Acks:
         if reason not in (PUBACK_REASONS if kind <= PacketType.PUBREC else PUBREL_REASONS):
             raise protocol_error(f"{kind.name} must not have the reason code 0x{reason:02X}")
         if reader.has_more:
-            read_properties(reader, properties.OF_ACK, kind.name)
+            read_properties(reader, properties.ALLOWED_IN_ACK, kind.name)
         reader.finish(kind.name)
     return Acks(kind, [packet_id], reason)
 
@@ -54,14 +54,18 @@ def read_ack(reader: Reader, kind: PacketType, version: int) -> Acks:
 def read_subscribe(reader: Reader, version: int) -> Subscribe:
     """What a filter means, and which options suit it, is for the session to judge."""
     packet_id = reader.packet_id()
-    found = read_properties(reader, properties.OF_SUBSCRIBE, "SUBSCRIBE") if version == 5 else NO_PROPERTIES
-    requests: list[Request] = []
+    found = (
+        read_properties(reader, properties.ALLOWED_IN_SUBSCRIBE, "SUBSCRIBE")
+        if version == 5
+        else NO_PROPERTIES
+    )
+    requests: list[FilterRequest] = []
     while reader.has_more or not (requests or version == 3):
         topic_filter = _read_filter(reader, len(requests))
         options = reader.byte("the byte of subscription options")
         if options & (0xC0 if version == 5 else 0xFC):
             raise malformed("reserved bits of the subscription options are set")
-        request = Request(topic_filter, options & 3, bool(options & 4), bool(options & 8), options >> 4)
+        request = FilterRequest(topic_filter, options & 3, bool(options & 4), bool(options & 8), options >> 4)
         if request.qos == 3 or request.retain_handling == 3:
             raise protocol_error("a subscription has QoS 3 or Retain Handling 3")
         requests.append(request)
@@ -71,7 +75,7 @@ def read_subscribe(reader: Reader, version: int) -> Subscribe:
 def read_unsubscribe(reader: Reader, version: int) -> Unsubscribe:
     packet_id = reader.packet_id()
     if version == 5:
-        read_properties(reader, properties.OF_UNSUBSCRIBE, "UNSUBSCRIBE")
+        read_properties(reader, properties.ALLOWED_IN_UNSUBSCRIBE, "UNSUBSCRIBE")
     filters: list[str] = []
     while reader.has_more or not (filters or version == 3):
         filters.append(_read_filter(reader, len(filters)))
@@ -86,7 +90,7 @@ def read_disconnect(reader: Reader, version: int, *, is_persistent: bool) -> Dis
         if reason not in DISCONNECT_REASONS:
             raise protocol_error(f"DISCONNECT must not have the reason code 0x{reason:02X}")
         if reader.has_more:
-            values = read_properties(reader, properties.OF_DISCONNECT, "DISCONNECT").values
+            values = read_properties(reader, properties.ALLOWED_IN_DISCONNECT, "DISCONNECT").values
             expiry_s = values.get(properties.SESSION_EXPIRY)
     reader.finish("DISCONNECT")
     if expiry_s and not is_persistent:

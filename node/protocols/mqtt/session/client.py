@@ -23,7 +23,7 @@ from node.session.pending_requests import Script, Signal
 T = TypeVar("T")
 
 PROTOCOLS: Final = {3: "MQTT 3-1", 4: "MQTT 3-1-1", 5: "MQTT 5-0"}
-_VERSION_TERMS: Final = {3: "{3,1,0}", 4: "{3,1,1}", 5: "{5,0}"}
+_ERLANG_VERSION_TEXTS: Final = {3: "{3,1,0}", 4: "{3,1,1}", 5: "{5,0}"}
 
 
 class MqttClient(ClientSession):
@@ -75,7 +75,7 @@ class MqttClient(ClientSession):
     def handshake(self) -> Handshake:
         family = "Web MQTT" if self.is_websocket else "MQTT"
         return Handshake(
-            f"{{'{family}',{_VERSION_TERMS[self.mqtt.version]}}}",
+            f"{{'{family}',{_ERLANG_VERSION_TEXTS[self.mqtt.version]}}}",
             "EXTERNAL" if self.service.options.logs_in_by_certificate and self.certified_user else "PLAIN",
             {"client_id": self.client_id},
             self.mqtt.keep_alive_s,
@@ -125,13 +125,13 @@ class MqttClient(ClientSession):
             return False
         return not self.ended
 
-    def note_change(self) -> None:
+    def fire_changed(self) -> None:
         if self.changed is not None:
             self.changed.fire()
 
     def notify_blocked(self, reason: str | None) -> bool:
         if reason is None:
-            self.note_change()
+            self.fire_changed()
         return self.changed is not None
 
     def stall(self, waiting: Flushable) -> None:
@@ -147,7 +147,7 @@ class MqttClient(ClientSession):
         """Close the connection. What the client has sent so far still takes effect."""
         if self.mqtt.closing or self.ended:
             return
-        if refusal.is_logged:
+        if refusal.should_log:
             self.log(refusal.text)
         if self.mqtt.is_open or refusal.is_temporary:
             self.mqtt.disconnect(refusal.reason, refusal.text)

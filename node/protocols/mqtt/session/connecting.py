@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Rejection, SessionOpened
-from node.broker.metadata.audit.commands import Detail, note
+from node.broker.metadata.audit.commands import Detail, record_external_change
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import SessionInfo, decode_sessions
 from node.broker.topics.subscriptions import Subscription, session_queue_name
@@ -35,7 +35,7 @@ from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.topic_routes import TOPIC_EXCHANGE
 
 ASSIGNED_ID_BYTES: Final = 12
-NOT_UPGRADED: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
+UNAVAILABLE_TEXT: Final = "MQTT is not available: a node runs an older release, or a shard has no majority"
 NO_SESSION: Final = SessionOpened(0, False, 0, 1, (), (), has_will_pending=False)
 
 
@@ -50,7 +50,7 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
     yield from _await_shards(session, vhost)
     check_vhost(session, vhost)
     packet = yield from _check_will(session, vhost, packet)
-    if packet.will is not None and (yield from _would_retain_more(session, vhost, packet.will)):
+    if packet.will is not None and (yield from _adds_retained_in_alarm(session, vhost, packet.will)):
         yield from session.admit(charges.RETAINED.times(1, size_bytes))
     charge = charges.SESSION if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SESSION
     charge, key = charge.times(1, size_bytes), (vhost, session.client_id)
@@ -110,7 +110,7 @@ def _size_of(packet: Connect) -> int:
     return len(packet.client_id) + will_bytes
 
 
-def _would_retain_more(session: MqttClient, vhost: str, will: Will) -> Generator[None, Any, bool]:
+def _adds_retained_in_alarm(session: MqttClient, vhost: str, will: Will) -> Generator[None, Any, bool]:
     """Whether the will would add a retained topic during a memory alarm. That outlasts the session's reserve."""
     if not (will.header.retain and will.payload and session.context.pressure.is_low_on_memory):
         return False
@@ -136,7 +136,7 @@ def _await_shards(session: MqttClient, vhost: str) -> Script:
         service.shard_of(vhost, session.client_id), service.shard_of(vhost)
     ):
         if node.now_ms() >= deadline_ms:
-            raise Refusal(Reason.SERVER_BUSY, NOT_UPGRADED)
+            raise Refusal(Reason.SERVER_BUSY, UNAVAILABLE_TEXT)
         yield from session.script.wait(signal, deadline_ms - node.now_ms())
     session.home = service.shard_of(vhost, session.client_id)
 
@@ -230,7 +230,7 @@ def _open_session(
         replaces=replaces if session.node.has_version(session.home, Behaviour.RELEASE_0_5) else 0,
         in_turn=in_turn,
         is_external=is_external and session.node.has_version(session.home, Behaviour.RELEASE_1_1),
-        hung_up_accepted_ms=takeover.yields_after_ms(session),
+        hung_up_accepted_ms=takeover.newer_owner_cutoff_ms(session),
     )
     try:
         reply = yield from opening
@@ -242,7 +242,7 @@ def _open_session(
         session.uid, session.generation = reply.session, reply.generation
         session.service.sessions[session.id] = session
         if replaces:
-            task.requests.run(_record_replacement, vhost, session.client_id, session=session)
+            task.requests.run(_audit_replacement, vhost, session.client_id, session=session)
     if session.ended:
         end_connection(session, 0)
     return reply
@@ -257,10 +257,10 @@ def _end_if_open(task: Task, session: MqttClient, vhost_uid: int) -> Script:
             end_connection(session, 0)
 
 
-def _record_replacement(task: Task, vhost: str, client_id: str) -> Script:
+def _audit_replacement(task: Task, vhost: str, client_id: str) -> Script:
     """The record of the session's queue names only the broker."""
     detail = Detail("mqtt_session", "deleted", vhost, client_id, cause="another user has taken its client id")
-    yield from task.ask(METADATA_GROUP, note, detail)
+    yield from task.ask(METADATA_GROUP, record_external_change, detail)
 
 
 def end_connection(session: MqttClient, first_unsent: int) -> None:
@@ -273,4 +273,4 @@ def end_connection(session: MqttClient, first_unsent: int) -> None:
     command = mqtt_commands.end_connection(
         0, session.id, uid, has_will=session.has_will, expiry_s=session.expiry_s, first_unsent=first_unsent
     )
-    session.node.submit(session.home, command, is_deferred=session.context.batcher.is_crowded)
+    session.node.submit(session.home, command, is_deferred=session.context.batcher.is_batching)

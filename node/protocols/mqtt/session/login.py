@@ -17,8 +17,8 @@ from node.session.access.access_control import vhost_error
 from node.session.access.token_scopes import TryLater, is_token
 from node.session.flow_control.charges import LOGIN, Charge
 
-VHOSTS_BY_PORT: Final = "mqtt_port_to_vhost_mapping"
-VHOSTS_BY_CERTIFICATE: Final = "mqtt_default_vhosts"
+PORT_VHOSTS_PARAMETER: Final = "mqtt_port_to_vhost_mapping"
+CERT_VHOSTS_PARAMETER: Final = "mqtt_default_vhosts"
 """The names of global parameters."""
 
 
@@ -70,11 +70,11 @@ def _credentials(session: MqttClient, connect: Connect) -> tuple[Login, str | No
             raise Refusal(Reason.NOT_AUTHORIZED, error.text, is_in_log=True)
         return Login("PLAIN", *options.anonymous_login), None
     password = (connect.password or b"").decode("utf-8", "surrogateescape")
-    vhost, user = _split_name(session, connect.user or "", password)
+    vhost, user = _split_vhost_and_user(session, connect.user or "", password)
     return Login("PLAIN", user, password), vhost
 
 
-def _split_name(session: MqttClient, name: str, password: str) -> tuple[str | None, str]:
+def _split_vhost_and_user(session: MqttClient, name: str, password: str) -> tuple[str | None, str]:
     """The vhost and the user in `VHOST:USER` or `USER`. Both may have colons: some devices send their MAC address."""
     vhost, colon, user = name.rpartition(":")
     if not colon:
@@ -93,8 +93,8 @@ def _split_name(session: MqttClient, name: str, password: str) -> tuple[str | No
 
 
 def _default_vhost(session: MqttClient, credentials: Login) -> str:
-    lookups = [(VHOSTS_BY_CERTIFICATE, credentials.user)] if credentials.mechanism == "EXTERNAL" else []
-    for name, key in (*lookups, (VHOSTS_BY_PORT, str(session.local.address.port))):
+    lookups = [(CERT_VHOSTS_PARAMETER, credentials.user)] if credentials.mechanism == "EXTERNAL" else []
+    for name, key in (*lookups, (PORT_VHOSTS_PARAMETER, str(session.local.address.port))):
         parameter = session.node.metadata.parameters.get("", "", name)
         mapping = parameter.value if parameter is not None else None
         if isinstance(mapping, dict) and isinstance(mapping.get(key), str):

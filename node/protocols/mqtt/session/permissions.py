@@ -73,7 +73,7 @@ def _filter_error(session: MqttClient, topic_filter: str) -> str:
     )
     group, matched = split_share(topic_filter)
     if permissions is None or (
-        permissions.allows_text(matched) if group else permissions.may_allow_some(matched)
+        permissions.allows_filter_text(matched) if group else permissions.may_allow_some(matched)
     ):
         return ""
     return permissions.refusal(matched).text

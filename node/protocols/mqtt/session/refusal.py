@@ -4,7 +4,7 @@ from typing import Final
 
 from node.protocols.mqtt.wire.reasons import PacketError, Reason
 
-_TEMPORARY: Final = frozenset(
+_TEMPORARY_REASONS: Final = frozenset(
     (
         Reason.SERVER_BUSY,
         Reason.SERVER_SHUTTING_DOWN,
@@ -13,7 +13,7 @@ _TEMPORARY: Final = frozenset(
         Reason.UNSPECIFIED_ERROR,
     )
 )
-_ROUTINE: Final = _TEMPORARY - {Reason.SERVER_BUSY}
+_UNLOGGED_REASONS: Final = _TEMPORARY_REASONS - {Reason.SERVER_BUSY}
 
 
 class Refusal(PacketError):
@@ -21,12 +21,12 @@ class Refusal(PacketError):
 
     def __init__(self, reason: Reason, text: str, *, is_in_log: bool = False) -> None:
         super().__init__(reason, text)
-        self.is_logged = not is_in_log and reason not in _ROUTINE
+        self.should_log = not is_in_log and reason not in _UNLOGGED_REASONS
 
     @property
     def is_temporary(self) -> bool:
         """It is no answer to CONNECT: some clients give up after a refusing CONNACK, but retry after a close."""
-        return self.reason in _TEMPORARY
+        return self.reason in _TEMPORARY_REASONS
 
     @property
     def public_text(self) -> str:

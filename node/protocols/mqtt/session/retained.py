@@ -8,14 +8,14 @@ keeps older values from following it.
 from collections.abc import Generator, Iterator, Sequence
 from typing import Any
 
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import decode_retained_page
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records, unpack_records
-from node.protocols.mqtt.session.delivery.options import MESSAGE_BYTES, Options
+from node.protocols.mqtt.session.delivery.options import MESSAGE_OVERHEAD_BYTES, Options
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Task
 
@@ -57,12 +57,12 @@ class RetainedScan:
     """
 
     __slots__ = (
-        "_filters", "_options", "_position", "_service", "_vhost", "is_waiting", "shard", "size_bytes",
+        "_filters", "_options", "_position", "_service", "_vhost_uid", "is_waiting", "shard", "size_bytes",
     )  # fmt: skip
 
     def __init__(self, service: MqttService, vhost: str, wanted: Sequence[tuple[str, Subscription]]) -> None:
         self._service = service
-        self._vhost = service.node.metadata.vhosts.uid_of(vhost)
+        self._vhost_uid = service.node.metadata.vhosts.uid_of(vhost)
         self._filters = [topic_filter for topic_filter, _ in wanted]
         self._options = [
             Options(each.qos, retain_as_published=True, identifier=each.identifier) for _, each in wanted
@@ -70,7 +70,7 @@ class RetainedScan:
         self._position: tuple[int, str] | None = (0, "")
         self.shard = service.shard_of(vhost)
         self.is_waiting = True
-        self.size_bytes = sum([len(topic_filter) + MESSAGE_BYTES for topic_filter in self._filters])
+        self.size_bytes = sum([len(topic_filter) + MESSAGE_OVERHEAD_BYTES for topic_filter in self._filters])
 
     @property
     def is_done(self) -> bool:
@@ -85,15 +85,17 @@ class RetainedScan:
         page = yield from self._service.retained_reads.read(
             script,
             self.shard,
-            lambda request_id: mqtt_commands.read_retained(request_id, self._vhost, self._filters, position),
+            lambda request_id: mqtt_commands.read_retained(
+                request_id, self._vhost_uid, self._filters, position
+            ),
         )
         assert isinstance(page, bytes), page
         runs, following = decode_retained_page(page)
         service = self._service
-        vhost = service.node.metadata.vhosts.name_of(self._vhost)
+        vhost = service.node.metadata.vhosts.name_of(self._vhost_uid)
         if runs and live_group is not None and vhost is not None:
             yield from service.routing_barrier.await_arrival(script, vhost, live_group)
-            if owner_of(live_group):
+            if transient_owner_of(live_group):
                 yield from service.fan_out.await_pending(script)
         self._position = following
         return (

@@ -27,7 +27,7 @@ PAYLOAD_PREFIX: Final = b"{"
 
 
 @dataclass(slots=True)
-class _Question:
+class _BarrierRequest:
     """All subscribers of one turn, vhost and group share it."""
 
     awaited: set[int] = field(default_factory=set)
@@ -41,8 +41,8 @@ class RoutingBarrier:
         self._node = context.node
         self._requests = context.requests
         self._next_turn = next_turn
-        self._unsent_questions: dict[tuple[str, int], _Question] = {}
-        self._sent_questions: dict[int, _Question] = {}  # by number
+        self._unsent_requests: dict[tuple[str, int], _BarrierRequest] = {}
+        self._sent_requests: dict[int, _BarrierRequest] = {}  # by number
         self._batches_in_routing: dict[Signal, str] = {}  # the batches that repeat a topic, with their vhosts
         self._routed_count = 0
         self._synced: dict[int, int] = {}  # by shard, the `_routed_count` up to which it has the messages
@@ -53,8 +53,8 @@ class RoutingBarrier:
         """Wait until `group`, a shard or this node's own, has the predecessors of all values that are stored by now."""
         if not self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
             return
-        if (question := self._unsent_questions.get((vhost, group))) is None:
-            question = self._unsent_questions[vhost, group] = _Question()
+        if (question := self._unsent_requests.get((vhost, group))) is None:
+            question = self._unsent_requests[vhost, group] = _BarrierRequest()
             self._requests.run(self._ask, vhost, group)
         yield from script.wait(question.answered, WAIT_MS_MAX)
 
@@ -62,25 +62,25 @@ class RoutingBarrier:
         try:
             yield from task.wait(self._next_turn)
         finally:
-            question = self._unsent_questions.pop((vhost, group))
+            question = self._unsent_requests.pop((vhost, group))
         number = self._node.next_id()
-        question.awaited, self._sent_questions[number] = self._nodes_in_reach(), question
+        question.awaited, self._sent_requests[number] = self._nodes_in_reach(), question
         try:
             for node in sorted(question.awaited):
                 self._send(node, number=number, vhost=vhost, group=group)
             yield from task.wait(question.answered, WAIT_MS_MAX)
         finally:
-            del self._sent_questions[number]
+            del self._sent_requests[number]
 
     def follow_peers(self) -> None:
         """Wait no longer for those that are out of reach."""
-        for question in list(self._sent_questions.values()):
+        for question in list(self._sent_requests.values()):
             self._stop_awaiting(question, question.awaited - self._nodes_in_reach())
 
     def _nodes_in_reach(self) -> set[int]:
         return {self._node.node_id, *self._node.reachable_peers()}
 
-    def _stop_awaiting(self, question: _Question, nodes: set[int]) -> None:
+    def _stop_awaiting(self, question: _BarrierRequest, nodes: set[int]) -> None:
         question.awaited -= nodes
         if not question.awaited:
             question.answered.fire()
@@ -127,7 +127,7 @@ class RoutingBarrier:
             self._requests.run(
                 self._answer, effect.origin, fields["number"], fields["vhost"], fields["group"]
             )
-        elif (question := self._sent_questions.get(fields["number"])) is not None:
+        elif (question := self._sent_requests.get(fields["number"])) is not None:
             self._stop_awaiting(question, {effect.origin})
 
     def _send(self, node: int, **fields: object) -> None:

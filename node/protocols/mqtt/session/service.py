@@ -5,7 +5,7 @@ from collections import defaultdict
 from collections.abc import Callable, Generator, Mapping
 from typing import Any, Final, Protocol
 
-from cluster.types import METADATA_GROUP, owner_of
+from cluster.types import METADATA_GROUP, transient_owner_of
 from node.broker.effects import Inbound, PeerAnnouncement, TakenOver, TakeoverRequested
 from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt_commands
@@ -26,8 +26,8 @@ from node.session.service import Service
 from node.session.topology.request_batcher import RequestBatcher
 from node.session.worker import Worker
 
-SESSION_DELETED: Final = "an operator has deleted the session"
-READS_MAX: Final = 256
+SESSION_DELETED_TEXT: Final = "an operator has deleted the session"
+RETAINED_READS_MAX: Final = 256
 """Of retained messages, in flight. A log entry answers only so much, and the reads beyond that have to be repeated."""
 
 
@@ -59,11 +59,11 @@ class RetainedReads:
     def __init__(self, batcher: RequestBatcher) -> None:
         self._request_batcher = batcher
         self._in_flight = 0
-        self._answered = Signal()
+        self._slot_freed = Signal()
 
     def read(self, script: Task, shard: int, command: Callable[[int], Parts]) -> Generator[None, Any, object]:
-        if self._in_flight >= READS_MAX:
-            yield from script.wait(self._answered)
+        if self._in_flight >= RETAINED_READS_MAX:
+            yield from script.wait(self._slot_freed)
         return (yield from script.shield(self._read, shard, command))
 
     def _read(self, task: Task, shard: int, command: Callable[[int], Parts]) -> Generator[None, Any, object]:
@@ -79,8 +79,8 @@ class RetainedReads:
 
     def _end_read(self) -> None:
         self._in_flight -= 1
-        while self._answered.waits and self._in_flight < READS_MAX:
-            self._answered.fire_first()
+        while self._slot_freed.waits and self._in_flight < RETAINED_READS_MAX:
+            self._slot_freed.fire_first()
 
 
 class QueueExpiry:
@@ -88,19 +88,19 @@ class QueueExpiry:
 
     def __init__(self, context: SessionContext) -> None:
         self._context = context
-        self._suspects: dict[int, None] = {}
+        self._candidate_uids: dict[int, None] = {}
         self._worker = Worker(context.requests)
 
     def suspect(self, uid: int) -> None:
         """The queue of a shared subscription may have no member. Its shard keeps it if it has a consumer."""
-        self._suspects[uid] = None
+        self._candidate_uids[uid] = None
         self._worker.run(self._expire_all)
 
     def _expire_all(self, task: Task) -> Script:
-        while uids := list(self._suspects):
+        while uids := list(self._candidate_uids):
             yield from task.barrier()
             for uid in uids:
-                del self._suspects[uid]
+                del self._candidate_uids[uid]
                 self._expire(uid)
 
     def _expire(self, uid: int) -> None:
@@ -109,7 +109,7 @@ class QueueExpiry:
         if record is None or queue is None or self._context.moves.is_moving(uid):
             return
         if not any(
-            node.metadata.subscribers.persistent_members(record.vhost, share) for share in queue.filters
+            node.metadata.subscribers.share_member_count(record.vhost, share) for share in queue.filters
         ):
             node.submit(record.group, mqtt_commands.expire_queue(uid))
 
@@ -141,7 +141,7 @@ class MqttService(Service):
         self.queue_arguments = {"x-max-length": options.session_messages_max}
         self.metadata_changed, self.next_turn = Signal(), Signal()
         self.routing_barrier = RoutingBarrier(context, self.next_turn)
-        self._unready: defaultdict[int, Signal] = defaultdict(Signal)  # by group
+        self._ready_signals: defaultdict[int, Signal] = defaultdict(Signal)  # by group
         frontend.effect_handlers |= {
             PeerAnnouncement: self._on_announced,
             TakeoverRequested: self._on_takeover_requested,
@@ -168,7 +168,7 @@ class MqttService(Service):
         self.is_active = True
         for group in shards if self.interest.join_uid else (METADATA_GROUP,):
             if not self.is_ready(group):
-                return self._unready[group]
+                return self._ready_signals[group]
         return None if self.interest.join_uid else self.interest.join()
 
     # For the node
@@ -178,9 +178,9 @@ class MqttService(Service):
         return bool(may_fan_out or self.interest.has_changes or self.next_turn.waits)
 
     def step(self) -> None:
-        if self._unready:  # a group gets a new version only in a turn
-            for group in list(filter(self.is_ready, self._unready)):
-                self._unready.pop(group).fire()
+        if self._ready_signals:  # a group gets a new version only in a turn
+            for group in list(filter(self.is_ready, self._ready_signals)):
+                self._ready_signals.pop(group).fire()
         if self.next_turn.waits:
             self.next_turn.fire()
         if self.fan_out.sent or self.fan_out.pending:
@@ -202,7 +202,7 @@ class MqttService(Service):
             self.interest.begin(0)
 
     def on_proxy_restarted(self, group: int) -> None:
-        self.interest.forget(owner_of(group))
+        self.interest.forget(transient_owner_of(group))
 
     def _on_announced(self, effect: PeerAnnouncement) -> None:
         (self.routing_barrier if effect.payload.startswith(PAYLOAD_PREFIX) else self.interest).receive(effect)
@@ -214,5 +214,5 @@ class MqttService(Service):
 
     def _on_taken_over(self, effect: TakenOver) -> None:
         if (session := self.sessions.get(effect.connection)) is not None:
-            deleted = Refusal(Reason.ADMINISTRATIVE_ACTION, SESSION_DELETED)
+            deleted = Refusal(Reason.ADMINISTRATIVE_ACTION, SESSION_DELETED_TEXT)
             session.leave(deleted if effect.is_deleted else taken_over())

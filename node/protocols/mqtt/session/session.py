@@ -14,7 +14,7 @@ from node.broker.queues import commands
 from node.broker.topics.subscriptions import Subscription
 from node.connection.lifecycle import LOGGING_IN, ConnectionClosed, ConnectionClosing
 from node.errors import AmqpError
-from node.limits import SHUTDOWN_RELEASE_TIMEOUT_MS
+from node.limits import SHUTDOWN_REQUEUE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import (
     Acks,
     Closed,
@@ -41,7 +41,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access import readers
 from node.session.channels.holder import ConsumerOptions
 from node.session.clients import client_events
-from node.session.clients.client import EXPIRED, Row
+from node.session.clients.client import LOGIN_EXPIRED_TEXT, Row
 from node.session.clients.sequencer import Sequencer
 from node.session.context import SessionContext
 from node.session.delivery.consumer import ClientConsumer
@@ -50,18 +50,18 @@ from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.monitoring.stats import consumer_row
 from node.session.pending_requests import NoReply, Script, Task
 
-EARLY_PAUSE_BYTES: Final = 64 << 10
+PRE_CONNACK_PAUSE_BYTES: Final = 64 << 10
 """A client that has sent more than this behind its CONNECT is not read until CONNACK."""
 
 
-class _Work(NamedTuple):
+class _QueuedCall(NamedTuple):
     """`start` does some work, or returns its script. The client is charged `size_bytes` until then."""
 
     start: Callable[[], Script | None]
     size_bytes: int = 0
 
 
-Request = Batch | _Work
+Request = Batch | _QueuedCall
 
 
 class Requests(Sequencer[Request]):
@@ -98,10 +98,10 @@ class MqttSession(MqttClient):
 
     __slots__ = (
         "__weakref__",
-        "_end_pause",
         "_is_asked_to_leave",
         "_outbound",
         "_publishing",
+        "_resume_reading",
         "_subscriptions",
     )
 
@@ -112,7 +112,7 @@ class MqttSession(MqttClient):
         super().__init__(context, conn, **arguments)
         self.core.may_expand = self.may_expand
         self.script = Requests(self)
-        self._end_pause: Callable[[], None] | None = None
+        self._resume_reading: Callable[[], None] | None = None
         self._is_asked_to_leave = False
         self._outbound: Outbound | None = None
         self._publishing: Publishing | None = None
@@ -129,7 +129,9 @@ class MqttSession(MqttClient):
     @property
     def publishing(self) -> Publishing:
         if self._publishing is None:
-            self._publishing = Publishing(self, self._persistent if self.is_persistent else None)
+            self._publishing = Publishing(
+                self, self._persistent_subscriptions if self.is_persistent else None
+            )
         return self._publishing
 
     @property
@@ -160,7 +162,7 @@ class MqttSession(MqttClient):
         return waiting, len(self._outbound.stages) if self._outbound is not None else 0
 
     @property
-    def _persistent(self) -> PersistentSubscriptions:
+    def _persistent_subscriptions(self) -> PersistentSubscriptions:
         subscriptions = self.subscriptions
         assert isinstance(subscriptions, PersistentSubscriptions), "the caller has checked `is_persistent`"
         return subscriptions
@@ -175,7 +177,7 @@ class MqttSession(MqttClient):
             len(data) == 4 and self._outbound is not None and not self.ended
         ):  # what a fleet answers to a message
             packet_id = mqtt.read_puback(data, self.node.clock.now_ms)
-            if packet_id and self._outbound.complete_at_once(packet_id):
+            if packet_id and self._outbound.try_fast_puback(packet_id):
                 return
         if mqtt.version == 5:  # only its messages can expire
             mqtt.wall_ms = self.node.cluster_ms()
@@ -183,11 +185,11 @@ class MqttSession(MqttClient):
         if mqtt.partial_bytes != self.partial_bytes and not self.ended:
             self.context.input_budget.reserve(self, mqtt.partial_bytes)
             if (
-                self.partial_bytes > EARLY_PAUSE_BYTES
-                and self._end_pause is None
+                self.partial_bytes > PRE_CONNACK_PAUSE_BYTES
+                and self._resume_reading is None
                 and mqtt.state is LOGGING_IN
             ):
-                self._end_pause = self.context.pressure.pause_for_a_while(self)
+                self._resume_reading = self.context.pressure.pause_until_released(self)
         if mqtt.new_alias_bytes:
             self.context.memory.pace(self, charges.ALIAS.plus(mqtt.new_alias_bytes))
             mqtt.new_alias_bytes = 0
@@ -213,16 +215,16 @@ class MqttSession(MqttClient):
                     batch = batch or Batch()
                     batch.add(event)
                     if event.header.qos == EXACTLY_ONCE:
-                        self.publishing.unnoted_count += len(event.packet_ids)
+                        self.publishing.queued_qos2_count += len(event.packet_ids)
                     if batch.is_full:
                         self._submit(batch)
                         batch = None
             elif type(event) is Acks and event.kind is not PacketType.PUBREL:
                 self._on_acks(event)
-            elif not (type(event) is Acks and self.publishing.release_at_once(event.packet_ids)):
+            elif not (type(event) is Acks and self.publishing.try_fast_pubrel(event.packet_ids)):
                 self._submit(batch)
                 batch = None
-                self._control(event)
+                self._on_control_event(event)
         if batch:
             self._submit(batch)
 
@@ -234,9 +236,11 @@ class MqttSession(MqttClient):
                 self.context.memory.pace(self, charges.RETAINED.times(len(batch.runs), batch.size_bytes))
             self.script.handle(batch)
 
-    def _in_order(self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()) -> None:
+    def _run_in_order(
+        self, start: Callable[[], Script | None], count: int, filters: Iterable[str] = ()
+    ) -> None:
         """Run a request with `count` filters or packet ids behind the earlier ones."""
-        work = _Work(start, count * EVENT_BYTES + sum(map(len, filters)))
+        work = _QueuedCall(start, count * EVENT_BYTES + sum(map(len, filters)))
         self.charge(work.size_bytes)
         self.script.handle(work)
 
@@ -254,7 +258,7 @@ class MqttSession(MqttClient):
         if self._subscriptions is not None:
             self._subscriptions.flush()
 
-    def _control(self, event: Event | ConnectionClosing | ConnectionClosed) -> None:
+    def _on_control_event(self, event: Event | ConnectionClosing | ConnectionClosed) -> None:
         if self.ended:
             return
         match event:
@@ -262,13 +266,13 @@ class MqttSession(MqttClient):
                 self.script.run(self._connect(event))
             case Subscribe():
                 filters = [request.filter for request in event.requests]
-                self._in_order(lambda: self.subscriptions.subscribe(event), len(filters), filters)
+                self._run_in_order(lambda: self.subscriptions.subscribe(event), len(filters), filters)
             case Unsubscribe():
-                self._in_order(
+                self._run_in_order(
                     lambda: self.subscriptions.unsubscribe(event), len(event.filters), event.filters
                 )
             case Acks():
-                self._in_order(
+                self._run_in_order(
                     lambda: self.publishing.release_in_order(event.packet_ids), len(event.packet_ids)
                 )
             case Disconnect(has_will, expiry_s):
@@ -299,7 +303,7 @@ class MqttSession(MqttClient):
         if opened.next_number > 1:
             self.publishing.resume(opened.next_number, dict(opened.received))
         yield from self.script.barrier()
-        yield from self._persistent.resume(opened)
+        yield from self._persistent_subscriptions.resume(opened)
 
     def _accept(self, packet: Connect, opened: SessionOpened) -> Script:
         self.mqtt.now_ms = self.node.now_ms()
@@ -314,15 +318,15 @@ class MqttSession(MqttClient):
         if opened.is_present and not self.has_hung_up:
             self.subscriptions.begin()
         self.receive(b"")
-        if self._end_pause is not None:
-            self._end_pause()
-            self._end_pause = None
+        if self._resume_reading is not None:
+            self._resume_reading()
+            self._resume_reading = None
         if self.has_hung_up and not self.has_input:
             self.mqtt.lose()  # before a request that waits could deliver anything
         self.set_timer()
         self.touch()
         if opened.is_present and not self.mqtt.closing:
-            yield from self._persistent.rejoin_shares()
+            yield from self._persistent_subscriptions.rejoin_shares()
 
     # Permissions
 
@@ -334,7 +338,10 @@ class MqttSession(MqttClient):
 
     def close_for_expired_token(self) -> None:
         self.leave(
-            Refusal(Reason.MAXIMUM_CONNECT_TIME if self.mqtt.is_open else Reason.NOT_AUTHORIZED, EXPIRED)
+            Refusal(
+                Reason.MAXIMUM_CONNECT_TIME if self.mqtt.is_open else Reason.NOT_AUTHORIZED,
+                LOGIN_EXPIRED_TEXT,
+            )
         )
 
     def forget_permissions(self) -> None:
@@ -345,18 +352,18 @@ class MqttSession(MqttClient):
 
     def on_takeover_requested(self, asked: TakeoverRequested) -> None:
         if takeover.refuses_takeover(self, asked):
-            self.node.submit(self.home, commands.vouch(asked.origin, asked.newcomer))
+            self.node.submit(self.home, commands.confirm_liveness(asked.origin, asked.newcomer))
         elif not self._is_asked_to_leave:
             self._is_asked_to_leave = True
-            self.requests.run(takeover.step_down, self, self._give_up, owner=self)
+            self.requests.run(takeover.hand_over_session, self, self._end_for_takeover, owner=self)
 
-    def _give_up(self) -> None:
+    def _end_for_takeover(self) -> None:
         self.end()
         self._drop_requests()
         self._release_resources()
 
     def close(self, error: AmqpError, timeout_ms: int) -> None:
-        is_stopping = timeout_ms == SHUTDOWN_RELEASE_TIMEOUT_MS
+        is_stopping = timeout_ms == SHUTDOWN_REQUEUE_TIMEOUT_MS
         self.leave(
             Refusal(Reason.SERVER_SHUTTING_DOWN if is_stopping else Reason.ADMINISTRATIVE_ACTION, error.text)
         )
@@ -371,7 +378,7 @@ class MqttSession(MqttClient):
             client_events.connection_closed(self)
             self.service.counters.connections[self.protocol] -= 1
         super().end()
-        self.note_change()
+        self.fire_changed()
 
     def lose(self) -> None:
         self.context.timers.drop(self)
@@ -380,7 +387,7 @@ class MqttSession(MqttClient):
             return
         self.end()
         if self.vhost:
-            self.script.handle(_Work(self._finish))
+            self.script.handle(_QueuedCall(self._finish))
         else:
             self._abandon()
 
@@ -414,10 +421,10 @@ class MqttSession(MqttClient):
         connecting.end_connection(self, subscriptions.first_unsent if subscriptions else 0)
         if subscriptions is not None:
             subscriptions.close()
-        if self.may_own:
+        if self.has_metadata_state:
             self.close_in_metadata()
         self._break_cycles()
-        self.note_change()
+        self.fire_changed()
 
     def _break_cycles(self) -> None:
         """A node hardly ever collects cycles (`tune_gc`). Replies on their way keep the parts that wait for them."""
@@ -425,7 +432,7 @@ class MqttSession(MqttClient):
             self._outbound.held.clear()
         if self._publishing is not None:
             self._publishing.close()
-        self._end_pause = self._outbound = self._publishing = None
+        self._resume_reading = self._outbound = self._publishing = None
         self.script.session = self.script.owner = weakref.proxy(self)
 
     # For the node

@@ -10,7 +10,7 @@ from collections.abc import Callable, Generator
 from typing import Any, Final
 
 from node.broker.effects import Rejection, TakeoverRequested
-from node.limits import RELEASE_TIMEOUT_MS
+from node.limits import REQUEUE_TIMEOUT_MS
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.refusal import taken_over
 from node.session.pending_requests import Script, Signal, Task
@@ -23,7 +23,7 @@ READ_OLD_OWNER_MS_MAX: Final = 500
 """An owner whose client goes on sending is read for so long."""
 BLOCKED_MS_MAX: Final = 3_000
 """One that back-pressure keeps from being read gets so long. Some devices wait only 4 s for CONNACK."""
-OVERTAKEN_MS: Final = 1_000
+NEWER_OWNER_MARGIN_MS: Final = 1_000
 """An owner that has connected so long after an attempt was submitted has overtaken it, even if the clocks differ."""
 
 Attempt = Callable[[bool], Generator[None, Any, object]]
@@ -44,7 +44,7 @@ def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator
         if len(line) > 1:
             yield from session.script.wait(is_first)
             yield from session.script.wait(session.service.next_turn)
-        return (yield from _repeat(session, attempt))
+        return (yield from _retry_open(session, attempt))
     finally:
         was_first = next(iter(line)) == session.id
         del line[session.id]
@@ -54,7 +54,7 @@ def open_in_turn(session: MqttClient, vhost: str, attempt: Attempt) -> Generator
             next(iter(line.values())).fire()
 
 
-def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, object]:
+def _retry_open(session: MqttClient, attempt: Attempt) -> Generator[None, Any, object]:
     successions, attempts = session.context.successions, 0
     with successions.register_newcomer(session.id) as newcomer:
         while True:
@@ -68,12 +68,16 @@ def _repeat(session: MqttClient, attempt: Attempt) -> Generator[None, Any, objec
                 yield from successions.pause(session.script, newcomer)
 
 
-def yields_after_ms(session: MqttClient) -> int:
+def newer_owner_cutoff_ms(session: MqttClient) -> int:
     """An owner that has connected after this time stays.
 
     While an attempt waits in a busy cluster, its client may give up and connect again. If it has not, it tries again.
     """
-    return max(accepted_ms(session), 1) if session.has_hung_up else session.node.cluster_ms() + OVERTAKEN_MS
+    return (
+        max(accepted_ms(session), 1)
+        if session.has_hung_up
+        else session.node.cluster_ms() + NEWER_OWNER_MARGIN_MS
+    )
 
 
 def accepted_ms(session: MqttClient) -> int:
@@ -90,7 +94,7 @@ def refuses_takeover(session: MqttClient, asked: TakeoverRequested) -> bool:
     return not is_leaving and 0 < asked.hung_up_accepted_ms < accepted_ms(session)
 
 
-def step_down(task: Task, session: MqttClient, give_up: Callable[[], None]) -> Script:
+def hand_over_session(task: Task, session: MqttClient, give_up: Callable[[], None]) -> Script:
     """Close when the socket has been read and quiet for a while: a DISCONNECT may be in it, or behind a backlog.
 
     `give_up` frees the session without waiting for its requests.
@@ -107,7 +111,7 @@ def step_down(task: Task, session: MqttClient, give_up: Callable[[], None]) -> S
         if is_quiet or now_ms - read_ms >= READ_OLD_OWNER_MS_MAX or now_ms - asked_ms >= BLOCKED_MS_MAX:
             session.leave(taken_over())
     session.changed = session.changed or Signal()
-    while session.uid and (left_ms := asked_ms + RELEASE_TIMEOUT_MS - node.now_ms()) > 0:
+    while session.uid and (left_ms := asked_ms + REQUEUE_TIMEOUT_MS - node.now_ms()) > 0:
         yield from task.wait(session.changed, left_ms)
     if session.uid:
         give_up()

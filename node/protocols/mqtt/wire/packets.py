@@ -33,7 +33,7 @@ class PacketType(IntEnum):
 FIRST_BYTES: Final = tuple(kind << 4 | (2 if kind in (6, 8, 10) else 0) for kind in range(16))
 """By type: PUBREL, SUBSCRIBE and UNSUBSCRIBE have a flag set (2.1.3)."""
 PACKET_BYTES_MAX: Final = 5 + VARINT_MAX
-OPEN_IDS: Final = "open-packet-ids"
+OPEN_IDS_PROPERTY: Final = "open-packet-ids"
 """A user property of the CONNACK for the cluster's own bridges: in hex, a bit for each id that waits for PUBREL."""
 CONNACK_BYTES_MIN: Final = 16
 """Of one that accepts a client of version 5."""
@@ -78,12 +78,12 @@ def connack(
     if not offers_subscription_ids:
         announced += bytes((properties.SUBSCRIPTION_ID_AVAILABLE, 0))
     if open_ids:
-        pair = (OPEN_IDS.encode(), b"%x" % sum(1 << each for each in open_ids))
+        pair = (OPEN_IDS_PROPERTY.encode(), b"%x" % sum(1 << each for each in open_ids))
         announced += bytes((properties.USER_PROPERTY,)) + b"".join(map(encode_binary, pair))
     return packet(0x20, bytes((is_present, 0)) + with_length(announced))
 
 
-def refusal(version: int, reason: Reason, text: str) -> bytes:
+def refusing_connack(version: int, reason: Reason, text: str) -> bytes:
     """The CONNACK that refuses a client."""
     if version < 5:
         return bytes((0x20, 2, 0, _RETURN_CODES.get(reason, 3)))

@@ -35,19 +35,19 @@ SUBSCRIPTION_ID_AVAILABLE: Final = 0x29
 
 FORWARDED: Final = frozenset((PAYLOAD_FORMAT, CONTENT_TYPE, RESPONSE_TOPIC, CORRELATION_DATA, USER_PROPERTY))
 """What subscribers get as it was published, but for `escape_forwarded`."""
-OF_PUBLISH: Final = FORWARDED | {MESSAGE_EXPIRY, TOPIC_ALIAS}
-OF_WILL: Final = FORWARDED | {MESSAGE_EXPIRY, WILL_DELAY}
-OF_CONNECT: Final = frozenset((
+ALLOWED_IN_PUBLISH: Final = FORWARDED | {MESSAGE_EXPIRY, TOPIC_ALIAS}
+ALLOWED_IN_WILL: Final = FORWARDED | {MESSAGE_EXPIRY, WILL_DELAY}
+ALLOWED_IN_CONNECT: Final = frozenset((
     SESSION_EXPIRY, AUTHENTICATION_METHOD, AUTHENTICATION_DATA, REQUEST_PROBLEM_INFORMATION, RECEIVE_MAXIMUM,
     REQUEST_RESPONSE_INFORMATION, TOPIC_ALIAS_MAXIMUM, USER_PROPERTY, MAXIMUM_PACKET_SIZE,
 ))  # fmt: skip
-OF_ACK: Final = frozenset((REASON_STRING, USER_PROPERTY))
-OF_SUBSCRIBE: Final = frozenset((SUBSCRIPTION_ID, USER_PROPERTY))
-OF_UNSUBSCRIBE: Final = frozenset((USER_PROPERTY,))
-OF_DISCONNECT: Final = frozenset((SESSION_EXPIRY, SERVER_REFERENCE, REASON_STRING, USER_PROPERTY))
+ALLOWED_IN_ACK: Final = frozenset((REASON_STRING, USER_PROPERTY))
+ALLOWED_IN_SUBSCRIBE: Final = frozenset((SUBSCRIPTION_ID, USER_PROPERTY))
+ALLOWED_IN_UNSUBSCRIBE: Final = frozenset((USER_PROPERTY,))
+ALLOWED_IN_DISCONNECT: Final = frozenset((SESSION_EXPIRY, SERVER_REFERENCE, REASON_STRING, USER_PROPERTY))
 
 
-class _Kind(NamedTuple):
+class _PropertySpec(NamedTuple):
     name: str
     read: Callable[[Reader, str], Any]
     is_valid: Callable[[Any], bool] | None = None
@@ -62,33 +62,33 @@ def _is_topic_name(topic: str) -> bool:
 
 
 _KINDS: Final = {
-    PAYLOAD_FORMAT: _Kind("Payload Format Indicator", Reader.byte, _is_flag),
-    MESSAGE_EXPIRY: _Kind("Message Expiry Interval", Reader.four_bytes),
-    CONTENT_TYPE: _Kind("Content Type", Reader.string),
-    RESPONSE_TOPIC: _Kind("Response Topic", Reader.string, _is_topic_name),
-    CORRELATION_DATA: _Kind("Correlation Data", Reader.binary),
-    SUBSCRIPTION_ID: _Kind("Subscription Identifier", Reader.varint, bool),
-    SESSION_EXPIRY: _Kind("Session Expiry Interval", Reader.four_bytes),
-    ASSIGNED_CLIENT_ID: _Kind("Assigned Client Identifier", Reader.string),
-    SERVER_KEEP_ALIVE: _Kind("Server Keep Alive", Reader.two_bytes),
-    AUTHENTICATION_METHOD: _Kind("Authentication Method", Reader.string),
-    AUTHENTICATION_DATA: _Kind("Authentication Data", Reader.binary),
-    REQUEST_PROBLEM_INFORMATION: _Kind("Request Problem Information", Reader.byte, _is_flag),
-    WILL_DELAY: _Kind("Will Delay Interval", Reader.four_bytes),
-    REQUEST_RESPONSE_INFORMATION: _Kind("Request Response Information", Reader.byte, _is_flag),
-    0x1A: _Kind("Response Information", Reader.string),
-    SERVER_REFERENCE: _Kind("Server Reference", Reader.string),
-    REASON_STRING: _Kind("Reason String", Reader.string),
-    RECEIVE_MAXIMUM: _Kind("Receive Maximum", Reader.two_bytes, bool),
-    TOPIC_ALIAS_MAXIMUM: _Kind("Topic Alias Maximum", Reader.two_bytes),
-    TOPIC_ALIAS: _Kind("Topic Alias", Reader.two_bytes),
-    MAXIMUM_QOS: _Kind("Maximum QoS", Reader.byte),
-    RETAIN_AVAILABLE: _Kind("Retain Available", Reader.byte),
-    USER_PROPERTY: _Kind("User Property", Reader.pair),
-    MAXIMUM_PACKET_SIZE: _Kind("Maximum Packet Size", Reader.four_bytes, bool),
-    0x28: _Kind("Wildcard Subscription Available", Reader.byte),
-    SUBSCRIPTION_ID_AVAILABLE: _Kind("Subscription Identifier Available", Reader.byte),
-    0x2A: _Kind("Shared Subscription Available", Reader.byte),
+    PAYLOAD_FORMAT: _PropertySpec("Payload Format Indicator", Reader.byte, _is_flag),
+    MESSAGE_EXPIRY: _PropertySpec("Message Expiry Interval", Reader.four_bytes),
+    CONTENT_TYPE: _PropertySpec("Content Type", Reader.string),
+    RESPONSE_TOPIC: _PropertySpec("Response Topic", Reader.string, _is_topic_name),
+    CORRELATION_DATA: _PropertySpec("Correlation Data", Reader.binary),
+    SUBSCRIPTION_ID: _PropertySpec("Subscription Identifier", Reader.varint, bool),
+    SESSION_EXPIRY: _PropertySpec("Session Expiry Interval", Reader.four_bytes),
+    ASSIGNED_CLIENT_ID: _PropertySpec("Assigned Client Identifier", Reader.string),
+    SERVER_KEEP_ALIVE: _PropertySpec("Server Keep Alive", Reader.two_bytes),
+    AUTHENTICATION_METHOD: _PropertySpec("Authentication Method", Reader.string),
+    AUTHENTICATION_DATA: _PropertySpec("Authentication Data", Reader.binary),
+    REQUEST_PROBLEM_INFORMATION: _PropertySpec("Request Problem Information", Reader.byte, _is_flag),
+    WILL_DELAY: _PropertySpec("Will Delay Interval", Reader.four_bytes),
+    REQUEST_RESPONSE_INFORMATION: _PropertySpec("Request Response Information", Reader.byte, _is_flag),
+    0x1A: _PropertySpec("Response Information", Reader.string),
+    SERVER_REFERENCE: _PropertySpec("Server Reference", Reader.string),
+    REASON_STRING: _PropertySpec("Reason String", Reader.string),
+    RECEIVE_MAXIMUM: _PropertySpec("Receive Maximum", Reader.two_bytes, bool),
+    TOPIC_ALIAS_MAXIMUM: _PropertySpec("Topic Alias Maximum", Reader.two_bytes),
+    TOPIC_ALIAS: _PropertySpec("Topic Alias", Reader.two_bytes),
+    MAXIMUM_QOS: _PropertySpec("Maximum QoS", Reader.byte),
+    RETAIN_AVAILABLE: _PropertySpec("Retain Available", Reader.byte),
+    USER_PROPERTY: _PropertySpec("User Property", Reader.pair),
+    MAXIMUM_PACKET_SIZE: _PropertySpec("Maximum Packet Size", Reader.four_bytes, bool),
+    0x28: _PropertySpec("Wildcard Subscription Available", Reader.byte),
+    SUBSCRIPTION_ID_AVAILABLE: _PropertySpec("Subscription Identifier Available", Reader.byte),
+    0x2A: _PropertySpec("Shared Subscription Available", Reader.byte),
 }
 KNOWN: Final = frozenset(_KINDS)
 
@@ -107,7 +107,7 @@ class Properties(NamedTuple):
 
 
 NO_PROPERTIES: Final = Properties({}, [], b"")
-_NOT_PLAIN: Final = re.compile(rb"[^ -~]")
+_NOT_PRINTABLE_ASCII: Final = re.compile(rb"[^ -~]")
 
 
 def read_properties(reader: Reader, allowed: frozenset[int], packet: str) -> Properties:
@@ -149,7 +149,7 @@ def escape_forwarded(forwarded: bytes) -> tuple[bytes, int]:
             continue
         for _ in range(2 if identifier == USER_PROPERTY else 1):
             start, at = at, at + 2 + (forwarded[at] << 8 | forwarded[at + 1])
-            if identifier != CORRELATION_DATA and _NOT_PLAIN.search(forwarded, start + 2, at):
+            if identifier != CORRELATION_DATA and _NOT_PRINTABLE_ASCII.search(forwarded, start + 2, at):
                 escaped += forwarded[copied:start] + encode_binary(escape_string(forwarded[start + 2 : at]))
                 copied = at
     return escaped + forwarded[copied:], text_flag_at

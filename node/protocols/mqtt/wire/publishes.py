@@ -10,7 +10,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.wire.fields import encode_varint
 from node.protocols.mqtt.wire.properties import MESSAGE_EXPIRY, SUBSCRIPTION_ID, TOPIC_ALIAS, escape_forwarded
 
-VARIANTS_MAX: Final = 16
+CACHED_VARIANTS_MAX: Final = 16
 """Of the same messages, that are kept for the next subscriber."""
 
 Variant: TypeAlias = tuple[int, int, bool, bool, tuple[int, ...], int]
@@ -23,17 +23,17 @@ _EXPIRY, _SUBSCRIPTION_ID, _ALIAS = (
 )
 
 _template_cache: list[tuple[object, object, dict[Variant, Template]]] = [(None, None, {})]
-"""The payloads and the header of the latest call of `shared_template`, with their templates."""
+"""The payloads and the header of the latest call of `cached_template`, with their templates."""
 
 
-def shared_template(header: Header, payloads: Sequence[bytes], variant: Variant) -> Template:
+def cached_template(header: Header, payloads: Sequence[bytes], variant: Variant) -> Template:
     """The same as `template`, but encoded only once while the calls name the same `payloads` object."""
     latest_payloads, latest_header, templates = _template_cache[0]
     if latest_payloads is payloads and (latest_header is header or latest_header == header):
         found = templates.get(variant)
         if found is None:
             found = template(header, payloads, variant)
-            if len(templates) < VARIANTS_MAX:
+            if len(templates) < CACHED_VARIANTS_MAX:
                 templates[variant] = found
         return found
     found = template(header, payloads, variant)
@@ -46,9 +46,9 @@ def template(header: Header, payloads: Sequence[bytes], variant: Variant, alias:
     topic = header.topic.encode()
     topic = len(topic).to_bytes(2) + topic
     properties, untyped = (
-        _properties(header, subscription_ids, expiry_s, alias) if version == 5 else (b"", b"")
+        _encode_properties(header, subscription_ids, expiry_s, alias) if version == 5 else (b"", b"")
     )
-    if untyped and _is_text(b" ".join(payloads)):
+    if untyped and _is_utf8(b" ".join(payloads)):
         untyped = b""
     first = ((0x38 if is_dup and qos else 0x30) | qos << 1 | retain).to_bytes()
     id_bytes = 2 if qos else 0
@@ -65,7 +65,7 @@ def template(header: Header, payloads: Sequence[bytes], variant: Variant, alias:
             if packet_bytes > largest_bytes:  # noqa: PLR1730 (a call costs more)
                 largest_bytes = packet_bytes
         pieces.append(after + before)
-        after = (untyped if untyped and not _is_text(payload) else properties) + payload
+        after = (untyped if untyped and not _is_utf8(payload) else properties) + payload
         total_bytes += packet_bytes
     pieces.append(after)
     return (pieces if qos else [b"".join(pieces)]), total_bytes, largest_bytes
@@ -79,7 +79,7 @@ def with_packet_ids(pieces: list[bytes], packet_ids: Sequence[int]) -> bytes:
     return b"".join(parts)
 
 
-def _properties(
+def _encode_properties(
     header: Header, subscription_ids: tuple[int, ...], expiry_s: int, alias: int
 ) -> tuple[bytes, bytes]:
     """With their length. If they call the payload UTF-8, also the same without that claim; else b"".
@@ -98,7 +98,7 @@ def _properties(
     return length + encoded, untyped
 
 
-def _is_text(payload: bytes) -> bool:
+def _is_utf8(payload: bytes) -> bool:
     try:
         payload.decode()
     except UnicodeDecodeError:

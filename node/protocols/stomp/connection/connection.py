@@ -18,9 +18,9 @@ from node.connection.lifecycle import (
 from node.errors import AmqpError, ConnectionForced, FrameError, PreconditionFailed
 from node.limits import STOMP_HEAD_BYTES_MAX
 from node.protocols.stomp.connection.events import Disconnect, Event, Events
-from node.protocols.stomp.connection.handshake import Agreement, negotiate
+from node.protocols.stomp.connection.handshake import NegotiatedTerms, negotiate
 from node.protocols.stomp.connection.receipts import Receipts
-from node.protocols.stomp.connection.requests import Names, Requests
+from node.protocols.stomp.connection.requests import Requests, SessionNaming
 from node.protocols.stomp.connection.subscriptions import Subscriptions
 from node.protocols.stomp.options import StompOptions
 from node.protocols.stomp.wire.acks import scan_acks
@@ -39,7 +39,7 @@ from node.protocols.stomp.wire.sends import scan_sends
 class Connection(ProtocolConnection[Event]):
     """It is also the `ChannelHandle` of its only channel."""
 
-    __slots__ = ("_last_seq", "_options", "_requests", "agreement", "number", "receipts", "session")
+    __slots__ = ("_closing_seq", "_options", "_requests", "negotiated", "number", "receipts", "session")
 
     heartbeat_frame = HEARTBEAT
 
@@ -47,8 +47,8 @@ class Connection(ProtocolConnection[Event]):
         super().__init__(now_ms)
         self._options = options
         self._requests: Requests | None = None  # only while OPEN
-        self._last_seq = 0  # of the frame that ends the connection; 0: none with a number does
-        self.agreement = Agreement()
+        self._closing_seq = 0  # of the frame that ends the connection; 0: none with a number does
+        self.negotiated = NegotiatedTerms()
         self.receipts = Receipts()
         self.number = 0
         self.session: Any = None
@@ -62,7 +62,7 @@ class Connection(ProtocolConnection[Event]):
         frame = self._read_frame(data, skip_gap(data, offset), None, STOMP_HEAD_BYTES_MAX)
         if frame is None:
             return len(data)
-        self.agreement, connect = negotiate(frame, self._options.heartbeat_ms_min)
+        self.negotiated, connect = negotiate(frame, self._options.heartbeat_ms_min)
         self._enter(LOGGING_IN)
         events.append(connect)
         return skip_gap(data, frame.end)
@@ -76,13 +76,13 @@ class Connection(ProtocolConnection[Event]):
         try:
             while True:
                 receipt = None
-                offset = self._read_plain(requests, data, skip_gap(data, offset))
-                frame = self._read_frame(data, offset, self.agreement.version, self._options.body_bytes_max)
+                offset = self._read_sends_and_acks(requests, data, skip_gap(data, offset))
+                frame = self._read_frame(data, offset, self.negotiated.version, self._options.body_bytes_max)
                 if frame is None:
                     break
                 offset, receipt = frame.end, frame.headers.get(b"receipt")
                 if frame.command == b"DISCONNECT":
-                    self._last_seq = requests.step(Disconnect(), receipt)
+                    self._closing_seq = requests.step(Disconnect(), receipt)
                     self.leave()
                     break
                 requests.handle(frame)
@@ -93,9 +93,9 @@ class Connection(ProtocolConnection[Event]):
         events += requests.events
         requests.events = []
 
-    def _read_plain(self, requests: Requests, data: bytes, offset: int) -> int:
+    def _read_sends_and_acks(self, requests: Requests, data: bytes, offset: int) -> int:
         """The hot path. Returns the offset of the first frame that it does not take."""
-        version, bytes_max = self.agreement.version, self._options.body_bytes_max
+        version, bytes_max = self.negotiated.version, self._options.body_bytes_max
         while True:
             start = offset
             if data.startswith(b"SEND", offset):
@@ -119,9 +119,9 @@ class Connection(ProtocolConnection[Event]):
 
     # Output
 
-    def accept(self, names: Names) -> Subscriptions:
+    def accept(self, names: SessionNaming) -> Subscriptions:
         """The client has logged in. Call `receive_data` next, for what it has sent meanwhile."""
-        version, send_ms, receive_ms = self.agreement
+        version, send_ms, receive_ms = self.negotiated
         self._enter(OPEN)
         self._requests = Requests(self, self.receipts, version, names)
         self._heartbeats.begin(receive_ms, self.now_ms, send_ms=send_ms)
@@ -150,11 +150,11 @@ class Connection(ProtocolConnection[Event]):
                     "a queue has refused the message: it is full, or cannot be reached"
                 )
                 self.set_closing_error(error, min(wanting))
-        self.send(self.receipts.done(ranges, self.agreement.version))
+        self.send(self.receipts.done(ranges, self.negotiated.version))
 
     def refuse(self, error: AmqpError, seq: int) -> None:
         """Answer one frame with an error, and go on."""
-        self.send(self.receipts.refuse(seq, error, self.agreement.version))
+        self.send(self.receipts.refuse(seq, error, self.negotiated.version))
 
     # The end
 
@@ -164,8 +164,8 @@ class Connection(ProtocolConnection[Event]):
 
     def set_closing_error(self, error: AmqpError, seq: int) -> None:
         """Set the error for `finish`: that of the first frame from `seq` on which gets no answer. The earliest wins."""
-        if self._error is None or (seq and not 0 < self._last_seq <= seq):
-            self._error, self._last_seq = error, seq
+        if self._error is None or (seq and not 0 < self._closing_seq <= seq):
+            self._error, self._closing_seq = error, seq
 
     def leave(self) -> None:
         """Emit no more events, and wait for `finish`."""
@@ -177,22 +177,24 @@ class Connection(ProtocolConnection[Event]):
         if self.session is not None:
             return
         if self._error is None:
-            self.confirm([(self._last_seq, self._last_seq)])
+            self.confirm([(self._closing_seq, self._closing_seq)])
         else:
-            receipt = self.receipts.id_of(self._last_seq and max(self._last_seq, self.receipts.oldest_seq))
-            self.send([error_frame(self._error, receipt, self.agreement.version)])
+            receipt = self.receipts.id_of(
+                self._closing_seq and max(self._closing_seq, self.receipts.oldest_seq)
+            )
+            self.send([error_frame(self._error, receipt, self.negotiated.version)])
         self.lose()
 
     def _write_close_frames(self, error: AmqpError | None) -> int:
         assert error is not None, "`finish` answers a DISCONNECT"
-        self.send([error_frame(error, None, self.agreement.version)])
+        self.send([error_frame(error, None, self.negotiated.version)])
         return 0
 
     def _time_out(self, reason: str, events: Events) -> None:
         if self.state is HANDSHAKE:
             reason = "no CONNECT frame has come in time"
         elif self.state is OPEN:
-            reason = f"missed heartbeats from client, interval: {self.agreement.receive_ms} ms"
+            reason = f"missed heartbeats from client, interval: {self.negotiated.receive_ms} ms"
         self._abort(self._error or ConnectionForced(reason), events)
 
     def _enter(self, state: State, timeout_ms: int = 0) -> None:

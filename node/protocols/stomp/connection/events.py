@@ -42,7 +42,7 @@ class AwaitSettled(NamedTuple):
     deliveries: Deliveries
 
 
-class Extend(NamedTuple):
+class ChargeTransaction(NamedTuple):
     """The connection keeps so many bytes more for a transaction. The first of these begins it."""
 
     transaction: bytes
@@ -63,7 +63,15 @@ class Disconnect(NamedTuple):
 
 
 Action = (
-    Subscribe | Unsubscribe | OpenTempQueue | AwaitSettled | Extend | Commit | Abort | Disconnect | AmqpError
+    Subscribe
+    | Unsubscribe
+    | OpenTempQueue
+    | AwaitSettled
+    | ChargeTransaction
+    | Commit
+    | Abort
+    | Disconnect
+    | AmqpError
 )
 """An error is an action too, so that the frames before it take effect first."""
 

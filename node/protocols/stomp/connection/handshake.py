@@ -4,13 +4,13 @@ from typing import Final, NamedTuple
 
 from node.protocols.stomp.connection.events import Connect
 from node.protocols.stomp.wire.errors import StompError
-from node.protocols.stomp.wire.frames import V10, VERSIONS, Frame, natural, text_of, unescape_known
+from node.protocols.stomp.wire.frames import V10, VERSIONS, Frame, parse_unsigned, text_of, unescape_known
 
 SEND_INTERVAL_MS_MIN: Final = 1000
 INTERVAL_MS_MAX: Final = (1 << 31) - 1
 
 
-class Agreement(NamedTuple):
+class NegotiatedTerms(NamedTuple):
     """The intervals are those of the node's heartbeats, and of the client's. 0: there are none."""
 
     version: str = V10
@@ -18,7 +18,7 @@ class Agreement(NamedTuple):
     receive_ms: int = 0
 
 
-def negotiate(frame: Frame, receive_ms_min: int) -> tuple[Agreement, Connect]:
+def negotiate(frame: Frame, receive_ms_min: int) -> tuple[NegotiatedTerms, Connect]:
     """`frame` was read without a version. Raises StompError."""
     if frame.command not in (b"CONNECT", b"STOMP"):
         raise StompError("Illegal command", "You must log in using CONNECT first")
@@ -26,20 +26,23 @@ def negotiate(frame: Frame, receive_ms_min: int) -> tuple[Agreement, Connect]:
     version = max(offered.intersection(VERSIONS), default=None)
     if version is None:
         raise StompError("Version mismatch", f"Supported versions are {','.join(VERSIONS)}\n")
-    match [natural(each) for each in frame.headers.get(b"heart-beat", b"0,0").split(b",", 2)]:
+    match [parse_unsigned(each) for each in frame.headers.get(b"heart-beat", b"0,0").split(b",", 2)]:
         case [int(promised_ms), int(wanted_ms)]:
-            intervals_ms = _interval(wanted_ms, SEND_INTERVAL_MS_MIN), _interval(promised_ms, receive_ms_min)
+            intervals_ms = (
+                _clamp_heartbeat_ms(wanted_ms, SEND_INTERVAL_MS_MIN),
+                _clamp_heartbeat_ms(promised_ms, receive_ms_min),
+            )
         case _:
             raise StompError("Bad CONNECT", "'heart-beat' must be two numbers, such as 10000,10000")
-    values = [_value(frame, name, version) for name in (b"login", b"passcode", b"host")]
-    return Agreement(version, *intervals_ms), Connect(*values)
+    values = [_header_value(frame, name, version) for name in (b"login", b"passcode", b"host")]
+    return NegotiatedTerms(version, *intervals_ms), Connect(*values)
 
 
-def _interval(asked_ms: int, ms_min: int) -> int:
+def _clamp_heartbeat_ms(asked_ms: int, ms_min: int) -> int:
     return asked_ms and min(max(asked_ms, ms_min), INTERVAL_MS_MAX)
 
 
-def _value(frame: Frame, name: bytes, version: str) -> str | None:
+def _header_value(frame: Frame, name: bytes, version: str) -> str | None:
     """CONNECT has no escapes. The specification leaves open whether STOMP has them, and stomp.py writes them."""
     value = frame.headers.get(name)
     if value is None:

@@ -6,7 +6,7 @@ from node.connection.answer_order import AnswerOrder
 from node.errors import AmqpError
 from node.protocols.stomp.wire.frames import error_frame, receipt_frames
 
-ENTRY_BYTES: Final = 64
+ENTRY_OVERHEAD_BYTES: Final = 64
 
 
 class Receipts(AnswerOrder[bytes | None, bytes]):
@@ -16,12 +16,12 @@ class Receipts(AnswerOrder[bytes | None, bytes]):
         size_bytes: the memory of all that are not answered.
     """
 
-    __slots__ = ("_due", "size_bytes")
+    __slots__ = ("_ready_answers", "size_bytes")
 
     def __init__(self) -> None:
         due: list[tuple[list[bytes | None], bytes]] = []
         super().__init__(lambda _kind, ids, error: due.append((ids, error)))  # a method would make a cycle
-        self._due = due
+        self._ready_answers = due
         self.size_bytes = 0
 
     def add(self, ids: list[bytes | None]) -> int:
@@ -41,12 +41,12 @@ class Receipts(AnswerOrder[bytes | None, bytes]):
         for first, last in ranges:
             self.finish(first, last, b"")
         frames = []
-        for ids, error in self._due:
+        for ids, error in self._ready_answers:
             frames += [error] if error else receipt_frames(ids, version)
             self.size_bytes -= _size_of(ids) + len(error)
-        self._due.clear()
+        self._ready_answers.clear()
         return frames
 
 
 def _size_of(ids: list[bytes | None]) -> int:
-    return ENTRY_BYTES * len(ids) + sum(map(len, filter(None, ids)))
+    return ENTRY_OVERHEAD_BYTES * len(ids) + sum(map(len, filter(None, ids)))

@@ -18,9 +18,9 @@ from node.protocols.stomp.connection.events import (
     Abort,
     Action,
     AwaitSettled,
+    ChargeTransaction,
     Commit,
     Events,
-    Extend,
     FrameAction,
     OpenTempQueue,
     SendDetails,
@@ -28,27 +28,27 @@ from node.protocols.stomp.connection.events import (
     Unsubscribe,
 )
 from node.protocols.stomp.connection.receipts import Receipts
-from node.protocols.stomp.connection.subscriptions import Subscriptions, not_held
+from node.protocols.stomp.connection.subscriptions import Subscriptions, unknown_ack_error
 from node.protocols.stomp.wire.acks import AckRange, acked_id
 from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted
 from node.protocols.stomp.wire.frames import Frame, flag_in
 from node.protocols.stomp.wire.properties import TEMP_QUEUE
 from node.protocols.stomp.wire.sends import Resolve, Sends, single_send
 
-KEPT_BYTES: Final = 128
+TX_ITEM_OVERHEAD_BYTES: Final = 128
 """What each receipt and ack of a transaction is charged beside its text."""
-TRANSACTION_BYTES: Final = 1024
+TX_OVERHEAD_BYTES: Final = 1024
 
 
-class Names(NamedTuple):
+class SessionNaming(NamedTuple):
     """The names that only a session can give."""
 
     session_id: str
     resolve: Resolve
-    new_queue: Callable[[], str]
+    new_queue_name: Callable[[], str]
 
 
-class _Uncommitted(NamedTuple):
+class _OpenTransaction(NamedTuple):
     """The receipts of a transaction's messages, and its acks. These take effect at the commit, so an abort is free."""
 
     receipts: list[bytes | None]
@@ -62,11 +62,13 @@ class Requests:
         "_channel", "_receipts", "_temp_queues", "_transactions", "_version", "events", "names", "subscriptions",
     )  # fmt: skip
 
-    def __init__(self, channel: ChannelHandle, receipts: Receipts, version: str, names: Names) -> None:
+    def __init__(
+        self, channel: ChannelHandle, receipts: Receipts, version: str, names: SessionNaming
+    ) -> None:
         self._channel = channel
         self._receipts = receipts
         self._version = version
-        self._transactions: dict[bytes, _Uncommitted] = {}
+        self._transactions: dict[bytes, _OpenTransaction] = {}
         self._temp_queues: dict[bytes, str] = {}
         self.names = names
         self.subscriptions = Subscriptions(names.session_id, version)
@@ -121,9 +123,9 @@ class Requests:
             case b"BEGIN":
                 self._begin(_transaction_in(frame), receipt)
             case b"COMMIT":
-                self._commit(self._open_transaction(frame), receipt)
+                self._commit(self._known_transaction_in(frame), receipt)
             case b"ABORT":
-                name = self._open_transaction(frame)
+                name = self._known_transaction_in(frame)
                 del self._transactions[name]
                 self.step(Abort(name), receipt)
             case b"CONNECT" | b"STOMP":
@@ -132,10 +134,10 @@ class Requests:
                 raise FrameRefused("Bad command", f'Could not interpret command "{quoted(frame.command)}"\n')
 
     def _send(self, frame: Frame, receipt: bytes | None) -> None:
-        name = self._open_transaction(frame) if b"transaction" in frame.headers else None
+        name = self._known_transaction_in(frame) if b"transaction" in frame.headers else None
         reply_to, queue = frame.headers.get(b"reply-to", b""), ""
         if reply_to.startswith(TEMP_QUEUE):
-            queue = self._temp_queues.get(reply_to) or self.names.new_queue()
+            queue = self._temp_queues.get(reply_to) or self.names.new_queue_name()
             frame.headers[b"reply-to"] = queue.encode()
         sends = single_send(frame, self.names.resolve)
         if queue and reply_to not in self._temp_queues:
@@ -147,16 +149,16 @@ class Requests:
         self.events.append(Publish(self._channel, sends.runs, 0, SendDetails(sends.queues, name)))
         if receipt is not None:
             self._transactions[name].receipts.append(receipt)
-            self.step(Extend(name, KEPT_BYTES + len(receipt)), None)
+            self.step(ChargeTransaction(name, TX_ITEM_OVERHEAD_BYTES + len(receipt)), None)
 
     def _acknowledge(self, frame: Frame, receipt: bytes | None, outcome: Disposition) -> None:
         prefix, number = acked_id(frame, self._version)
         if b"transaction" in frame.headers:
-            name = self._open_transaction(frame)
+            name = self._known_transaction_in(frame)
             if not self.subscriptions.holds(prefix, number):
-                raise not_held(prefix, number)
+                raise unknown_ack_error(prefix, number)
             self._transactions[name].acks.append((outcome, prefix, number))
-            self.step(Extend(name, KEPT_BYTES + len(prefix)), receipt)
+            self.step(ChargeTransaction(name, TX_ITEM_OVERHEAD_BYTES + len(prefix)), receipt)
             return
         taken = self.settle([(prefix, number, number)], outcome)
         if receipt is not None:
@@ -167,15 +169,15 @@ class Requests:
             raise StompError("Bad transaction", f'Transaction "{quoted(name)}" has begun already\n')
         if len(self._transactions) >= STOMP_TRANSACTIONS_MAX:
             raise ResourceError(f"a connection may have {STOMP_TRANSACTIONS_MAX} open transactions")
-        self._transactions[name] = _Uncommitted([], [])
-        self.step(Extend(name, TRANSACTION_BYTES + len(name)), receipt)
+        self._transactions[name] = _OpenTransaction([], [])
+        self.step(ChargeTransaction(name, TX_OVERHEAD_BYTES + len(name)), receipt)
 
     def _commit(self, name: bytes, receipt: bytes | None) -> None:
         """It fails if a message was settled outside it meanwhile. Its own acks may cover each other."""
         receipts, acks = self._transactions.pop(name)
         for _, prefix, number in acks:
             if not self.subscriptions.holds(prefix, number):
-                raise not_held(prefix, number)
+                raise unknown_ack_error(prefix, number)
         settled: list[Settle] = []
         for outcome, prefix, number in acks:
             if self.subscriptions.holds(prefix, number):
@@ -184,7 +186,7 @@ class Requests:
                 self.subscriptions.take(prefix, number, number, settled[-1].deliveries)
         self.step(Commit(name, settled), *receipts, receipt)
 
-    def _open_transaction(self, frame: Frame) -> bytes:
+    def _known_transaction_in(self, frame: Frame) -> bytes:
         name = _transaction_in(frame)
         if name not in self._transactions:
             raise FrameRefused("Bad transaction", f'Invalid transaction identifier: "{quoted(name)}"\n')

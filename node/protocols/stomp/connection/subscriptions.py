@@ -64,7 +64,7 @@ class Subscriptions:
     def take(self, prefix: bytes, first: int, last: int, taken: Deliveries) -> None:
         """Add to `taken` what the acks of these numbers settle. Raises 406 at the first that awaits none."""
         if not self.holds(prefix, first):
-            raise not_held(prefix, first)
+            raise unknown_ack_error(prefix, first)
         subscription = self.by_prefix[prefix]
         if subscription.mode is AckMode.CUMULATIVE:
             first = subscription.unacked.oldest_tag
@@ -72,7 +72,7 @@ class Subscriptions:
         taken += deliveries
         self._drop_if_settled(prefix)
         if unknown is not None:
-            raise not_held(prefix, unknown)
+            raise unknown_ack_error(prefix, unknown)
 
     def _drop_if_settled(self, prefix: bytes) -> None:
         subscription = self.by_prefix[prefix]
@@ -80,7 +80,7 @@ class Subscriptions:
             del self.by_prefix[prefix]
 
 
-def not_held(prefix: bytes, number: int) -> PreconditionFailed:
+def unknown_ack_error(prefix: bytes, number: int) -> PreconditionFailed:
     return PreconditionFailed(
         f"message '{quoted(prefix)}{number}' awaits no ack: it has had one, needs none, or came on another connection"
     )

@@ -12,8 +12,8 @@ from node.message.published_run import parse_destination
 from node.protocols.stomp.connection.connection import Connection
 from node.protocols.stomp.connection.events import (
     Abort,
+    ChargeTransaction,
     Commit,
-    Extend,
     FrameAction,
     OpenTempQueue,
     SendDetails,
@@ -21,7 +21,7 @@ from node.protocols.stomp.connection.events import (
     Unsubscribe,
 )
 from node.protocols.stomp.connection.subscriptions import Subscriptions
-from node.protocols.stomp.session.destinations import shared_queue
+from node.protocols.stomp.session.destinations import shared_queue_options
 from node.protocols.stomp.wire.errors import FrameRefused, StompError
 from node.protocols.stomp.wire.frames import Headers, flag_in
 from node.protocols.stomp.wire.messages import message_frames
@@ -34,9 +34,9 @@ from node.session.flow_control.accounting import EVENT_BYTES
 from node.session.pending_requests import Script
 from node.session.topology.destinations import ensure_queue
 
-HEADER_BYTES: Final = 100
+HEADER_OVERHEAD_BYTES: Final = 100
 """What a header of a waiting frame is charged beside its text."""
-DECLARED_MAX: Final = 64
+REMEMBERED_QUEUES_MAX: Final = 64
 """A connection remembers so many queues that it has sent to. Then it starts over, and renews them again."""
 
 
@@ -47,11 +47,17 @@ class StompChannel(ClientChannel):
         leave: ends the connection when all that is in flight has its answer.
 
     Attributes:
-        bound_tags: of the subscriptions to exchanges, which have queues of their own.
+        exchange_consumer_tags: of the subscriptions to exchanges, which have queues of their own.
     """
 
     __slots__ = (
-        "_declared_destinations", "_receipt_bytes", "_seq", "bound_tags", "default_prefetch", "leave", "subscriptions",
+        "_current_seq",
+        "_declared_destinations",
+        "_receipt_bytes",
+        "default_prefetch",
+        "exchange_consumer_tags",
+        "leave",
+        "subscriptions",
         "transactions",
     )  # fmt: skip
 
@@ -72,9 +78,9 @@ class StompChannel(ClientChannel):
         self.subscriptions = subscriptions
         self.default_prefetch = prefetch
         self.leave = leave
-        self.bound_tags: set[str] = set()
+        self.exchange_consumer_tags: set[str] = set()
         self.transactions: dict[bytes, Transaction] = {}
-        self._seq = 0  # of the running event, for `Connection.set_closing_error`
+        self._current_seq = 0  # of the running event, for `Connection.set_closing_error`
         self._receipt_bytes = 0
         self._declared_destinations: set[bytes] = set()  # the destinations of its SENDs that name a queue
 
@@ -84,12 +90,12 @@ class StompChannel(ClientChannel):
         self.transaction = None
         if type(event) is Publish:
             queues, name = event.details
-            self._seq, self.transaction = event.first_seq, self.transactions.get(name)
+            self._current_seq, self.transaction = event.first_seq, self.transactions.get(name)
             if queues and (at := self._first_without_queue(event)) is not None:
-                self.run(self._declare_within(event, at))
+                self.run(self._declare_mid_burst(event, at))
                 return
         elif type(event) is Request:
-            self._seq = event.method.last_seq
+            self._current_seq = event.method.last_seq
         super()._dispatch(event)
 
     def _first_without_queue(self, burst: Publish) -> int | None:
@@ -99,22 +105,22 @@ class StompChannel(ClientChannel):
             args
             for args in burst.details.queues
             if (record := find(vhost, args[2:-1].decode())) is None
-            or (args not in self._declared_destinations and self._needs_renewal(args, record))
+            or (args not in self._declared_destinations and self._needs_redeclare(args, record))
         }
         return next((at for at, run in enumerate(burst.runs) if run[0] in missing), None) if missing else None
 
-    def _needs_renewal(self, args: bytes, record: QueueRecord) -> bool:
+    def _needs_redeclare(self, args: bytes, record: QueueRecord) -> bool:
         """As in RabbitMQ, a connection's first SEND declares its queue, which is a use for x-expires."""
         if not record.settings.expires_ms:
-            self._remember(args)
+            self._remember_declared(args)
         return bool(record.settings.expires_ms)
 
-    def _remember(self, args: bytes) -> None:
-        if len(self._declared_destinations) >= DECLARED_MAX:
+    def _remember_declared(self, args: bytes) -> None:
+        if len(self._declared_destinations) >= REMEMBERED_QUEUES_MAX:
             self._declared_destinations.clear()
         self._declared_destinations.add(args)
 
-    def _declare_within(self, burst: Publish, at: int) -> Script:
+    def _declare_mid_burst(self, burst: Publish, at: int) -> Script:
         """Publish the runs before `at`, and declare the queue of that one. The rest is the next event."""
         before, args = burst.runs[:at], burst.runs[at][0]
         headers = burst.details.queues.pop(args)
@@ -124,10 +130,10 @@ class StompChannel(ClientChannel):
         self.session.charge(self._waiting_bytes(rest))
         self._line().appendleft(rest)
         yield from self._publish_when_current(before, 0, burst.first_seq)
-        options = shared_queue(headers, durable=flag_in(headers, b"durable", default=True))
+        options = shared_queue_options(headers, durable=flag_in(headers, b"durable", default=True))
         yield from require_access(self, "write", "exchange", "")
         yield from ensure_queue(self, parse_destination(args).routing_key, options)
-        self._remember(args)
+        self._remember_declared(args)
 
     def _waiting_bytes(self, event: ChannelEvent) -> int:
         match event:
@@ -135,7 +141,9 @@ class StompChannel(ClientChannel):
                 return EVENT_BYTES + sum(map(_size_of, queues.values())) + len(name or b"")
             case Request(method=FrameAction(Subscribe(frame) | Unsubscribe(frame))):
                 return EVENT_BYTES + _size_of(frame.headers)
-            case Request(method=FrameAction(Extend(text) | Commit(text) | Abort(text) | OpenTempQueue(text))):
+            case Request(
+                method=FrameAction(ChargeTransaction(text) | Commit(text) | Abort(text) | OpenTempQueue(text))
+            ):
                 return EVENT_BYTES + len(text)
         return EVENT_BYTES
 
@@ -164,13 +172,13 @@ class StompChannel(ClientChannel):
     def fail(self, error: AmqpError) -> None:
         error.drop_traceback()
         if isinstance(error, FrameRefused):
-            self.wire.refuse(error, self._seq)
+            self.wire.refuse(error, self._current_seq)
             self.session.touch()
             self.charge_receipts()
         elif self.is_silenced or self.is_busy or isinstance(error, InternalError):  # busy: a timeout
             self.session.fail(error)
         else:
-            self.wire.set_closing_error(error, self._seq)
+            self.wire.set_closing_error(error, self._current_seq)
             self.leave()
 
     def _subject(self) -> str:
@@ -231,4 +239,4 @@ class StompChannel(ClientChannel):
 
 
 def _size_of(headers: Headers) -> int:
-    return sum([HEADER_BYTES + len(name) + len(value) for name, value in headers.items()])
+    return sum([HEADER_OVERHEAD_BYTES + len(name) + len(value) for name, value in headers.items()])

@@ -5,11 +5,11 @@ from functools import lru_cache
 from hashlib import md5
 from typing import Final
 
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, UNIQUE
+from node.broker.queue_arguments import DEDUPLICATION_ARGUMENT, QUEUE_ARGUMENTS
 from node.limits import NAME_BYTES_MAX
 from node.message.field_types import FieldValue, Long, Table, encode_shortstr
 from node.protocols.stomp.wire.errors import FrameRefused, quoted
-from node.protocols.stomp.wire.frames import Headers, flag_in, natural, text_of
+from node.protocols.stomp.wire.frames import Headers, flag_in, parse_unsigned, text_of
 from node.protocols.stomp.wire.properties import REPLY_QUEUE, TEMP_QUEUE
 from node.session.topology.destinations import BadPath, Path, PathKind, QueueOptions, parse_path
 
@@ -63,7 +63,7 @@ def is_durable(headers: Headers, *, default: bool = False) -> bool:
     return flag_in(headers, b"durable", default=flag_in(headers, b"persistent", default=default))
 
 
-def shared_queue(headers: Headers, *, durable: bool) -> QueueOptions:
+def shared_queue_options(headers: Headers, *, durable: bool) -> QueueOptions:
     """The queue of `/queue/Q`. One that is not durable is private, unless the headers say otherwise."""
     return QueueOptions(
         _arguments(headers),
@@ -73,7 +73,7 @@ def shared_queue(headers: Headers, *, durable: bool) -> QueueOptions:
     )
 
 
-def subscription_queue(headers: Headers, path: Path) -> QueueOptions:
+def subscription_queue_options(headers: Headers, path: Path) -> QueueOptions:
     """The queue of a subscriber to an exchange. If nobody else can know its name it is exclusive, and needs no disk."""
     durable, auto_delete = is_durable(headers), flag_in(headers, b"auto-delete", default=True)
     if path.kind is PathKind.TOPIC:
@@ -102,13 +102,13 @@ def _arguments(headers: Headers) -> Table:
     }
     return {
         name: parse_field_value(text)
-        if name == UNIQUE or QUEUE_ARGUMENTS[name].check(text_of(text), texts)
+        if name == DEDUPLICATION_ARGUMENT or QUEUE_ARGUMENTS[name].check(text_of(text), texts)
         else text_of(text)
         for name, text in texts.items()
     }
 
 
 def parse_field_value(text: bytes) -> FieldValue:
-    if (number := natural(text.removeprefix(b"-"))) is not None:
+    if (number := parse_unsigned(text.removeprefix(b"-"))) is not None:
         return Long(-number if text.startswith(b"-") else number)
     return text.lower() == b"true" if text.lower() in (b"true", b"false") else text.decode(errors="replace")

@@ -7,9 +7,9 @@ from node.errors import AmqpError
 from node.protocols.stomp.connection.events import (
     Abort,
     AwaitSettled,
+    ChargeTransaction,
     Commit,
     Disconnect,
-    Extend,
     FrameAction,
     OpenTempQueue,
     Subscribe,
@@ -38,7 +38,7 @@ def start(channel: StompChannel, step: FrameAction) -> None:
 def _execute(
     channel: StompChannel,
     step: FrameAction,
-    action: Subscribe | Unsubscribe | OpenTempQueue | Extend | Commit | Abort,
+    action: Subscribe | Unsubscribe | OpenTempQueue | ChargeTransaction | Commit | Abort,
 ) -> Script:
     transactions = channel.transactions
     match action:
@@ -48,13 +48,13 @@ def _execute(
             yield from unsubscribe(channel, frame)
         case OpenTempQueue(destination, queue):
             yield from open_temp_queue(channel, destination, queue)
-        case Extend(name, size_bytes):
+        case ChargeTransaction(name, size_bytes):
             if name not in transactions:
                 transactions[name] = Transaction(channel.session, channel.session.fail)
             transactions[name].keep([], size_bytes)
             transactions[name].check()
         case Commit(name, settled):
-            transactions[name].settled[channel] = settled  # `Extend` has charged them
+            transactions[name].settled[channel] = settled  # `ChargeTransaction` has charged them
             yield from commit(channel, transactions[name])
             del transactions[name]
         case Abort(name):

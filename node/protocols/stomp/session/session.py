@@ -7,7 +7,7 @@ from node.connection.lifecycle import Login
 from node.errors import AmqpError, NotAllowed
 from node.protocols.stomp.connection.connection import Connection
 from node.protocols.stomp.connection.events import Connect
-from node.protocols.stomp.connection.requests import Names
+from node.protocols.stomp.connection.requests import SessionNaming
 from node.protocols.stomp.options import StompOptions
 from node.protocols.stomp.session.channel import StompChannel
 from node.protocols.stomp.session.destinations import resolve
@@ -39,22 +39,22 @@ class StompSession(SessionWithChannels[StompChannel, Connect]):
         self._mechanism, self._wanted_vhost = "PLAIN", options.vhost
 
     @property
-    def _family(self) -> str:
+    def _protocol_family(self) -> str:
         return "Web STOMP" if self._options.is_websocket else "STOMP"
 
     @property
     def protocol_label(self) -> str:
-        return f"STOMP {self.core.agreement.version}"
+        return f"STOMP {self.core.negotiated.version}"
 
     @property
     def handshake(self) -> Handshake:
-        version, _, receive_ms = self.core.agreement
-        term = f"{{'{self._family}',\"{version}\"}}"
+        version, _, receive_ms = self.core.negotiated
+        term = f"{{'{self._protocol_family}',\"{version}\"}}"
         return Handshake(term, self._mechanism, {"product": "STOMP client"}, receive_ms // 1000)
 
     @property
     def protocol(self) -> str:
-        return f"{self._family} {self.core.agreement.version}"
+        return f"{self._protocol_family} {self.core.negotiated.version}"
 
     def receive(self, data: bytes) -> None:
         super().receive(data)
@@ -66,9 +66,9 @@ class StompSession(SessionWithChannels[StompChannel, Connect]):
     # The login
 
     def _control(self, event: Connect) -> None:
-        self.log_in(partial(self._check, connect=event), self._open)
+        self.log_in(partial(self._authenticate, connect=event), self._open)
 
-    def _check(self, task: Task, connect: Connect) -> Script:
+    def _authenticate(self, task: Task, connect: Connect) -> Script:
         vhost = self._wanted_vhost = connect.host or self._options.vhost
         charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes + sum([len(each or "") for each in connect]))
         credentials = self._credentials(connect, vhost)
@@ -101,7 +101,7 @@ class StompSession(SessionWithChannels[StompChannel, Connect]):
         return Login("PLAIN", *self._options.anonymous_login, vhost)
 
     def _open(self) -> None:
-        names = Names(
+        names = SessionNaming(
             generate_name(self, "session-"), resolve, partial(generate_name, self, SERVER_NAME_PREFIX)
         )
         channel = StompChannel(

@@ -16,11 +16,11 @@ from node.protocols.stomp.session.destinations import (
     is_durable,
     parse_field_value,
     path_of,
-    shared_queue,
-    subscription_queue,
+    shared_queue_options,
+    subscription_queue_options,
 )
 from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted
-from node.protocols.stomp.wire.frames import Frame, Headers, natural, number_in
+from node.protocols.stomp.wire.frames import Frame, Headers, number_in, parse_unsigned
 from node.protocols.stomp.wire.properties import TEMP_QUEUE
 from node.protocols.stomp.wire.sends import destination_in
 from node.session.access.access_control import require_access
@@ -29,10 +29,10 @@ from node.session.channels.holder import ConsumerOptions
 from node.session.pending_requests import Script
 from node.session.topology import declare
 from node.session.topology.destinations import (
-    DURABLE,
+    DURABLE_OPTIONS,
     Path,
     PathKind,
-    bound_queue,
+    declare_and_bind,
     declare_with,
     ensure_queue,
 )
@@ -43,11 +43,11 @@ PREFETCH_MAX: Final = 65_535
 
 def subscribe(channel: StompChannel, frame: Frame) -> Script:
     headers = frame.headers
-    path, tag, mode = path_of(destination_in(frame), "SUBSCRIBE"), _tag_of(frame), _mode_of(headers)
+    path, tag, mode = path_of(destination_in(frame), "SUBSCRIBE"), _tag_of(frame), _ack_mode_of(headers)
     if tag in channel.consumers:
         text = f"A subscription identified by '{tag}' already exists."
         raise StompError("Duplicated subscription identifier", text)
-    _check_room(channel)
+    _check_subscription_limit(channel)
     channel.prefetch = channel.default_prefetch
     if b"prefetch-count" in headers:
         channel.prefetch = number_in(headers, b"prefetch-count", PREFETCH_MAX)
@@ -61,7 +61,7 @@ def subscribe(channel: StompChannel, frame: Frame) -> Script:
         channel, queue, tag, options, channel.subscriptions.open(tag, headers.get(b"id"), mode)
     )
     if path.exchange:
-        channel.bound_tags.add(tag)
+        channel.exchange_consumer_tags.add(tag)
 
 
 def unsubscribe(channel: StompChannel, frame: Frame) -> Script:
@@ -71,9 +71,9 @@ def unsubscribe(channel: StompChannel, frame: Frame) -> Script:
     if consumer is None:
         text = f"UNSUBSCRIBE must refer to an existing subscription.\nSubscription '{tag[2:]}' not found.\n"
         raise FrameRefused("No subscription found", text)
-    queue, is_bound = channel.holders[consumer.id].queue, tag in channel.bound_tags
+    queue, is_bound = channel.holders[consumer.id].queue, tag in channel.exchange_consumer_tags
     yield from cancel(channel, tag)
-    channel.bound_tags.discard(tag)
+    channel.exchange_consumer_tags.discard(tag)
     channel.subscriptions.end(consumer.head)
     if is_bound and is_durable(frame.headers):
         yield from declare.delete_queue(channel, queue, if_unused=False, if_empty=False)
@@ -82,7 +82,7 @@ def unsubscribe(channel: StompChannel, frame: Frame) -> Script:
 def open_temp_queue(channel: StompChannel, destination: bytes, queue: str) -> Script:
     """An error ends the connection, because the SEND behind it must not go out."""
     tag = "T_" + _name(destination, "reply-to", StompError)
-    _check_room(channel)
+    _check_subscription_limit(channel)
     yield from declare.declare_queue(
         channel, queue, {}, durable=False, exclusive=True, auto_delete=True, is_server_named=True
     )
@@ -92,8 +92,8 @@ def open_temp_queue(channel: StompChannel, destination: bytes, queue: str) -> Sc
 
 def _queue_for(channel: StompChannel, path: Path, headers: Headers) -> Generator[None, Any, str]:
     if path.kind is PathKind.QUEUE:
-        options = shared_queue(headers, durable=is_durable(headers, default=True))
-        if options == DURABLE:
+        options = shared_queue_options(headers, durable=is_durable(headers, default=True))
+        if options == DURABLE_OPTIONS:
             yield from require_access(channel, "read", "queue", path.key)
             yield from ensure_queue(channel, path.key)
         else:
@@ -108,10 +108,10 @@ def _queue_for(channel: StompChannel, path: Path, headers: Headers) -> Generator
     else:
         name = generate_name(channel.session, SUBSCRIPTION_PREFIX)
     yield from require_access(channel, "read", "queue", name)  # before there is a queue that nobody empties
-    return (yield from bound_queue(channel, path, name, subscription_queue(headers, path)))
+    return (yield from declare_and_bind(channel, path, name, subscription_queue_options(headers, path)))
 
 
-def _check_room(channel: StompChannel) -> None:
+def _check_subscription_limit(channel: StompChannel) -> None:
     if len(channel.subscriptions.by_prefix) >= STOMP_SUBSCRIPTIONS_MAX:
         raise ResourceError(f"a connection may have {STOMP_SUBSCRIPTIONS_MAX} subscriptions")
 
@@ -139,7 +139,7 @@ def _name(value: bytes, header: str, error: type[StompError] = FrameRefused) -> 
     return name
 
 
-def _mode_of(headers: Headers) -> AckMode:
+def _ack_mode_of(headers: Headers) -> AckMode:
     try:
         return AckMode(headers.get(b"ack", b"auto"))
     except ValueError:
@@ -155,7 +155,7 @@ def _consumer_arguments(headers: Headers) -> Table:
             case b"x-priority" | b"x-consumer-timeout" | b"x-stream-match-unfiltered":
                 arguments[name.decode()] = parse_field_value(value)
             case b"x-stream-offset":
-                arguments[name.decode()] = _offset(value)
+                arguments[name.decode()] = _parse_stream_offset(value)
             case b"x-stream-consumer":
                 arguments[name.decode()] = _name(value, name.decode())
             case b"x-stream-filter":
@@ -166,9 +166,9 @@ def _consumer_arguments(headers: Headers) -> Table:
     return arguments
 
 
-def _offset(text: bytes) -> FieldValue:
+def _parse_stream_offset(text: bytes) -> FieldValue:
     kind, _, digits = text.partition(b"=")
-    number = natural(digits)
+    number = parse_unsigned(digits)
     if number is None or kind not in (b"offset", b"timestamp"):
         return text.decode(errors="replace")
     return Long(number) if kind == b"offset" else Timestamp(number)

@@ -6,7 +6,7 @@ from node.errors import AmqpError
 from node.limits import STOMP_HEAD_BYTES_MAX
 from node.message.field_types import LONG_MAX
 from node.protocols.stomp.wire.errors import FrameRefused
-from node.protocols.stomp.wire.frames import DIGITS_MAX, V12, Frame, natural, read_frame, skip_gap
+from node.protocols.stomp.wire.frames import DIGITS_MAX, V12, Frame, parse_unsigned, read_frame, skip_gap
 
 ID_SEPARATOR: Final = b"@@"
 
@@ -29,14 +29,14 @@ def scan_acks(data: bytes, offset: int, version: str) -> tuple[list[AckRange], i
         except AmqpError:
             break
         end = skip_gap(data, frame.end)
-        last, offset = _skip_successors(data, offset, end, version, prefix=prefix, number=number)
+        last, offset = _skip_consecutive_acks(data, offset, end, version, prefix=prefix, number=number)
         if ranges and ranges[-1][2] + 1 == number and ranges[-1][0] == prefix:
             number = ranges.pop()[1]
         ranges.append((prefix, number, last))
     return ranges, offset
 
 
-def _skip_successors(
+def _skip_consecutive_acks(
     data: bytes, start: int, end: int, version: str, *, prefix: bytes, number: int
 ) -> tuple[int, int]:
     """Frames that repeat the one from `start` to `end` with the next numbers need no parsing.
@@ -59,7 +59,7 @@ def acked_id(frame: Frame, version: str) -> tuple[bytes, int]:
     """The prefix and the number of the message that an ACK or NACK names. Raises FrameRefused."""
     name = _id_header(version)
     front, separator, digits = frame.headers.get(name, b"").rpartition(ID_SEPARATOR)
-    if not (separator and (number := natural(digits))):
+    if not (separator and (number := parse_unsigned(digits))):
         title = "Invalid header" if name in frame.headers else "Missing header"
         raise FrameRefused(
             title, f'"{frame.command.decode()}" must include a valid "{name.decode()}" header\n'

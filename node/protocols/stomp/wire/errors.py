@@ -20,7 +20,7 @@ class FrameRefused(StompError):
     """One frame is wrong, and has had no effect. As in RabbitMQ, the connection goes on."""
 
 
-def words_of(error: AmqpError) -> tuple[str, str]:
+def title_and_body_of(error: AmqpError) -> tuple[str, str]:
     """The header `message`, and the body."""
     if isinstance(error, StompError):
         return error.title, error.text

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from node.errors import AmqpError, FrameError, PreconditionFailed
 from node.limits import STOMP_HEAD_BYTES_MAX, STOMP_HEADERS_MAX
 from node.message.field_types import LONG_MAX
-from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted, words_of
+from node.protocols.stomp.wire.errors import FrameRefused, StompError, quoted, title_and_body_of
 
 V10, V11, V12 = VERSIONS = ("1.0", "1.1", "1.2")
 HEARTBEAT: Final = b"\n"
@@ -19,13 +19,13 @@ DIGITS_MAX: Final = len(str(LONG_MAX))
 Headers = dict[bytes, bytes]
 """Without escapes. Of a repeated header, the first one counts."""
 
-_GAP: Final = re.compile(rb"[\r\n\0]*")
+_FRAME_GAP_PATTERN: Final = re.compile(rb"[\r\n\0]*")
 _HEAD_END: Final = re.compile(rb"\n\r?\n")
 _ESCAPE: Final = re.compile(rb"\\.?")
-_UNESCAPED: Final = {b"\\n": b"\n", b"\\r": b"\r", b"\\c": b":", b"\\\\": b"\\"}
-_NOT_PLAIN: Final = re.compile(rb"[\0\r\n:\\\x80-\xff]")
-_PLAIN: Final = _NOT_PLAIN.sub(b"", bytes(range(256)))
-_RETURN, _BACKSLASH = tuple(b"\r\\")
+_CHARS_BY_ESCAPE: Final = {b"\\n": b"\n", b"\\r": b"\r", b"\\c": b":", b"\\\\": b"\\"}
+_NEEDS_ESCAPE_PATTERN: Final = re.compile(rb"[\0\r\n:\\\x80-\xff]")
+_PLAIN_CHARS: Final = _NEEDS_ESCAPE_PATTERN.sub(b"", bytes(range(256)))
+_CARRIAGE_RETURN, _BACKSLASH = tuple(b"\r\\")
 """As numbers, `in` finds them several times faster."""
 _BOOLEANS: Final = {b"true": True, b"false": False}
 
@@ -48,7 +48,7 @@ class Incomplete(NamedTuple):
 
 def skip_gap(data: bytes, offset: int) -> int:
     """The offset behind heartbeats and padding."""
-    gap = _GAP.match(data, offset)
+    gap = _FRAME_GAP_PATTERN.match(data, offset)
     assert gap is not None, "it may be empty"
     return gap.end()
 
@@ -82,7 +82,7 @@ def read_frame(data: bytes, offset: int, version: str | None, body_bytes_max: in
 
 
 def _parse_head(head: bytes, version: str | None) -> tuple[bytes, Headers]:
-    if _RETURN in head:
+    if _CARRIAGE_RETURN in head:
         head = head.replace(b"\r\n", b"\n").removesuffix(b"\r")
     command, *lines = head.split(b"\n")
     has_escapes = _BACKSLASH in head and version in (V11, V12)
@@ -99,17 +99,17 @@ def _parse_head(head: bytes, version: str | None) -> tuple[bytes, Headers]:
 
 
 def _unescape(match: re.Match[bytes]) -> bytes:
-    if match[0] not in _UNESCAPED:
+    if match[0] not in _CHARS_BY_ESCAPE:
         raise FrameError(f"a header has the unknown escape '{quoted(match[0])}'")
-    return _UNESCAPED[match[0]]
+    return _CHARS_BY_ESCAPE[match[0]]
 
 
 def unescape_known(text: bytes) -> bytes:
-    return _ESCAPE.sub(lambda match: _UNESCAPED.get(match[0], match[0]), text)
+    return _ESCAPE.sub(lambda match: _CHARS_BY_ESCAPE.get(match[0], match[0]), text)
 
 
 def _content_length(text: bytes, bytes_max: int) -> int:
-    size_bytes = natural(text)
+    size_bytes = parse_unsigned(text)
     if size_bytes is None:
         raise FrameError(f"content-length '{quoted(text)}' is not a number")
     if size_bytes > bytes_max:
@@ -120,7 +120,7 @@ def _content_length(text: bytes, bytes_max: int) -> int:
 # Values of headers
 
 
-def natural(text: bytes) -> int | None:
+def parse_unsigned(text: bytes) -> int | None:
     digits = text.strip()
     if not digits.isdigit() or len(digits) > DIGITS_MAX:
         return None
@@ -129,7 +129,7 @@ def natural(text: bytes) -> int | None:
 
 def number_in(headers: Headers, name: bytes, value_max: int = LONG_MAX) -> int:
     """The value of a header that is there. Raises FrameRefused."""
-    value = natural(headers[name])
+    value = parse_unsigned(headers[name])
     if value is None or value > value_max:
         raise FrameRefused("Invalid header", f"'{quoted(name)}' must be a number from 0 to {value_max}.\n")
     return value
@@ -149,7 +149,7 @@ def text_of(value: bytes) -> str:
 
 def escape(text: bytes, version: str) -> bytes:
     """A header's value. No frame can carry NUL or what is not UTF-8, so that becomes U+FFFD."""
-    if not _NOT_PLAIN.search(text):
+    if not _NEEDS_ESCAPE_PATTERN.search(text):
         return text
     text = text.decode(errors="replace").replace("\0", "\ufffd").encode()
     if version != V10:
@@ -166,7 +166,7 @@ def header_line(name: bytes, value: bytes, version: str) -> bytes:
 def header_lines(headers: Headers, version: str) -> bytes:
     """Nothing needs an escape if the colon and the newline of each line are the only bytes that are not plain."""
     lines = b"\n".join([*map(b":".join, headers.items()), b""])
-    if len(lines.translate(None, _PLAIN)) == 2 * len(headers):
+    if len(lines.translate(None, _PLAIN_CHARS)) == 2 * len(headers):
         return lines
     return b"".join([header_line(name, value, version) for name, value in headers.items()])
 
@@ -183,7 +183,7 @@ def receipt_frames(receipts: Iterable[bytes | None], version: str) -> list[bytes
 
 
 def error_frame(error: AmqpError, receipt: bytes | None, version: str) -> bytes:
-    title, text = words_of(error)
+    title, text = title_and_body_of(error)
     body = text.replace("\0", "\ufffd").encode(errors="replace")
     headers = {
         b"message": title.encode(),

@@ -15,11 +15,11 @@ from node.protocols.stomp.wire.properties import TEMP_QUEUE, encode_properties
 Resolve = Callable[[bytes], tuple[bytes, bool]]
 """From a destination to its encoded exchange and routing key, and whether it declares a queue. Raises FrameRefused."""
 
-QUEUES_MAX: Final = 256
+BURST_QUEUES_MAX: Final = 256
 """Of one burst. After each queue that it declares, the session looks at all the others again."""
 
 _LENGTHS_BYTES: Final = 8
-_FLAGS: Final = (b"\0", bytes((SPECIAL_FLAG,)))
+_RUN_FLAGS_BY_SPECIAL: Final = (b"\0", bytes((SPECIAL_FLAG,)))
 
 
 class Sends(NamedTuple):
@@ -38,19 +38,19 @@ class Sends(NamedTuple):
 def scan_sends(
     data: bytes, offset: int, version: str, body_bytes_max: int, resolve: Resolve
 ) -> tuple[Sends, int]:
-    """The plain SENDs from `offset` on, for at most `QUEUES_MAX` queues, and the offset behind them.
+    """The plain SENDs from `offset` on, for at most `BURST_QUEUES_MAX` queues, and the offset behind them.
 
     It raises nothing. It stops before a frame that is incomplete or wrong, or names a transaction or temporary queue.
     """
     sends = Sends([], [], {})
     run_args, run_bytes = b"", 0
     records: list[bytes] = []
-    while data.startswith(b"SEND", offset) and len(sends.queues) < QUEUES_MAX:
+    while data.startswith(b"SEND", offset) and len(sends.queues) < BURST_QUEUES_MAX:
         try:
             frame = read_frame(data, offset, version, body_bytes_max)
             if not isinstance(frame, Frame) or not _is_plain(frame):
                 break
-            args, record = _add(sends, frame, resolve)
+            args, record = _add_frame(sends, frame, resolve)
         except AmqpError:
             break
         if records and (args != run_args or run_bytes + len(record) > RUN_BYTES_MAX_DEFAULT):
@@ -67,7 +67,7 @@ def scan_sends(
 def single_send(frame: Frame, resolve: Resolve) -> Sends:
     """Any SEND. Raises FrameRefused."""
     sends = Sends([], [], {})
-    args, record = _add(sends, frame, resolve)
+    args, record = _add_frame(sends, frame, resolve)
     sends.runs.append((args, 1, record))
     return sends
 
@@ -87,11 +87,16 @@ def _is_plain(frame: Frame) -> bool:
     )
 
 
-def _add(sends: Sends, frame: Frame, resolve: Resolve) -> tuple[bytes, bytes]:
+def _add_frame(sends: Sends, frame: Frame, resolve: Resolve) -> tuple[bytes, bytes]:
     """Note the receipt and the queue of a frame. Returns the arguments of its run, and its record."""
     address, is_declaring = resolve(destination_in(frame))
     record = joined_record(address, encode_properties(frame.headers), frame.body)
-    args = address + _FLAGS[is_special(record[_LENGTHS_BYTES + len(address) : len(record) - len(frame.body)])]
+    args = (
+        address
+        + _RUN_FLAGS_BY_SPECIAL[
+            is_special(record[_LENGTHS_BYTES + len(address) : len(record) - len(frame.body)])
+        ]
+    )
     sends.receipts.append(frame.headers.get(b"receipt"))
     if is_declaring:
         sends.queues.setdefault(args, frame.headers)

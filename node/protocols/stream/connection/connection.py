@@ -24,32 +24,32 @@ from node.errors import (
     PreconditionFailed,
     ResourceError,
 )
-from node.limits import INITIAL_FRAME_MAX_BYTES, NAME_BYTES_MAX, SILENT_CLOSE_MS, STREAM_FRAME_BYTES_MAX
+from node.limits import ERROR_CLOSE_DELAY_MS, INITIAL_FRAME_MAX_BYTES, NAME_BYTES_MAX, STREAM_FRAME_BYTES_MAX
 from node.message.channel_events import ChannelEvent
 from node.protocols.stream.connection import handshake
 from node.protocols.stream.connection.events import RenewLogin
 from node.protocols.stream.connection.handle import SharedConnectionState
 from node.protocols.stream.connection.handshake import TRANSITIONS, HandshakeState
 from node.protocols.stream.connection.publisher import Publisher
-from node.protocols.stream.connection.subscription import IDS, Subscription
+from node.protocols.stream.connection.subscription import SUBSCRIPTION_ID_COUNT, Subscription
 from node.protocols.stream.connection.unpacking import Steps, Unpacker
 from node.protocols.stream.options import StreamOptions
 from node.protocols.stream.wire import frames, requests
 from node.protocols.stream.wire.codec import pack_frames
-from node.protocols.stream.wire.codes import RESPONSE, Code, FrameTooLarge, Key, StreamError, code_of
+from node.protocols.stream.wire.codes import RESPONSE_BIT, Code, FrameTooLarge, Key, StreamError, code_of
 from node.protocols.stream.wire.entries import ENTRIES_AT, read_entries
 from node.protocols.stream.wire.frames import HEAD, MESSAGE_OVERHEAD_BYTES
 
 _PUBLISH: Final = int(Key.PUBLISH)
-_RECOVERABLE: Final = (ConnectionForced, ResourceError, InternalError, AccessRefused, NotAllowed)
+_SILENT_CLOSE_ERRORS: Final = (ConnectionForced, ResourceError, InternalError, AccessRefused, NotAllowed)
 """These end an open connection without Close, as in RabbitMQ. Java's client reconnects only if it gets none."""
 
-OwnEvent = (
+ConnectionEvent = (
     Login | requests.Open | RenewLogin | Publisher | Subscription
     | requests.StoreOffset | requests.Metadata | requests.Query
 )  # fmt: skip
 """A `Publisher` or `Subscription` is a new one. Its later events are those of a channel."""
-Event = OwnEvent | ChannelEvent
+Event = ConnectionEvent | ChannelEvent
 Events = EventsOf[Event]
 
 
@@ -57,8 +57,20 @@ class Connection(ProtocolConnection[Event]):
     """The session sets `certified_user` at once, and `user` at the login."""
 
     __slots__ = (
-        "_options", "_pending_request", "_shared", "_step", "_steps", "_steps_bytes", "_unpacker", "certified_user",
-        "client_properties", "heartbeat_s", "mechanism", "publishers", "subscriptions", "user",
+        "_options",
+        "_pending_request",
+        "_shared",
+        "_step",
+        "_unpack_steps",
+        "_unpacker",
+        "_unpacking_frame_bytes",
+        "certified_user",
+        "client_properties",
+        "heartbeat_s",
+        "mechanism",
+        "publishers",
+        "subscriptions",
+        "user",
     )  # fmt: skip
 
     heartbeat_frame = frames.HEARTBEAT
@@ -68,13 +80,15 @@ class Connection(ProtocolConnection[Event]):
         self._options = options
         self.publishers: dict[int, Publisher] = {}
         self.subscriptions: dict[int, Subscription] = {}
-        self._shared: SharedConnectionState[OwnEvent] = SharedConnectionState(self._chunks, options.frame_max)
+        self._shared: SharedConnectionState[ConnectionEvent] = SharedConnectionState(
+            self._chunks, options.frame_max
+        )
         self._gathered = self._shared.gathered
         self._step = HandshakeState.PROPERTIES
         self._pending_request: Any = None  # the step of the login or the Close that the farewell answers
         self._unpacker = Unpacker()
-        self._steps: Steps | None = None  # of the frame that is being unpacked
-        self._steps_bytes = 0  # of that frame
+        self._unpack_steps: Steps | None = None  # of the frame that is being unpacked
+        self._unpacking_frame_bytes = 0  # of that frame
         self.certified_user: str | None = None
         self.client_properties: dict[str, str] = {}
         self.user = self.mechanism = ""
@@ -90,13 +104,13 @@ class Connection(ProtocolConnection[Event]):
 
     @property
     def arrived_bytes(self) -> int:
-        return self._buffer.size_bytes + self._steps_bytes
+        return self._buffer.size_bytes + self._unpacking_frame_bytes
 
     @property
     def partial_bytes(self) -> int:
-        return self._buffer.reserved_bytes + self._steps_bytes
+        return self._buffer.reserved_bytes + self._unpacking_frame_bytes
 
-    def count_errors_in(self, errors: Counter[int]) -> None:
+    def set_error_counter(self, errors: Counter[int]) -> None:
         self._shared.errors = errors
 
     def take_events(self) -> Events:
@@ -169,7 +183,9 @@ class Connection(ProtocolConnection[Event]):
         """A frame may be as large as Tune has offered: some clients ask for less, and do not keep to that."""
         offset = 0
         try:
-            while self._unpack() and (end := self._frame_end(data, offset, self._options.frame_max)):
+            while self._continue_unpacking() and (
+                end := self._frame_end(data, offset, self._options.frame_max)
+            ):
                 offset = self._read_frame(data, offset, end)
                 if self._discards_input:
                     return
@@ -202,7 +218,7 @@ class Connection(ProtocolConnection[Event]):
         """Returns the offset behind the frames that it has read."""
         _, key, version = HEAD.unpack_from(data, offset)
         if self.state is not OPEN:
-            if self.state is CLOSING and key & ~RESPONSE == Key.CLOSE:
+            if self.state is CLOSING and key & ~RESPONSE_BIT == Key.CLOSE:
                 self.lose()
         elif key == _PUBLISH and version in (1, 2) and end - offset >= ENTRIES_AT:
             return self._read_publish(data, offset, end, version)
@@ -227,19 +243,19 @@ class Connection(ProtocolConnection[Event]):
         if runs:
             publisher.publish(runs, ids)
         elif packed_end == offset:
-            self._steps = self._unpacker.unpack(publisher, data[offset:end], version, self.may_expand)
-            self._steps_bytes = end - offset
+            self._unpack_steps = self._unpacker.unpack(publisher, data[offset:end], version, self.may_expand)
+            self._unpacking_frame_bytes = end - offset
             return end
         return packed_end
 
-    def _unpack(self) -> bool:
+    def _continue_unpacking(self) -> bool:
         """Go on with the frame that is being unpacked, if there is one. False: this step has not finished it."""
-        if self._steps is not None:
-            need = next(self._steps, None)
+        if self._unpack_steps is not None:
+            need = next(self._unpack_steps, None)
             self.has_backlog = need is not None
             self.wanted_bytes, self.expanded_bytes = need or (0, 0)
             if need is None:
-                self._steps, self._steps_bytes = None, 0
+                self._unpack_steps, self._unpacking_frame_bytes = None, 0
         return not self.has_backlog
 
     def _handle(self, request: requests.Frame) -> None:
@@ -248,7 +264,7 @@ class Connection(ProtocolConnection[Event]):
             case requests.Credit() | requests.Subscribe() | requests.Unsubscribe():
                 self._handle_subscription(request)
             case requests.ConsumerUpdateResponse():
-                if subscription := self.subscriptions.get(request.correlation_id % IDS):
+                if subscription := self.subscriptions.get(request.correlation_id % SUBSCRIPTION_ID_COUNT):
                     subscription.receive_answer(request)
             case requests.DeclarePublisher() | requests.DeletePublisher():
                 self._handle_publisher(request)
@@ -258,13 +274,13 @@ class Connection(ProtocolConnection[Event]):
                 shared.deliver_version = 2 if request.versions.get(Key.DELIVER, 1) >= 2 else 1
                 self.answer(request, Code.OK)
             case requests.SaslAuthenticate():
-                self._renew(request)
+                self._renew_login(request)
             case requests.Close():
                 self._pending_request, self.client_closes_first = request, True
                 self._leave(None, shared.events)
             case requests.PeerProperties() | requests.SaslHandshake() | requests.Tune() | requests.Open():
                 raise FrameError(f"{type(request).__name__} may not come on an open connection")
-            case requests.StoreOffset() if shared.events and _replaces(request, shared.events[-1]):
+            case requests.StoreOffset() if shared.events and _supersedes_offset(request, shared.events[-1]):
                 shared.events[-1] = request
             case event:  # the type checker knows which requests are left
                 shared.events.append(event)
@@ -276,7 +292,7 @@ class Connection(ProtocolConnection[Event]):
                 self.answer(request, Code.NO_PUBLISHER)
             else:
                 publisher.leave(request)
-        elif publisher is not None or self._has_reference(request):
+        elif publisher is not None or self._is_reference_in_use(request):
             self.answer(request, Code.PRECONDITION_FAILED)
         else:
             # What a client with the default frame size publishes, also compressed, fits the frames of any other.
@@ -286,7 +302,7 @@ class Connection(ProtocolConnection[Event]):
                 Publisher(self._shared, self.publishers, request, user=self.user, message_bytes_max=bytes_max)
             )
 
-    def _has_reference(self, request: requests.DeclarePublisher) -> bool:
+    def _is_reference_in_use(self, request: requests.DeclarePublisher) -> bool:
         return bool(request.reference) and any(
             (each.reference, each.stream) == (request.reference, request.stream)
             for each in self.publishers.values()
@@ -311,7 +327,7 @@ class Connection(ProtocolConnection[Event]):
         else:
             self.answer(request, Code.SUBSCRIPTION_EXISTS)
 
-    def _renew(self, request: requests.SaslAuthenticate) -> None:
+    def _renew_login(self, request: requests.SaslAuthenticate) -> None:
         try:
             if request.mechanism != self.mechanism:
                 raise StreamError(Code.SASL_CANNOT_CHANGE_MECHANISM, "a new token comes by another mechanism")
@@ -343,9 +359,9 @@ class Connection(ProtocolConnection[Event]):
         elif self.state not in ENDED_STATES:
             self._chunks.append(frame)
 
-    def renewed(self, event: RenewLogin, error: AmqpError | None) -> None:
+    def answer_renewal(self, event: RenewLogin, error: AmqpError | None) -> None:
         request = requests.SaslAuthenticate(event.correlation_id, self.mechanism, b"")
-        self.answer(request, Code.OK if error is None else _refusal_of(request, error))
+        self.answer(request, Code.OK if error is None else _refusal_code(request, error))
 
     def _write_gathered(self) -> None:
         for handle in self._shared.gathered:
@@ -359,11 +375,11 @@ class Connection(ProtocolConnection[Event]):
         self._write_gathered()
         if self._pending_request is not None:
             self._answer_pending_request(
-                Code.OK if self.client_closes_first else _refusal_of(self._pending_request, error)
+                Code.OK if self.client_closes_first else _refusal_code(self._pending_request, error)
             )
-        elif error is not None and not isinstance(error, _RECOVERABLE):
+        elif error is not None and not isinstance(error, _SILENT_CLOSE_ERRORS):
             self._shared.send(code_of(error), frames.close(code_of(error), error.reply_text))
-            return SILENT_CLOSE_MS if self._step is HandshakeState.DONE else 0
+            return ERROR_CLOSE_DELAY_MS if self._step is HandshakeState.DONE else 0
         elif isinstance(error, InternalError):
             self._shared.errors[Code.INTERNAL_ERROR] += 1
         return 0
@@ -378,18 +394,18 @@ class Connection(ProtocolConnection[Event]):
         self._drop_backlog()
 
     def _drop_backlog(self) -> None:
-        if self._steps is not None:
-            self._steps, self.has_backlog = None, False
-            self._steps_bytes = self.expanded_bytes = 0
+        if self._unpack_steps is not None:
+            self._unpack_steps, self.has_backlog = None, False
+            self._unpacking_frame_bytes = self.expanded_bytes = 0
             self._discard_input()
 
 
-def _replaces(store: requests.StoreOffset, event: object) -> bool:
+def _supersedes_offset(store: requests.StoreOffset, event: object) -> bool:
     """Many programs store the offset of each message. Of those that come in a row, only the last needs a command."""
     return isinstance(event, requests.StoreOffset) and event[:2] == store[:2]
 
 
-def _refusal_of(request: object, error: AmqpError | None) -> Code:
+def _refusal_code(request: object, error: AmqpError | None) -> Code:
     """Clients give up at the codes of a wrong login, so what may pass must not get them."""
     assert error is not None, "only a Close ends a connection without an error"
     if not isinstance(error, AccessRefused | NotAllowed):

@@ -8,7 +8,7 @@ from node.protocols.stream.wire.requests import OffsetSpec
 
 
 class RenewLogin(NamedTuple):
-    """SaslAuthenticate on an open connection. Answer with `Connection.renewed`."""
+    """SaslAuthenticate on an open connection. Answer with `Connection.answer_renewal`."""
 
     correlation_id: int
     credentials: Login
@@ -27,7 +27,7 @@ class CreditGranted(NamedTuple):
 CREDIT_GRANTED: Final = CreditGranted()
 
 
-class UpdateAnswered(NamedTuple):
+class ConsumerUpdateAnswered(NamedTuple):
     """The method of a `Request`: the client has answered the latest ConsumerUpdate, which said `is_active`."""
 
     is_active: bool

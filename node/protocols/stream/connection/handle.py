@@ -22,11 +22,12 @@ class SharedConnectionState(Generic[EventT]):
         gathered: the handles whose `write_gathered` has work.
         handles: all that have not ended.
         held_bytes: of chunks that wait for credit.
-        updates: how often ConsumerUpdate was sent.
+        consumer_update_count: how often ConsumerUpdate was sent.
     """
 
     __slots__ = (
         "chunks",
+        "consumer_update_count",
         "deliver_version",
         "errors",
         "events",
@@ -34,7 +35,6 @@ class SharedConnectionState(Generic[EventT]):
         "gathered",
         "handles",
         "held_bytes",
-        "updates",
     )
 
     def __init__(self, chunks: list[bytes], frame_max: int) -> None:
@@ -44,7 +44,7 @@ class SharedConnectionState(Generic[EventT]):
         self.events: EventsOf[EventT | ChannelEvent] = []
         self.gathered: dict[Handle, None] = {}
         self.deliver_version = 1
-        self.held_bytes = self.updates = 0
+        self.held_bytes = self.consumer_update_count = 0
         self.errors: Counter[int] = Counter()
 
     def send(self, code: Code, *coded: bytes) -> None:
@@ -61,14 +61,23 @@ class Handle:
         is_ended: nothing more is sent for it.
     """
 
-    __slots__ = ("_closing", "_opening", "_shared", "_table", "is_ended", "number", "session", "stream")
+    __slots__ = (
+        "_closing",
+        "_handles_by_id",
+        "_opening_request",
+        "_shared",
+        "is_ended",
+        "number",
+        "session",
+        "stream",
+    )
 
     def __init__(
         self, shared: SharedConnectionState[Any], table: dict[int, Any], number: int, opening: Any
     ) -> None:
         self._shared = shared
-        self._table = table
-        self._opening = opening  # None: it is answered
+        self._handles_by_id = table
+        self._opening_request = opening  # None: it is answered
         self._closing: Any = None
         self.number = number
         self.stream: str = opening.stream
@@ -79,7 +88,7 @@ class Handle:
 
     @property
     def is_open(self) -> bool:
-        return self._table.get(self.number) is self
+        return self._handles_by_id.get(self.number) is self
 
     def accept(self) -> None:
         """Answer the request that has opened it, unless that is done."""
@@ -88,7 +97,7 @@ class Handle:
     def leave(self, closing: Any) -> None:
         """The client has asked for its end. `finish` answers that."""
         self._closing = closing
-        del self._table[self.number]
+        del self._handles_by_id[self.number]
         self._shared.events.append(ChannelClosing(self, None))
 
     def finish(self) -> None:
@@ -99,12 +108,12 @@ class Handle:
 
         The client then drops all that it has of this stream, and uses their ids again. So they end here too.
         """
-        is_unexpected = self.is_open and self._opening is None
+        is_unexpected = self.is_open and self._opening_request is None
         self._end(code_of(error))
         if not is_unexpected:
             return
         for other in list(self._shared.handles):
-            if other.stream == self.stream and other.is_open and other._opening is None:
+            if other.stream == self.stream and other.is_open and other._opening_request is None:
                 other.write_gathered()
                 other.release()
                 self._shared.events.append(ChannelClosed(other))
@@ -123,7 +132,7 @@ class Handle:
         self._shared.gathered.pop(self, None)
         self._shared.handles.pop(self, None)
         if self.is_open:
-            del self._table[self.number]
+            del self._handles_by_id[self.number]
 
     def _refuse_unanswered(self, code: Code) -> None:
         """Give this code to whatever else the client still waits for."""
@@ -139,6 +148,6 @@ class Handle:
         self.release()
 
     def _answer_opening(self, code: Code) -> None:
-        if self._opening is not None and not self.is_ended:
-            self._shared.send(code, frames.response(self._opening, code))
-            self._opening = None
+        if self._opening_request is not None and not self.is_ended:
+            self._shared.send(code, frames.response(self._opening_request, code))
+            self._opening_request = None

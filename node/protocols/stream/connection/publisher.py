@@ -22,24 +22,24 @@ from node.protocols.stream.wire.requests import DeclarePublisher
 
 
 @dataclass(slots=True)
-class _Tally:
+class _SubEntryTally:
     """Of one entry: how many of its messages have no outcome yet, and the code that it will get."""
 
     open_count: int
     code: Code = Code.OK
 
 
-class _Span(NamedTuple):
+class _UnconfirmedSpan(NamedTuple):
     """Messages without an outcome. `ids` begin with that of the message `base`. With a tally, they share one id."""
 
     first: int
     last: int
     base: int
     ids: bytes
-    tally: _Tally | None
+    tally: _SubEntryTally | None
 
 
-_LAST = attrgetter("last")
+_LAST_SEQ_KEY = attrgetter("last")
 
 
 class Publisher(Handle):
@@ -50,7 +50,15 @@ class Publisher(Handle):
     """
 
     __slots__ = (
-        "_has_refused", "_next_seq", "_outcomes", "_spans", "confirmed", "errored", "published", "reference", "request",
+        "_has_refused",
+        "_next_seq",
+        "_spans",
+        "_unsent_outcomes",
+        "confirmed",
+        "errored",
+        "published",
+        "reference",
+        "request",
         "target",
     )  # fmt: skip
 
@@ -72,18 +80,20 @@ class Publisher(Handle):
         self.published = self.confirmed = self.errored = 0
         self._next_seq = 1
         self._has_refused = False
-        self._spans: list[_Span] = []  # in the order of their numbers
-        self._outcomes: list[tuple[Code, list[bytes]]] = []  # of this turn
+        self._spans: list[_UnconfirmedSpan] = []  # in the order of their numbers
+        self._unsent_outcomes: list[tuple[Code, list[bytes]]] = []  # of this turn
 
     def publish(self, runs: list[PublishedRun], ids: bytes, counts: list[int] | None = None) -> None:
         """Emit a burst. `ids` has one for each message, and `counts` the messages of each entry; None: one each."""
         first = seq = self._next_seq
         self._next_seq += len(ids) // ID_BYTES
         if counts is None:
-            self._spans.append(_Span(first, self._next_seq - 1, first, ids, None))
+            self._spans.append(_UnconfirmedSpan(first, self._next_seq - 1, first, ids, None))
         for count in counts or ():
             at = ID_BYTES * (seq - first)
-            self._spans.append(_Span(seq, seq + count - 1, seq, ids[at : at + ID_BYTES], _Tally(count)))
+            self._spans.append(
+                _UnconfirmedSpan(seq, seq + count - 1, seq, ids[at : at + ID_BYTES], _SubEntryTally(count))
+            )
             seq += count
         self.published += self._next_seq - first if counts is None else len(counts)
         self._shared.events.append(Publish(self, runs, first, ids))
@@ -91,7 +101,7 @@ class Publisher(Handle):
     def refuse(self, packed_id: bytes, error: AmqpError) -> None:
         """Answer an entry that is in no burst. The first refusal of a named publisher is also an event."""
         self.published += 1
-        self._gather(code_of(error), packed_id)
+        self._buffer_outcome(code_of(error), packed_id)
         if self.reference and not (self._has_refused or self.is_ended):
             self._has_refused = True
             self._shared.events.append(Request(self, EntryRefused(error)))
@@ -109,8 +119,8 @@ class Publisher(Handle):
         """Ranges may come in any order. Numbers that have an outcome already are ignored."""
         spans, code = self._spans, Code.OK if ok else code
         for first, last in ranges:
-            start = end = bisect_left(spans, first, key=_LAST)
-            left: list[_Span] = []
+            start = end = bisect_left(spans, first, key=_LAST_SEQ_KEY)
+            left: list[_UnconfirmedSpan] = []
             while end < len(spans) and (span := spans[end]).first <= last:
                 end += 1
                 self._settle(span, max(first, span.first), min(last, span.last), code)
@@ -120,35 +130,35 @@ class Publisher(Handle):
                     left.append(span._replace(first=last + 1))
             spans[start:end] = left
 
-    def _settle(self, span: _Span, first: int, last: int, code: Code) -> None:
+    def _settle(self, span: _UnconfirmedSpan, first: int, last: int, code: Code) -> None:
         _, _, base, ids, tally = span
         if tally is None:
-            self._gather(code, ids[ID_BYTES * (first - base) : ID_BYTES * (last + 1 - base)])
+            self._buffer_outcome(code, ids[ID_BYTES * (first - base) : ID_BYTES * (last + 1 - base)])
             return
         tally.open_count -= last + 1 - first
         if code is not Code.OK:
             tally.code = code
         if not tally.open_count:
-            self._gather(tally.code, ids)
+            self._buffer_outcome(tally.code, ids)
 
-    def _gather(self, code: Code, ids: bytes) -> None:
+    def _buffer_outcome(self, code: Code, ids: bytes) -> None:
         if self.is_ended:
             return
         if code is Code.OK:
             self.confirmed += len(ids) // ID_BYTES
         else:
             self.errored += len(ids) // ID_BYTES
-        if self._outcomes and self._outcomes[-1][0] is code:
-            self._outcomes[-1][1].append(ids)
+        if self._unsent_outcomes and self._unsent_outcomes[-1][0] is code:
+            self._unsent_outcomes[-1][1].append(ids)
         else:
-            self._outcomes.append((code, [ids]))
+            self._unsent_outcomes.append((code, [ids]))
             self._shared.gathered[self] = None
 
     def write_gathered(self) -> None:
         shared = self._shared
-        for code, ids in self._outcomes:
+        for code, ids in self._unsent_outcomes:
             shared.send(code, *frames.publish_outcomes(self.number, b"".join(ids), code, shared.frame_max))
-        self._outcomes.clear()
+        self._unsent_outcomes.clear()
 
     def _refuse_unanswered(self, code: Code) -> None:
         self.confirm([(1, self._next_seq)], ok=False, code=code)
@@ -156,4 +166,4 @@ class Publisher(Handle):
     def release(self) -> None:
         super().release()
         self._spans.clear()
-        self._outcomes.clear()
+        self._unsent_outcomes.clear()

@@ -4,17 +4,17 @@ from collections import deque
 from typing import Any, Final
 
 from node.message.channel_events import Request
-from node.protocols.stream.connection.events import CREDIT_GRANTED, UpdateAnswered
+from node.protocols.stream.connection.events import CREDIT_GRANTED, ConsumerUpdateAnswered
 from node.protocols.stream.connection.handle import Handle, SharedConnectionState
 from node.protocols.stream.wire import frames
 from node.protocols.stream.wire.codec import chunk_crc, chunk_entries
 from node.protocols.stream.wire.frames import CHUNK_MESSAGES_MAX, DELIVER_HEAD_BYTES
 from node.protocols.stream.wire.requests import ConsumerUpdateResponse, Subscribe
 
-IDS: Final = 256
+SUBSCRIPTION_ID_COUNT: Final = 256
 """The correlation id of a ConsumerUpdate is the subscription's id, plus a multiple of this."""
-_CORRELATION_IDS: Final = 1 << 31
-_ANY_BYTES: Final = 1 << 31
+_CORRELATION_ID_MODULUS: Final = 1 << 31
+_UNLIMITED_BYTES: Final = 1 << 31
 
 
 class Subscription(Handle):
@@ -22,17 +22,24 @@ class Subscription(Handle):
 
     Attributes:
         credit: how many more chunks the client takes.
-        oversized: the offset of the last message that exceeded the frame size, if there was one.
+        oversized_offset: the offset of the last message that exceeded the frame size, if there was one.
     """
 
-    __slots__ = ("_held_frames", "_pending_update_is_active", "_update_id", "credit", "oversized", "request")
+    __slots__ = (
+        "_held_frames",
+        "_pending_update_is_active",
+        "_update_id",
+        "credit",
+        "oversized_offset",
+        "request",
+    )
 
     def __init__(self, shared: SharedConnectionState[Any], table: dict[int, Any], request: Subscribe) -> None:
         super().__init__(shared, table, request.subscription_id, request)
         self.request = request
         self.credit = request.credit
         self._held_frames: deque[tuple[bytes, bytes]] = deque()  # the head of each frame, and its entries
-        self.oversized: int | None = None
+        self.oversized_offset: int | None = None
         self._update_id = 0
         self._pending_update_is_active: bool | None = None  # what the open ConsumerUpdate says
 
@@ -63,8 +70,8 @@ class Subscription(Handle):
         while count:
             entries, taken, offset = chunk_entries(data, offset, min(count, CHUNK_MESSAGES_MAX), room)
             if not taken:
-                entries, taken, offset = chunk_entries(data, offset, 1, _ANY_BYTES)
-                self.oversized = first_offset
+                entries, taken, offset = chunk_entries(data, offset, 1, _UNLIMITED_BYTES)
+                self.oversized_offset = first_offset
             head = frames.deliver_head(
                 version, self.number, len(entries), crc=chunk_crc(entries),
                 count=taken, first_offset=first_offset, time_ms=time_ms, committed_offset=committed_offset,
@@ -90,23 +97,24 @@ class Subscription(Handle):
             shared.chunks += self._held_frames.popleft()
         shared.events.append(Request(self, CREDIT_GRANTED))
 
-    def send_update(self, is_active: bool) -> None:
+    def send_consumer_update(self, is_active: bool) -> None:
         """Send ConsumerUpdate. A member that becomes inactive gets no more of its held chunks."""
         if not self.is_open:
             return
         self.accept()
         self._drop_held()
-        self._shared.updates += 1
+        self._shared.consumer_update_count += 1
         self._pending_update_is_active, self._update_id = (
             is_active,
-            self._shared.updates * IDS % _CORRELATION_IDS + self.number,
+            self._shared.consumer_update_count * SUBSCRIPTION_ID_COUNT % _CORRELATION_ID_MODULUS
+            + self.number,
         )
         self._shared.chunks.append(frames.consumer_update(self._update_id, self.number, is_active=is_active))
 
     def receive_answer(self, answer: ConsumerUpdateResponse) -> None:
         if self._pending_update_is_active is not None and answer.correlation_id == self._update_id:
             self._shared.events.append(
-                Request(self, UpdateAnswered(self._pending_update_is_active, answer.start))
+                Request(self, ConsumerUpdateAnswered(self._pending_update_is_active, answer.start))
             )
             self._pending_update_is_active = None
 

@@ -12,19 +12,19 @@ from node.errors import ContentTooLarge, FrameError, PreconditionFailed, SoftErr
 from node.limits import RUN_BYTES_MAX_DEFAULT, STREAM_SUB_ENTRY_BYTES_MAX
 from node.protocols.stream.connection.publisher import Publisher
 from node.protocols.stream.wire.codec import pack_batch
-from node.protocols.stream.wire.entries import Entry, batch_of, check_claims, read_entries
+from node.protocols.stream.wire.entries import Entry, check_entry_header, decompress_batch, read_entries
 from node.protocols.stream.wire.messages import Target
 
 STEP_BYTES: Final = 8 << 20
 """The work of one step: bytes that were decompressed, and bytes of records."""
-ENTRY_BYTES: Final = 2048
+ENTRY_COST_BYTES: Final = 2048
 """Each entry counts as so many bytes more."""
-CONVERSION_RATIO: Final = 32
+CONVERSION_COST_FACTOR: Final = 32
 """A byte that Python must convert counts as so many."""
 PIECE_BYTES: Final = 16 << 10
 """A step can end after so much of a batch."""
 RECORDS_BYTES_MAX: Final = 2 * STREAM_SUB_ENTRY_BYTES_MAX
-RECORD_BYTES: Final = 128
+RECORD_OVERHEAD_BYTES: Final = 128
 """Beside the name of its stream and its filter value, a record and its id are at most so much larger than a message."""
 
 Steps = Generator[tuple[int, int], None, None]
@@ -46,10 +46,10 @@ class Unpacker:
         burst, entries = _Burst(publisher), read_entries(frame, version)
         try:
             for entry in entries:
-                self.work_bytes += ENTRY_BYTES
+                self.work_bytes += ENTRY_COST_BYTES
                 try:
-                    check_claims(entry)
-                    needed_bytes = 0 if entry.is_plain else _room_for(entry, publisher.target)
+                    check_entry_header(entry)
+                    needed_bytes = 0 if entry.is_plain else _memory_bytes_for(entry, publisher.target)
                     while needed_bytes and not may_expand(needed_bytes):
                         burst.emit()
                         yield needed_bytes, 0
@@ -75,7 +75,7 @@ class Unpacker:
     def _records_of(
         self, entry: Entry, burst: "_Burst", needed_bytes: int
     ) -> Generator[tuple[int, int], None, bytes]:
-        batch, target = batch_of(entry), burst.publisher.target
+        batch, target = decompress_batch(entry), burst.publisher.target
         pieces: list[bytes] = []
         offset = count = size_bytes = 0
         while offset < len(batch):
@@ -91,7 +91,7 @@ class Unpacker:
             pieces.append(records)
             count += taken
             size_bytes += len(records)
-            self.work_bytes += len(records) + CONVERSION_RATIO * target.converted_bytes
+            self.work_bytes += len(records) + CONVERSION_COST_FACTOR * target.converted_bytes
             if count > entry.messages:
                 break
             if size_bytes > RECORDS_BYTES_MAX and not entry.is_plain:
@@ -103,9 +103,9 @@ class Unpacker:
         return b"".join(pieces)
 
 
-def _room_for(entry: Entry, target: Target) -> int:
+def _memory_bytes_for(entry: Entry, target: Target) -> int:
     """The memory for a batch and its records, by what its entry claims."""
-    added_bytes = entry.messages * (RECORD_BYTES + len(target.args) + len(entry.filter_value or b""))
+    added_bytes = entry.messages * (RECORD_OVERHEAD_BYTES + len(target.args) + len(entry.filter_value or b""))
     return entry.batch_bytes + min(entry.batch_bytes + added_bytes, RECORDS_BYTES_MAX)
 
 

@@ -20,7 +20,7 @@ class StreamChannel(ClientChannel):
 
     def fail(self, error: AmqpError) -> None:
         """A MetadataUpdate ends all that the connection has on the stream, so other channels may end too."""
-        super().fail(reported(self.session, error))
+        super().fail(log_refusal(self.session, error))
         self.session.handle(self.core.take_events())
 
     def expired(self) -> None:
@@ -29,8 +29,8 @@ class StreamChannel(ClientChannel):
             ConnectionForced(f"the cluster has not answered in time for {self._subject()}; connect again")
         )
 
-    def count_held(self) -> None:
-        self.session.set_held(self.core.held_bytes)
+    def update_held_bytes(self) -> None:
+        self.session.set_held_output(self.core.held_bytes)
 
     def _subject(self) -> str:
         return f"a stream in vhost '{self.session.vhost}'"
@@ -39,7 +39,7 @@ class StreamChannel(ClientChannel):
         return set()
 
 
-def reported(session: ClientSession, error: AmqpError) -> AmqpError:
+def log_refusal(session: ClientSession, error: AmqpError) -> AmqpError:
     """Log a refusal, because the client gets only a code. Returns the error whose code that is.
 
     A lack of memory refuses one request: the connection may have hundreds of subscriptions, which go on.

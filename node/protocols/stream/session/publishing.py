@@ -29,7 +29,7 @@ class PublisherChannel(StreamChannel):
     def __init__(
         self, session: ClientSession, wire: Publisher, on_end: Callable[[ClientChannel], None]
     ) -> None:
-        super().__init__(session, wire, PublisherChannel._stop_behind, on_end)
+        super().__init__(session, wire, PublisherChannel._on_entry_refused, on_end)
         self.uid = 0
         self._is_refused = self.is_charged = False
 
@@ -38,13 +38,13 @@ class PublisherChannel(StreamChannel):
         record = yield from permitted_stream(self, "write", wire.stream)
         if wire.reference:
             yield from declare_publisher(self, record, wire.reference.encode())
-        self._watch(record)
+        self._watch_stream_deletion(record)
         self.outcomes = self
         if not self.is_silenced:
             wire.accept()
             self.session.touch()
 
-    def _watch(self, record: QueueRecord) -> None:
+    def _watch_stream_deletion(self, record: QueueRecord) -> None:
         if self.session.node.metadata.topology.queue_by_uid(record.uid) is None:
             raise self._stream_deleted_error()
         self.uid = record.uid
@@ -79,7 +79,7 @@ class PublisherChannel(StreamChannel):
         self.wire.confirm([(first_seq, last_seq)], ok=False, code=code_of(error))
         self._end_soon(error)
 
-    def _stop_behind(self, request: EntryRefused) -> None:
+    def _on_entry_refused(self, request: EntryRefused) -> None:
         """Take no later id: the stream would then confirm a retry of the refused one as a duplicate."""
         assert isinstance(self.numbering, NamedPublisher)
         self.numbering.stop(request.error)

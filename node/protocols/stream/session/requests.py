@@ -6,9 +6,9 @@ from typing import Any, assert_never
 from node.config.addresses import Address
 from node.errors import AmqpError, InternalError
 from node.message.channel_events import ChannelEvent, Request
-from node.message.nesting import decoded_bytes
+from node.message.nesting import estimate_memory_bytes
 from node.protocols.stream.session import streams, super_streams
-from node.protocols.stream.session.channel import StreamChannel, reported
+from node.protocols.stream.session.channel import StreamChannel, log_refusal
 from node.protocols.stream.wire import requests
 from node.protocols.stream.wire.codes import code_of
 from node.session.channels.channel import ClientChannel
@@ -25,7 +25,7 @@ class RequestBarrier:
     def __init__(self) -> None:
         self.is_passed, self.passed = False, Signal()
 
-    def awaited_by(self, channel: ClientChannel) -> Script:
+    def await_passed(self, channel: ClientChannel) -> Script:
         if not self.is_passed:
             yield from channel.wait(self.passed)
 
@@ -33,7 +33,7 @@ class RequestBarrier:
 ExecutableRequest = requests.StoreOffset | requests.Metadata | requests.Query
 
 
-class _Unseen:
+class _NullChannelHandle:
     """The `ChannelHandle` of a channel that has no frames of its own."""
 
     __slots__ = ("session",)
@@ -53,13 +53,13 @@ class _Unseen:
 class RequestChannel(StreamChannel):
     """A refusal is an answer here, so it ends only with its connection. `address` is the one broker of Metadata."""
 
-    __slots__ = ("_address",)
+    __slots__ = ("_advertised_address",)
 
     def __init__(
         self, session: ClientSession, address: Address, on_end: Callable[[ClientChannel], None]
     ) -> None:
-        super().__init__(session, _Unseen(), RequestChannel._begin, on_end)
-        self._address = address
+        super().__init__(session, _NullChannelHandle(), RequestChannel._begin, on_end)
+        self._advertised_address = address
 
     def add(self, request: ExecutableRequest | RequestBarrier) -> None:
         self.handle(Request(self.wire, request))
@@ -81,9 +81,9 @@ class RequestChannel(StreamChannel):
             if isinstance(request, requests.StoreOffset):
                 yield from streams.store_offset(self, request)
             elif isinstance(request, requests.Metadata):
-                codes = yield from streams.codes_of(self, request.streams)
+                codes = yield from streams.metadata_codes(self, request.streams)
                 if not self.is_silenced:
-                    self.core.answer_metadata(request, *self._address, codes)
+                    self.core.answer_metadata(request, *self._advertised_address, codes)
                     self.session.handle(self.core.take_events())
             else:
                 self._answer(request, *(yield from _script_of(self, request)))
@@ -94,7 +94,7 @@ class RequestChannel(StreamChannel):
                 error.drop_traceback()
                 self.session.log(f"the offset of '{request.reference}' is not stored: {error.text}")
             else:
-                self._answer(request, code_of(reported(self.session, error)))
+                self._answer(request, code_of(log_refusal(self.session, error)))
         self.session.touch()
 
     def _answer(self, request: Any, *answer: Any) -> None:
@@ -103,7 +103,7 @@ class RequestChannel(StreamChannel):
 
     def _waiting_bytes(self, event: ChannelEvent) -> int:
         has_fields = isinstance(event, Request) and isinstance(event.method, tuple)
-        return EVENT_BYTES + (decoded_bytes(list(event.method)) if has_fields else 0)  # type: ignore[union-attr]
+        return EVENT_BYTES + (estimate_memory_bytes(list(event.method)) if has_fields else 0)  # type: ignore[union-attr]
 
 
 def _script_of(channel: ClientChannel, request: requests.Query) -> streams.Answer:

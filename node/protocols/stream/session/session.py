@@ -7,7 +7,7 @@ from typing import Any, Final
 from node.config.addresses import Address
 from node.connection.lifecycle import Login
 from node.errors import AmqpError, NotAllowed, ResourceError
-from node.protocols.stream.connection.connection import Connection, OwnEvent
+from node.protocols.stream.connection.connection import Connection, ConnectionEvent
 from node.protocols.stream.connection.events import RenewLogin
 from node.protocols.stream.connection.publisher import Publisher
 from node.protocols.stream.connection.subscription import Subscription
@@ -29,14 +29,14 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Task
 
-_MAPPED_PREFIX: Final = "::ffff:"
+_IPV4_MAPPED_PREFIX: Final = "::ffff:"
 """A socket for both families shows an IPv4 address with this prefix."""
 
 
-class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
+class StreamSession(SessionWithChannels[StreamChannel, ConnectionEvent]):
     """The `ClientSession` of the stream protocol."""
 
-    __slots__ = ("_options", "_requests")
+    __slots__ = ("_options", "_request_channel")
 
     core: Connection
     protocol = protocol_label = "stream"
@@ -46,9 +46,9 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
         super().__init__(context, conn, core=Connection(options, context.node.now_ms()), **client)
         self.core.certified_user = self.certified_user
         self.core.may_expand = self.may_expand
-        self.core.count_errors_in(context.counters.stream_errors)
+        self.core.set_error_counter(context.counters.stream_errors)
         self._options = options
-        self._requests: RequestChannel | None = None
+        self._request_channel: RequestChannel | None = None
 
     @property
     def handshake(self) -> Handshake:
@@ -67,45 +67,45 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
         return Address(
             self._options.advertised_host
             or self.local.tls_server_name
-            or (host.removeprefix(_MAPPED_PREFIX) if "." in host else host),
+            or (host.removeprefix(_IPV4_MAPPED_PREFIX) if "." in host else host),
             self._options.advertised_port or port,
         )
 
     def handle(self, received: Iterable[Any]) -> None:
-        self.set_held(self.core.held_bytes)
+        self.set_held_output(self.core.held_bytes)
         super().handle(received)
 
-    def _control(self, event: OwnEvent) -> None:
+    def _control(self, event: ConnectionEvent) -> None:
         match event:
             case Login():
                 self.log_in(partial(self._authenticate, credentials=event), self.core.accept_login)
             case Open():
                 self.log_in(partial(self.enter, vhost=event.vhost), self._open)
             case RenewLogin():
-                self.requests.run(self._renew, event, session=self)
+                self.requests.run(self._renew_login, event, session=self)
             case Publisher():
-                self._add(PublisherChannel(self, event, self.channel_closed))
+                self._add_channel(PublisherChannel(self, event, self.channel_closed))
             case Subscription():
-                self._add(SubscriptionChannel(self, event, self.channel_closed))
+                self._add_channel(SubscriptionChannel(self, event, self.channel_closed))
             case StoreOffset():
                 self._store(event)
             case request:  # the type checker knows which requests are left
-                assert self._requests is not None
-                self._requests.add(request)
+                assert self._request_channel is not None
+                self._request_channel.add(request)
 
     # The login
 
     def _authenticate(self, task: Task, credentials: Login) -> Script:
-        charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes).with_table(self.core.client_properties)
+        charge = charges.LOGIN.plus(charges.CHANNEL.size_bytes).with_arguments(self.core.client_properties)
         yield from login.authenticate(task, self, credentials, charge)
         self.core.user = self.user
 
     def _open(self) -> None:
-        channel = self._requests = RequestChannel(self, self._advertised, self.channel_closed)
+        channel = self._request_channel = RequestChannel(self, self._advertised, self.channel_closed)
         channel.wire.session = self.channels[channel.id] = channel
         self.core.accept_open(*self._advertised)
 
-    def _renew(self, task: Task, event: RenewLogin) -> Script:
+    def _renew_login(self, task: Task, event: RenewLogin) -> Script:
         """A token takes the place of the last one. A password is only checked."""
         credentials = event.credentials
         refusal: AmqpError | None = None
@@ -117,12 +117,12 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
             elif credentials.user != self.user:
                 refusal = StreamError(Code.SASL_CANNOT_CHANGE_USER, "a connection cannot change its user")
             else:
-                yield from login.check_again(task, self, credentials)
+                yield from login.reverify_password(task, self, credentials)
             if refusal is not None:
                 self.log(refusal.text)
         except login.LoginFailed:
             refusal = NotAllowed("the new secret is refused")
-        self.core.renewed(event, refusal)
+        self.core.answer_renewal(event, refusal)
         self.touch()
         if refusal is not None:
             self.fail(refusal)
@@ -135,17 +135,17 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
 
     # Publishers and subscriptions
 
-    def _add(self, channel: PublisherChannel | SubscriptionChannel) -> None:
+    def _add_channel(self, channel: PublisherChannel | SubscriptionChannel) -> None:
         channel.wire.session = self.channels[channel.id] = channel
-        channel.run(self._begin(channel))
+        channel.run(self._start_channel(channel))
 
-    def _begin(self, channel: PublisherChannel | SubscriptionChannel) -> Script:
+    def _start_channel(self, channel: PublisherChannel | SubscriptionChannel) -> Script:
         """An earlier request may create the stream, or store the offset that the client goes on from."""
-        requests, charge = self._requests, channel.charge
+        requests, charge = self._request_channel, channel.charge
         assert requests is not None
         self.charge(charge.size_bytes)  # a client can open and close any number of them while they wait
         try:
-            yield from requests.add_barrier().awaited_by(channel)
+            yield from requests.add_barrier().await_passed(channel)
             if refusal := (yield from self.context.memory.admit(channel, charge)):
                 raise ResourceError(refusal)
             channel.is_charged = True
@@ -155,7 +155,7 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
 
     def _store(self, request: StoreOffset) -> None:
         """Offsets keep their order among the requests. A subscriber's must also precede the handover of its turn."""
-        requests = self._requests
+        requests = self._request_channel
         assert requests is not None
         readers = [each for each in self._subscriptions() if each.wire.stream == request.stream]
         if not requests.is_busy and readers and (record := readers[0].readable) is not None:
@@ -169,8 +169,8 @@ class StreamSession(SessionWithChannels[StreamChannel, OwnEvent]):
         return (each for each in self.channels.values() if isinstance(each, SubscriptionChannel))
 
     def _forget_channel(self, channel: ClientChannel) -> None:
-        if channel is self._requests:
-            self._requests = None
+        if channel is self._request_channel:
+            self._request_channel = None
         elif isinstance(channel, PublisherChannel | SubscriptionChannel) and channel.is_charged:
             self.context.memory.release(self, channel.charge)
 

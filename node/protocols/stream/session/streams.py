@@ -21,15 +21,15 @@ from node.session.topology.lookup import await_metadata
 Answer = Generator[None, Any, tuple[Any, ...]]
 """A script that returns a code, and the value of the answer if that has one."""
 
-LOCATOR: Final = "queue-leader-locator"
-TEXT_ARGUMENTS: Final = ("max-age", LOCATOR)
+LEADER_LOCATOR_ARGUMENT: Final = "queue-leader-locator"
+TEXT_ARGUMENTS: Final = ("max-age", LEADER_LOCATOR_ARGUMENT)
 NUMBER_ARGUMENTS: Final = (
     "max-length-bytes", "stream-max-segment-size-bytes", "initial-cluster-size", "stream-filter-size-bytes",
     "stream-initial-offset",
 )  # fmt: skip
 """With `x-` before them, these are arguments of the queue. Any other is ignored, as in RabbitMQ."""
 _NUMBER: Final = re.compile(r"[+-]?[0-9]{1,19}")
-_WHENCE: Final = {
+_WHENCE_BY_OFFSET_KIND: Final = {
     OffsetKind.FIRST: Whence.FIRST,
     OffsetKind.LAST: Whence.LAST,
     OffsetKind.NEXT: Whence.NEXT,
@@ -39,7 +39,7 @@ _WHENCE: Final = {
 
 
 def seek_of(start: OffsetSpec) -> Seek:
-    return Seek(_WHENCE.get(start.kind, Whence.NEXT), min(max(start.value, 0), SEEK_VALUE_MAX))
+    return Seek(_WHENCE_BY_OFFSET_KIND.get(start.kind, Whence.NEXT), min(max(start.value, 0), SEEK_VALUE_MAX))
 
 
 def check_name(name: str) -> None:
@@ -86,7 +86,7 @@ def delete(channel: ClientChannel, request: requests.Delete) -> Answer:
     return (Code.OK,)
 
 
-def codes_of(channel: ClientChannel, names: list[str]) -> Generator[None, Any, dict[str, Code]]:
+def metadata_codes(channel: ClientChannel, names: list[str]) -> Generator[None, Any, dict[str, Code]]:
     """For Metadata. A user without any right to a name does not learn whether it exists."""
     session, codes = channel.session, dict.fromkeys(names, Code.NO_STREAM)
     yield from await_metadata(channel)
@@ -103,26 +103,28 @@ def codes_of(channel: ClientChannel, names: list[str]) -> Generator[None, Any, d
     return codes
 
 
-def _facts(channel: ClientChannel, stream: str, reference: str = "") -> Generator[None, Any, StreamFacts]:
+def _query_facts(
+    channel: ClientChannel, stream: str, reference: str = ""
+) -> Generator[None, Any, StreamFacts]:
     record = yield from permitted_stream(channel, "read", stream)
     return (yield from query_stream(channel, record, reference.encode()))
 
 
 def stats(channel: ClientChannel, request: requests.StreamStats) -> Answer:
     """Any message may begin a chunk, so the id of the last chunk is the last offset."""
-    facts = yield from _facts(channel, request.stream)
+    facts = yield from _query_facts(channel, request.stream)
     first, last = (facts.start, facts.end - 1) if facts.start < facts.end else (-1, -1)
     ends = dict.fromkeys(("last_chunk_id", "committed_chunk_id", "committed_offset"), last)
     return Code.OK, {"first_chunk_id": first, **ends}
 
 
 def query_sequence(channel: ClientChannel, request: requests.QueryPublisherSequence) -> Answer:
-    facts = yield from _facts(channel, request.stream, request.reference)
+    facts = yield from _query_facts(channel, request.stream, request.reference)
     return Code.OK, facts.last_id or 0
 
 
 def query_offset(channel: ClientChannel, request: requests.QueryOffset) -> Answer:
-    facts = yield from _facts(channel, request.stream, request.reference)
+    facts = yield from _query_facts(channel, request.stream, request.reference)
     return (Code.NO_OFFSET,) if facts.last_offset is None else (Code.OK, facts.last_offset)
 
 

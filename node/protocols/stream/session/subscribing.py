@@ -7,7 +7,7 @@ from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.errors import NotFound, PreconditionFailed
 from node.message.channel_events import Request
-from node.protocols.stream.connection.events import CreditGranted, UpdateAnswered
+from node.protocols.stream.connection.events import ConsumerUpdateAnswered, CreditGranted
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.session.channel import StreamChannel
 from node.protocols.stream.session.requests import RequestBarrier, RequestChannel
@@ -25,7 +25,11 @@ from node.session.interfaces import OversizedDelivery
 from node.session.pending_requests import Script
 
 FILTER_PREFIX: Final = "filter."
-TAKE_MISSES: Final = (("RabbitMQ Stream", "Java"), ("RabbitMQ Stream", "Golang"), ("RabbitMQ Stream", ".NET"))
+POST_FILTERING_CLIENTS: Final = (
+    ("RabbitMQ Stream", "Java"),
+    ("RabbitMQ Stream", "Golang"),
+    ("RabbitMQ Stream", ".NET"),
+)
 """The product and platform of clients that are known to number the messages of a chunk before they filter them.
 
 Rust's does so afterwards, and gets wrong offsets from a chunk with misses. So for any other client each miss cuts the
@@ -35,7 +39,13 @@ chunk, although mixed values then cost a chunk and a credit for each message."""
 class SubscriptionChannel(StreamChannel):
     """It is the `ChunkWriter` of its one reader."""
 
-    __slots__ = ("_consumed", "_is_member", "_offset", "is_charged", "reader")
+    __slots__ = (
+        "_delivered_count",
+        "_is_single_active_member",
+        "_last_delivered_offset",
+        "is_charged",
+        "reader",
+    )
 
     wire: Subscription
 
@@ -44,19 +54,19 @@ class SubscriptionChannel(StreamChannel):
     ) -> None:
         super().__init__(session, wire, SubscriptionChannel._execute, on_end)
         self.reader: ChunkReader | None = None
-        self._is_member = wire.request.properties.get("single-active-consumer") == "true"
-        self._consumed = self._offset = 0
+        self._is_single_active_member = wire.request.properties.get("single-active-consumer") == "true"
+        self._delivered_count = self._last_delivered_offset = 0
         self.is_charged = False
 
     @property
     def charge(self) -> charges.Charge:
-        return charges.CHANNEL.with_table(self.wire.request.properties)
+        return charges.CHANNEL.with_arguments(self.wire.request.properties)
 
     def begin(self) -> Script:
         """A `name` means something only in a group: any other client stores its offsets by itself."""
         wire, properties = self.wire, self.wire.request.properties
         group, partition, client = "", -1, self.core.client_properties
-        if self._is_member:
+        if self._is_single_active_member:
             if not (group := properties.get("name", "")):
                 raise PreconditionFailed(f"a single active consumer of stream '{wire.stream}' needs a name")
             if "super-stream" in properties:
@@ -68,7 +78,7 @@ class SubscriptionChannel(StreamChannel):
             seek_of(wire.request.start),
             values=[value.encode() for key, value in properties.items() if key.startswith(FILTER_PREFIX)],
             match_unfiltered=properties.get("match-unfiltered") == "true",
-            takes_misses=(client.get("product"), client.get("platform")) in TAKE_MISSES,
+            takes_misses=(client.get("product"), client.get("platform")) in POST_FILTERING_CLIENTS,
             group=group.encode(),
             partition=partition,
             arguments=dict(properties),
@@ -86,18 +96,18 @@ class SubscriptionChannel(StreamChannel):
 
     def follow(self, requests: RequestChannel) -> None:
         """Its later events, and so its end, wait for what `requests` has now."""
-        if self._is_member:
+        if self._is_single_active_member:
             self.handle(Request(self.wire, requests.add_barrier()))
 
-    def _execute(self, request: CreditGranted | UpdateAnswered | RequestBarrier) -> None:
+    def _execute(self, request: CreditGranted | ConsumerUpdateAnswered | RequestBarrier) -> None:
         assert self.reader is not None, "requests wait for `begin`"
         match request:
             case CreditGranted():
                 self.reader.flush()
-            case UpdateAnswered(_, start):
+            case ConsumerUpdateAnswered(_, start):
                 self.reader.answer_activation(None if start.kind is OffsetKind.NONE else seek_of(start))
             case RequestBarrier():
-                self.run(request.awaited_by(self))
+                self.run(request.await_passed(self))
             case _:
                 assert_never(request)
 
@@ -106,7 +116,7 @@ class SubscriptionChannel(StreamChannel):
         return self.wire.credit
 
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - a chunk has neither
-        wire, oversized, reader = self.wire, self.wire.oversized, self.reader
+        wire, oversized, reader = self.wire, self.wire.oversized_offset, self.reader
         assert reader is not None, "deliveries follow `begin`"
         size_bytes = wire.send_records(
             data,
@@ -116,18 +126,20 @@ class SubscriptionChannel(StreamChannel):
             time_ms=reader.time_ms(piece),
             committed_offset=reader.last_offset,
         )
-        if oversized is None and wire.oversized is not None:
-            line = OversizedDelivery(self.session.conn, wire.stream, wire.oversized, self.core.frame_max)
+        if oversized is None and wire.oversized_offset is not None:
+            line = OversizedDelivery(
+                self.session.conn, wire.stream, wire.oversized_offset, self.core.frame_max
+            )
             self.session.context.outputs.append(line)
-        self._consumed += piece.count
-        self._offset = piece.first_id + piece.count - 2
+        self._delivered_count += piece.count
+        self._last_delivered_offset = piece.first_id + piece.count - 2
         self.count_output(size_bytes)
-        self.count_held()
+        self.update_held_bytes()
 
     def request_activation(self, reader: ChunkReader, *, is_active: bool) -> None:  # noqa: ARG002 - it has only one
-        self.wire.send_update(is_active=is_active)
+        self.wire.send_consumer_update(is_active=is_active)
         self.session.touch()
-        self.count_held()
+        self.update_held_bytes()
 
     def cancelled(self, consumer: ClientConsumer) -> None:
         """Clients look for the stream again, and subscribe anew if it is there."""
@@ -136,15 +148,15 @@ class SubscriptionChannel(StreamChannel):
             f"subscription {self.wire.number} ends: stream '{self.wire.stream}' is deleted, "
             "or the client has not answered a ConsumerUpdate in time"
         )
-        self.fail(StreamError(Code.UNAVAILABLE, text) if self._is_member else NotFound(text))
+        self.fail(StreamError(Code.UNAVAILABLE, text) if self._is_single_active_member else NotFound(text))
 
     def end(self) -> None:
         super().end()
-        self.count_held()
+        self.update_held_bytes()
 
     def activity(self) -> Row:
         is_active = self.reader is not None and self.reader.is_active
-        status = "up" if not self._is_member else "single_active" if is_active else "waiting"
+        status = "up" if not self._is_single_active_member else "single_active" if is_active else "waiting"
         return {"active": is_active, "activity_status": status}
 
     def row(self) -> Row:
@@ -155,8 +167,8 @@ class SubscriptionChannel(StreamChannel):
             "consumer_id": self.reader.id,
             "queue": wire.stream,
             "credits": wire.credit,
-            "consumed": self._consumed,
-            "offset": self._offset,
+            "consumed": self._delivered_count,
+            "offset": self._last_delivered_offset,
             "properties": dict(wire.request.properties),
             **self.activity(),
         }

@@ -12,7 +12,13 @@ from node.broker.exchanges.routable import DecodedMessage
 from node.broker.metadata.records import BindingRecord, QueueRecord
 from node.errors import NotFound, PreconditionFailed
 from node.message.properties import BasicProperties
-from node.protocols.stream.session.streams import LOCATOR, Answer, check_name, declare_stream, queue_arguments
+from node.protocols.stream.session.streams import (
+    LEADER_LOCATOR_ARGUMENT,
+    Answer,
+    check_name,
+    declare_stream,
+    queue_arguments,
+)
 from node.protocols.stream.wire import requests
 from node.protocols.stream.wire.codes import Code
 from node.session.access.access_control import require_access, require_any_access
@@ -22,8 +28,8 @@ from node.session.pending_requests import Script
 from node.session.topology import declare
 from node.session.topology.lookup import await_metadata
 
-ARGUMENT: Final = "x-super-stream"
-ORDER: Final = "x-stream-partition-order"
+MARKER_ARGUMENT: Final = "x-super-stream"
+ORDER_ARGUMENT: Final = "x-stream-partition-order"
 PARTITIONS_MAX: Final = 1_000
 DEFAULT_PARTITION_ORDER: Final = 1 << 31
 """The order of a binding that names none. It comes last."""
@@ -43,7 +49,8 @@ def partitions_of(session: ClientSession, name: str) -> list[Partition]:
         if isinstance(record, QueueRecord) and record.settings.is_stream:
             with suppress(ValueError):
                 order = min(
-                    max(int(str(decode_table(binding.arguments).get(ORDER))), 0), DEFAULT_PARTITION_ORDER
+                    max(int(str(decode_table(binding.arguments).get(ORDER_ARGUMENT))), 0),
+                    DEFAULT_PARTITION_ORDER,
                 )
             found.append(Partition(order, record.name, binding.routing_key))
     return sorted(found)
@@ -61,23 +68,25 @@ def index_of(channel: ClientChannel, name: str, stream: str) -> Generator[None, 
 def create(channel: ClientChannel, request: requests.CreateSuperStream) -> Answer:
     session, name = channel.session, request.name
     wanted = _requested_partitions(request)
-    arguments = queue_arguments({LOCATOR: "balanced"} | request.arguments)
+    arguments = queue_arguments({LEADER_LOCATOR_ARGUMENT: "balanced"} | request.arguments)
     yield from require_access(channel, "configure", "exchange", name)
-    yield from _require_parts(channel, name, wanted)
+    yield from _require_partition_access(channel, name, wanted)
     yield from await_metadata(channel)
     topology = session.node.metadata.topology
     exchange = topology.exchange(session.vhost, name)
-    if exchange is not None and not (ARGUMENT in exchange.arguments and _is_half_made(session, name, wanted)):
+    if exchange is not None and not (
+        MARKER_ARGUMENT in exchange.arguments and _is_half_made(session, name, wanted)
+    ):
         return (Code.STREAM_EXISTS,)
     # Queues that exist come first: if one of them differs, nothing is made.
     for each in sorted(wanted, key=lambda each: topology.queue(session.vhost, each.stream) is None):
         yield from declare_stream(channel, each.stream, arguments)
     yield from declare.declare_exchange(
-        channel, name, "direct", {ARGUMENT: True}, durable=True, auto_delete=False, internal=False
+        channel, name, "direct", {MARKER_ARGUMENT: True}, durable=True, auto_delete=False, internal=False
     )
     for order, stream, key in reversed(wanted):
         yield from declare.bind(
-            channel, BindingRecord(session.vhost, name, stream, False, key, {ORDER: order})
+            channel, BindingRecord(session.vhost, name, stream, False, key, {ORDER_ARGUMENT: order})
         )
     return (Code.OK,)
 
@@ -99,7 +108,7 @@ def _is_half_made(session: ClientSession, name: str, wanted: list[Partition]) ->
     return not present or (wanted[-1] in present and present < set(wanted))
 
 
-def _require_parts(channel: ClientChannel, name: str, parts: list[Partition]) -> Script:
+def _require_partition_access(channel: ClientChannel, name: str, parts: list[Partition]) -> Script:
     """The permissions to declare and bind all partitions, before anything changes."""
     yield from require_access(channel, "read", "exchange", name)
     for each in parts:
@@ -107,7 +116,7 @@ def _require_parts(channel: ClientChannel, name: str, parts: list[Partition]) ->
         yield from require_access(channel, "write", "queue", each.stream)
 
 
-def _find(channel: ClientChannel, name: str) -> Script:
+def _require_exchange(channel: ClientChannel, name: str) -> Script:
     session = channel.session
     yield from await_metadata(channel)
     if not name or session.node.metadata.topology.exchange(session.vhost, name) is None:
@@ -118,10 +127,10 @@ def delete(channel: ClientChannel, request: requests.DeleteSuperStream) -> Answe
     """The exchange goes last, because only it names the partitions."""
     name = request.name
     yield from require_access(channel, "configure", "exchange", name)
-    yield from _find(channel, name)
+    yield from _require_exchange(channel, name)
     check_name(name)
     parts = partitions_of(channel.session, name)
-    yield from _require_parts(channel, name, parts)
+    yield from _require_partition_access(channel, name, parts)
     for each in parts:
         yield from declare.delete_queue(channel, each.stream, if_unused=False, if_empty=False)
     yield from declare.delete_exchange(channel, name, if_unused=False)
@@ -131,7 +140,7 @@ def delete(channel: ClientChannel, request: requests.DeleteSuperStream) -> Answe
 def partitions(channel: ClientChannel, request: requests.Partitions) -> Answer:
     name = request.super_stream
     yield from require_any_access(channel, "exchange", name)
-    yield from _find(channel, name)
+    yield from _require_exchange(channel, name)
     streams = [each.stream for each in partitions_of(channel.session, name)]
     for stream in streams:
         yield from require_any_access(channel, "queue", stream)
@@ -141,7 +150,7 @@ def partitions(channel: ClientChannel, request: requests.Partitions) -> Answer:
 def route(channel: ClientChannel, request: requests.Route) -> Answer:
     session, name = channel.session, request.super_stream
     yield from require_access(channel, "write", "exchange", name)
-    yield from _find(channel, name)
+    yield from _require_exchange(channel, name)
     message = DecodedMessage(BasicProperties(), session.node.random_bytes)
     queues = session.node.metadata.topology.route(session.vhost, name, request.routing_key, message) or ()
     streams = [each.name for each in queues if each.settings.is_stream]

@@ -15,7 +15,7 @@ from node.errors import (
     ResourceError,
 )
 
-RESPONSE: Final = 0x8000
+RESPONSE_BIT: Final = 0x8000
 """This bit of a key makes a frame the response to that request."""
 
 
@@ -89,7 +89,7 @@ class FrameTooLarge(FrameError):
     """A frame is larger than the agreed size, in either direction."""
 
 
-_CODES: Final = (
+_CODES_BY_ERROR: Final = (
     (FrameTooLarge, Code.FRAME_TOO_LARGE),
     (FrameError, Code.UNKNOWN_FRAME),
     (ContentTooLarge, Code.FRAME_TOO_LARGE),
@@ -104,4 +104,4 @@ _CODES: Final = (
 def code_of(error: AmqpError) -> Code:
     if isinstance(error, StreamError):
         return error.code
-    return next((code for kind, code in _CODES if isinstance(error, kind)), Code.PRECONDITION_FAILED)
+    return next((code for kind, code in _CODES_BY_ERROR if isinstance(error, kind)), Code.PRECONDITION_FAILED)

@@ -68,7 +68,7 @@ def read_entries(
         raise FrameError("Publish is malformed: it ends within an entry")
 
 
-def check_claims(entry: Entry, batch_bytes_max: int = STREAM_SUB_ENTRY_BYTES_MAX) -> None:
+def check_entry_header(entry: Entry, batch_bytes_max: int = STREAM_SUB_ENTRY_BYTES_MAX) -> None:
     """Raise the SoftError for an entry that is refused before any memory is taken for it."""
     if len(entry.filter_value or b"") > STREAM_FILTER_BYTES_MAX:
         raise PreconditionFailed(f"a filter value has more than {STREAM_FILTER_BYTES_MAX} bytes")
@@ -80,8 +80,8 @@ def check_claims(entry: Entry, batch_bytes_max: int = STREAM_SUB_ENTRY_BYTES_MAX
         raise PreconditionFailed(f"a sub-entry has the unknown codec {entry.codec}")
 
 
-def batch_of(entry: Entry) -> bytes:
-    """The messages of an entry that has passed `check_claims`. No codec gets room for more than the entry claims.
+def decompress_batch(entry: Entry) -> bytes:
+    """The messages of an entry that has passed `check_entry_header`. No codec gets room for more than the entry claims.
 
     Raises:
         PreconditionFailed: the data is damaged, or is more than that.

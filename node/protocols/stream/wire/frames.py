@@ -5,17 +5,17 @@ from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
 from node.protocols.stream.wire import requests
-from node.protocols.stream.wire.codes import RESPONSE, Code, Key
-from node.protocols.stream.wire.requests import KEYS, OffsetKind
+from node.protocols.stream.wire.codes import RESPONSE_BIT, Code, Key
+from node.protocols.stream.wire.requests import KEYS_BY_TYPE, OffsetKind
 
 HEAD: Final = struct.Struct(">IHH")
 ID_BYTES: Final = 8
-_IDS_HEAD: Final = struct.Struct(">IHHBI")
+_CONFIRM_HEAD: Final = struct.Struct(">IHHBI")
 CHUNK_HEAD: Final = struct.Struct(
     ">BBHIqQQII8x"
 )  # the last 8 bytes say that there is no trailer and no filter
 _CHUNK_MAGIC: Final = 0x50
-_EPOCH: Final = 1
+_CHUNK_EPOCH: Final = 1
 CHUNK_MESSAGES_MAX: Final = 0xFFFF
 DELIVER_HEAD_BYTES: Final = {1: HEAD.size + 1 + CHUNK_HEAD.size, 2: HEAD.size + 9 + CHUNK_HEAD.size}
 """By version: all of a Deliver frame but its entries."""
@@ -54,7 +54,9 @@ def response(request: Any, code: Code, value: Any = None) -> bytes:
             )
         case _:
             rest = b""
-    return frame(KEYS[type(request)] | RESPONSE, struct.pack(">IH", request.correlation_id, code), rest)
+    return frame(
+        KEYS_BY_TYPE[type(request)] | RESPONSE_BIT, struct.pack(">IH", request.correlation_id, code), rest
+    )
 
 
 def metadata(correlation_id: int, host: str, port: int, streams: Mapping[str, Code]) -> bytes:
@@ -65,7 +67,7 @@ def metadata(correlation_id: int, host: str, port: int, streams: Mapping[str, Co
         for name, code in streams.items()
     ]
     broker = bytes(2) + string(host) + port.to_bytes(4)
-    return frame(Key.METADATA | RESPONSE, correlation_id.to_bytes(4), _list([broker]), _list(rows))
+    return frame(Key.METADATA | RESPONSE_BIT, correlation_id.to_bytes(4), _list([broker]), _list(rows))
 
 
 def metadata_update(stream: str) -> bytes:
@@ -82,7 +84,7 @@ def close(code: Code, reason: str) -> bytes:
 
 
 def credit_refusal(subscription_id: int) -> bytes:
-    return frame(Key.CREDIT | RESPONSE, struct.pack(">HB", Code.NO_SUBSCRIPTION, subscription_id))
+    return frame(Key.CREDIT | RESPONSE_BIT, struct.pack(">HB", Code.NO_SUBSCRIPTION, subscription_id))
 
 
 def consumer_update(correlation_id: int, subscription_id: int, *, is_active: bool) -> bytes:
@@ -98,11 +100,13 @@ def publish_outcomes(publisher_id: int, ids: bytes, code: Code, frame_max: int) 
         for at in range(ID_BYTES):
             items[at::width] = ids[at::ID_BYTES]
         ids = bytes(items)
-    room = (frame_max - _IDS_HEAD.size) // width * width
+    room = (frame_max - _CONFIRM_HEAD.size) // width * width
     frames = []
     for at in range(0, len(ids), room):
         piece = ids[at : at + room]
-        head = _IDS_HEAD.pack(_IDS_HEAD.size - 4 + len(piece), key, 1, publisher_id, len(piece) // width)
+        head = _CONFIRM_HEAD.pack(
+            _CONFIRM_HEAD.size - 4 + len(piece), key, 1, publisher_id, len(piece) // width
+        )
         frames.append(head + piece)
     return frames
 
@@ -124,7 +128,9 @@ def deliver_head(
             HEAD.pack(DELIVER_HEAD_BYTES[version] - 4 + size_bytes, Key.DELIVER, version),
             subscription_id.to_bytes(),
             max(committed_offset, first_offset).to_bytes(8) if version == 2 else b"",
-            CHUNK_HEAD.pack(_CHUNK_MAGIC, 0, count, count, time_ms, _EPOCH, first_offset, crc, size_bytes),
+            CHUNK_HEAD.pack(
+                _CHUNK_MAGIC, 0, count, count, time_ms, _CHUNK_EPOCH, first_offset, crc, size_bytes
+            ),
         )
     )
 

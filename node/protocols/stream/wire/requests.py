@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 
 from node.errors import FrameError, PreconditionFailed
 from node.limits import NAME_BYTES_MAX, STREAM_ITEMS_MAX
-from node.protocols.stream.wire.codes import RESPONSE, Code, Key
+from node.protocols.stream.wire.codes import RESPONSE_BIT, Code, Key
 
 
 class OffsetKind(IntEnum):
@@ -189,7 +189,7 @@ Frame = (
 )  # fmt: skip
 
 
-class _Fields:
+class _FieldReader:
     """Reads the content of one frame. Each method raises FrameError if that is malformed.
 
     Attributes:
@@ -244,10 +244,10 @@ class _Fields:
     def names(self) -> list[str]:
         return [self.name() for _ in range(_checked_count(self.u32()))]
 
-    def last_texts(self) -> list[str]:
+    def trailing_texts(self) -> list[str]:
         return self._trailing_array(self.text)
 
-    def last_map(self) -> dict[str, str]:
+    def trailing_map(self) -> dict[str, str]:
         return dict(self._trailing_array(lambda: (self.name(), self.text())))
 
     def versions(self) -> dict[int, int]:
@@ -266,19 +266,19 @@ class _Fields:
         return items
 
     def start(self) -> OffsetSpec:
-        start = self._any_start()
+        start = self._read_offset_spec()
         if start.kind is OffsetKind.NONE:
             raise FrameError("it has the offset type 0")
         return start
 
-    def answered_start(self) -> OffsetSpec:
+    def update_offset_spec(self) -> OffsetSpec:
         """The rest of the response to ConsumerUpdate. Some clients send a value with each type, and some no type."""
         is_ok = self.u16() == Code.OK
-        start = self._any_start() if is_ok and self.has_more else OffsetSpec(OffsetKind.NONE)
+        start = self._read_offset_spec() if is_ok and self.has_more else OffsetSpec(OffsetKind.NONE)
         self._pos = len(self._data)
         return start
 
-    def _any_start(self) -> OffsetSpec:
+    def _read_offset_spec(self) -> OffsetSpec:
         number = self.u16()
         if number > OffsetKind.TIMESTAMP:
             raise FrameError(f"it has the offset type {number}")
@@ -288,38 +288,39 @@ class _Fields:
 
 
 _U8, _U16, _U32, _TEXT, _NAME, _MAP = (
-    _Fields.u8, _Fields.u16, _Fields.u32, _Fields.text, _Fields.name, _Fields.last_map,
+    _FieldReader.u8, _FieldReader.u16, _FieldReader.u32, _FieldReader.text, _FieldReader.name,
+    _FieldReader.trailing_map,
 )  # fmt: skip
-_LAYOUTS: Final[dict[int, tuple[Callable[..., Frame], tuple[Callable[[_Fields], object], ...]]]] = {
+_LAYOUTS: Final[dict[int, tuple[Callable[..., Frame], tuple[Callable[[_FieldReader], object], ...]]]] = {
     Key.DECLARE_PUBLISHER: (DeclarePublisher, (_U32, _U8, _NAME, _NAME)),
     Key.QUERY_PUBLISHER_SEQUENCE: (QueryPublisherSequence, (_U32, _NAME, _NAME)),
     Key.DELETE_PUBLISHER: (DeletePublisher, (_U32, _U8)),
-    Key.SUBSCRIBE: (Subscribe, (_U32, _U8, _NAME, _Fields.start, _U16, _MAP)),
+    Key.SUBSCRIBE: (Subscribe, (_U32, _U8, _NAME, _FieldReader.start, _U16, _MAP)),
     Key.CREDIT: (Credit, (_U8, _U16)),
-    Key.STORE_OFFSET: (StoreOffset, (_NAME, _NAME, _Fields.u64)),
+    Key.STORE_OFFSET: (StoreOffset, (_NAME, _NAME, _FieldReader.u64)),
     Key.QUERY_OFFSET: (QueryOffset, (_U32, _NAME, _NAME)),
     Key.UNSUBSCRIBE: (Unsubscribe, (_U32, _U8)),
     Key.CREATE: (Create, (_U32, _NAME, _MAP)),
     Key.DELETE: (Delete, (_U32, _NAME)),
-    Key.METADATA: (Metadata, (_U32, _Fields.last_texts)),
+    Key.METADATA: (Metadata, (_U32, _FieldReader.trailing_texts)),
     Key.PEER_PROPERTIES: (PeerProperties, (_U32, _MAP)),
     Key.SASL_HANDSHAKE: (SaslHandshake, (_U32,)),
-    Key.SASL_AUTHENTICATE: (SaslAuthenticate, (_U32, _TEXT, _Fields.blob)),
-    Key.TUNE | RESPONSE: (Tune, (_U32, _U32)),  # from Java and Go; rstream sends a request
+    Key.SASL_AUTHENTICATE: (SaslAuthenticate, (_U32, _TEXT, _FieldReader.blob)),
+    Key.TUNE | RESPONSE_BIT: (Tune, (_U32, _U32)),  # from Java and Go; rstream sends a request
     Key.TUNE: (Tune, (_U32, _U32)),
     Key.OPEN: (Open, (_U32, _TEXT)),
     Key.CLOSE: (Close, (_U32, _U16, _TEXT)),
     Key.HEARTBEAT: (Heartbeat, ()),
     Key.ROUTE: (Route, (_U32, _TEXT, _NAME)),
     Key.PARTITIONS: (Partitions, (_U32, _NAME)),
-    Key.CONSUMER_UPDATE | RESPONSE: (ConsumerUpdateResponse, (_U32, _Fields.answered_start)),
-    Key.EXCHANGE_COMMAND_VERSIONS: (ExchangeCommandVersions, (_U32, _Fields.versions)),
+    Key.CONSUMER_UPDATE | RESPONSE_BIT: (ConsumerUpdateResponse, (_U32, _FieldReader.update_offset_spec)),
+    Key.EXCHANGE_COMMAND_VERSIONS: (ExchangeCommandVersions, (_U32, _FieldReader.versions)),
     Key.STREAM_STATS: (StreamStats, (_U32, _NAME)),
-    Key.CREATE_SUPER_STREAM: (CreateSuperStream, (_U32, _NAME, _Fields.names, _Fields.names, _MAP)),
+    Key.CREATE_SUPER_STREAM: (CreateSuperStream, (_U32, _NAME, _FieldReader.names, _FieldReader.names, _MAP)),
     Key.DELETE_SUPER_STREAM: (DeleteSuperStream, (_U32, _NAME)),
-    Key.RESOLVE_OFFSET_SPEC: (ResolveOffsetSpec, (_U32, _NAME, _Fields.start, _MAP)),
+    Key.RESOLVE_OFFSET_SPEC: (ResolveOffsetSpec, (_U32, _NAME, _FieldReader.start, _MAP)),
 }
-KEYS: Final = {kind: key for key, (kind, _) in _LAYOUTS.items()}
+KEYS_BY_TYPE: Final = {kind: key for key, (kind, _) in _LAYOUTS.items()}
 
 
 def parse(key: int, version: int, content: bytes) -> tuple[Frame, bool]:
@@ -332,7 +333,7 @@ def parse(key: int, version: int, content: bytes) -> tuple[Frame, bool]:
     if key not in _LAYOUTS or version != 1:
         raise FrameError(f"no frame with the key {key:#06x} and the version {version} is expected")
     kind, readers = _LAYOUTS[key]
-    fields = _Fields(content)
+    fields = _FieldReader(content)
     try:
         request = kind(*[read(fields) for read in readers])
     except FrameError as error:

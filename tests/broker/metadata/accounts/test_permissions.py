@@ -4,7 +4,12 @@ import pytest
 
 from node.broker.metadata import changes as commands
 from node.broker.metadata.accounts.passwords import hash_password, verify_password
-from node.broker.metadata.accounts.permissions import allows, check_sizes, expand_variables, needs_new_syntax
+from node.broker.metadata.accounts.permissions import (
+    allows,
+    check_pattern_sizes,
+    expand_variables,
+    needs_new_syntax,
+)
 from node.broker.metadata.effects import UserChanged
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
@@ -166,6 +171,6 @@ def test_only_new_syntax_waits_for_the_upgrade() -> None:
 
 def test_long_pattern_is_applied_from_release_0_4_on() -> None:
     """Replicas of an older release refuse it, so all do until then."""
-    check_sizes("a" * 256, version=Behaviour.RELEASE_0_4)
+    check_pattern_sizes("a" * 256, version=Behaviour.RELEASE_0_4)
     with pytest.raises(PreconditionFailed, match="longer than 255"):
-        check_sizes("a" * 256, version=Behaviour.RELEASE_0_3)
+        check_pattern_sizes("a" * 256, version=Behaviour.RELEASE_0_3)

@@ -7,7 +7,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.accounts import permissions, topic_patterns
-from node.broker.metadata.accounts.permissions import allows, expand_variables, read_pattern
+from node.broker.metadata.accounts.permissions import allows, automaton_of, expand_variables
 from node.broker.metadata.accounts.topic_patterns import allows_key
 from tests.broker.metadata.driver import MetadataDriver
 
@@ -40,7 +40,7 @@ def test_a_variable_matches_as_the_dfa_of_its_escaped_text_does(seed):
     for _ in range(40):
         pattern = some_pattern(rng) + "{client_id}" * (rng.random() < 0.5)
         client_id, user = rng.choice(["a", "aa", "a.b", ".*"]), rng.choice(["b", "ab", "é"])
-        dfa = read_pattern(expand_variables(pattern, user, "/").replace("{client_id}", re.escape(client_id)))
+        dfa = automaton_of(expand_variables(pattern, user, "/").replace("{client_id}", re.escape(client_id)))
         for _ in range(25):
             key = "".join(rng.choices(["a", "b", ".", "\n", client_id, user], k=rng.randrange(6)))
             results.add(dfa.matches(key))
@@ -122,4 +122,4 @@ def test_many_ids_and_users_share_one_reading_of_the_pattern():
 @pytest.mark.parametrize("pattern", [r"^a\.b-c", r"^a[.]b\-c$", r"^a\.b-c.*", "^a.b-c", "^" + "a" * 255])
 def test_a_prefix_that_needs_no_compilation_matches_as_its_dfa_does(pattern):
     for name in ("a.b-c", "a.b-c\n", "a.b-cd", "axb-c", "xa.b-c", "a", "", "a" * 255):
-        assert allows(pattern, name) == read_pattern(pattern).matches(name)
+        assert allows(pattern, name) == automaton_of(pattern).matches(name)

@@ -26,7 +26,7 @@ def test_sync_point_is_answered_after_what_came_before_it() -> None:
 @pytest.mark.parametrize(("window", "more"), [(5, 3), (commands.UNLIMITED_WINDOW, 7), ((1 << 64) - 1, 7)])
 def test_wider_window_is_filled_at_once(window: int, more: int) -> None:
     driver = _attached(2)
-    effects = driver.run(commands.resize(1, window))
+    effects = driver.run(commands.resize_window(1, window))
     assert len(records_of(effects, 1)) == more
     [consumer] = driver.machine._queues[7].consumers.by_key.values()
     assert consumer.window == min(window, commands.UNLIMITED_WINDOW)
@@ -34,7 +34,7 @@ def test_wider_window_is_filled_at_once(window: int, more: int) -> None:
 
 def test_window_of_nothing_assigns_nothing() -> None:
     driver = _attached(2)
-    driver.run(commands.resize(1, 0))
+    driver.run(commands.resize_window(1, 0))
     assert driver.run(commands.settle(1, [(1, 2)])) == []
     assert driver.machine.counts(7) == (7, 0, 1)
 
@@ -44,7 +44,7 @@ def test_consumer_leaves_the_rotation_when_its_window_is_full() -> None:
     driver.queue()
     driver.publish(2)
     driver.attach(1, prefetch=5)
-    driver.run(commands.resize(1, 2))
+    driver.run(commands.resize_window(1, 2))
     driver.publish(1)
     assert driver.machine.counts(7) == (1, 2, 1)
 
@@ -53,9 +53,9 @@ def test_nobody_to_resize_changes_nothing() -> None:
     driver = _attached(2)
     driver.run(commands.detach(0, 1))
     state = state_bytes(driver.machine)
-    assert driver.run(commands.resize(1, 5)) == []
-    assert driver.run(commands.resize(77, 5)) == []
-    assert driver.run(commands.resize(1, 5), origin=2) == []
+    assert driver.run(commands.resize_window(1, 5)) == []
+    assert driver.run(commands.resize_window(77, 5)) == []
+    assert driver.run(commands.resize_window(1, 5), origin=2) == []
     assert state_bytes(driver.machine) == state
 
 

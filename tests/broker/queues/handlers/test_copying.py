@@ -81,7 +81,7 @@ def test_source_keeps_its_entries_until_the_trim_and_books_no_loss():
     seal(source)
     source.wait(5_000)
     assert source.machine.counts(UID)[0] == sum(source.machine.live().values()) == 6
-    source.run(moving.trim_state(0, UID, MOVE))
+    source.run(moving.trim_to_tombstone(0, UID, MOVE))
     check_restart(source)
     assert not source.machine.live() and not exits
 
@@ -89,14 +89,14 @@ def test_source_keeps_its_entries_until_the_trim_and_books_no_loss():
 def test_queue_returns_before_its_old_shard_has_dropped_it():
     source = with_six()
     moved(moved(source), source, MOVE + 1)
-    source.run(moving.trim_state(0, UID, MOVE))
+    source.run(moving.trim_to_tombstone(0, UID, MOVE))
     assert numbers_of(source, slices_of(source.attach(1), 1)) == [0, 1, 2, 3, 4, 5]
 
 
 def test_returned_messages_and_dead_letters_keep_their_order_counts_and_numbers():
     source = with_six(config(x_dead_letter_exchange="dead", x_delivery_limit=5))
     source.attach(1, prefetch=5)
-    source.run(commands.resize(1, 0), commands.settle(1, [(1, 1)]), commands.discard(1, [(3, 3)]))
+    source.run(commands.resize_window(1, 0), commands.settle(1, [(1, 1)]), commands.discard(1, [(3, 3)]))
     source.run(commands.close_session(0, 1))
     target = moved(source)
     ((number, dead_letter),) = target.machine.dead_letters(UID)
@@ -143,7 +143,9 @@ def test_copy_keeps_its_time_and_options_through_hollow_entries(options):
     for ts, count in ((1_000, 3), (2_000, 2)):
         data = hollow.hollowed(bytes(HEADER_BYTES) + b"".join(command), [(HEADER_BYTES, 1, count)], as_of=1)
         assert hollow.is_valid(data)
-        ((_, command),) = hollow.copies(data, [(HEADER_BYTES, 0, 6)], ts, generation=ts // 1_000, index=ts)
+        ((_, command),) = hollow.copy_commands(
+            data, [(HEADER_BYTES, 0, 6)], ts, generation=ts // 1_000, index=ts
+        )
     data = b"".join(command)
     assert hollow.find(data, 0, 0, 2).records == numbered(2, 3)
     assert hollow.find(data, 0, 1, 1).provenance == (1, 1_000, HEADER_BYTES, 3)
@@ -179,7 +181,7 @@ def test_new_sender_keeps_the_messages_and_ends_the_old_sender():
     target, (*copy, importing) = Driver(), small_copy(UID)
     target.run(*copy)
     (reply,) = replies(target.run(copy_commands.begin_copy(1, UID, 50, 1)))
-    assert copy_commands.Resume.decode(reply).end == (2, HEADER_BYTES, 2)
+    assert copy_commands.ResumePoint.decode(reply).end == (2, HEADER_BYTES, 2)
     assert replies(target.run(importing, copy_commands.drop_copy(1, UID, 3))) == [0, 0]
     target.run(copy_commands.begin_copy(1, UID, 60, 2))
     check_restart(target)

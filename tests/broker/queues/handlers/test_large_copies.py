@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import commands
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves import copy_commands, incoming, places
@@ -43,7 +43,7 @@ def lines_of_import(source: Driver) -> int:
     target, (*copy, importing) = Driver(), copy_of(source, UID, MOVE)
     target.run(*copy)
     target.checkpoint()
-    meta: Meta = target.log[-1][0]
+    meta: ApplyContext = target.log[-1][0]
     with counted() as work:
         source.machine.export_rows(UID)
         target.machine.apply(meta._replace(index=meta.index + 1), b"".join(importing), 0)
@@ -93,7 +93,7 @@ def bring_about(event: str, target: Driver) -> None:
         target.run(copy_commands.drop_copy(0, UID, len(copy)))
     elif event == "returns":
         seal(target, MOVE + 1)
-        target.run(*copy_of(with_names(12), UID, MOVE + 2), moving.trim_state(0, UID, MOVE + 1))
+        target.run(*copy_of(with_names(12), UID, MOVE + 2), moving.trim_to_tombstone(0, UID, MOVE + 1))
     elif event == "whole checkpoint":
         target.store = dict(target.machine.checkpoint(full=True))
 

@@ -69,7 +69,7 @@ def test_first_of_seal_and_abort_counts():
 def test_tombstone_takes_nothing_and_is_not_mistaken_for_a_deleted_queue():
     source = with_queue()
     moved(source)
-    source.run(moving.trim_state(0, UID, MOVE))
+    source.run(moving.trim_to_tombstone(0, UID, MOVE))
     source.queue(UID)
     assert not source.machine.has_queue(UID)
     assert replies(source.publish(3)) == [Overflowed(((0, 2),), ((0, 2, 7, False),))]

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import commands
 from node.broker.queues.commands import Parts
 from node.broker.queues.machine import QueueMachine
@@ -99,14 +99,14 @@ def check_deliveries(machine: QueueMachine) -> None:
 @pytest.mark.parametrize("seed", sweep(range(8), sample=range(2)))
 def test_restored_replica_stays_equal(monkeypatch: pytest.MonkeyPatch, seed: int) -> None:
     monkeypatch.setattr(lifecycle, "FIRED_TIMERS_MAX", 1)
-    monkeypatch.setattr(handlers, "DROPPED_MAX", 2)
+    monkeypatch.setattr(handlers, "VHOST_DROP_BATCH_MAX", 2)
     monkeypatch.setattr(timer_heap, "STALE_TIMERS_MAX", 0)
     monkeypatch.setattr(consumer_module, "HELD_SHIFT", 1)
     rng, ts = random.Random(seed), 1_000_000
     steady, restarting, store = QueueMachine(1), QueueMachine(1), dict[bytes, bytes]()
     for index in range(1, 400):
         ts += rng.choice((0, 1, 1, 700))
-        meta = Meta(index, ts, rng.choice(NODES))
+        meta = ApplyContext(index, ts, rng.choice(NODES))
         steady.relayed = restarting.relayed = NODES[1:]
         if rng.random() < 0.04:
             effects = [machine.origin_gone(meta) for machine in (steady, restarting)]
@@ -151,5 +151,5 @@ def test_session_between_two_checkpoints_costs_no_row() -> None:
     made = mqtt.open_session(1, 1, VHOST, "c", "ann", clean_start=True, expiry_s=0, will=WILL, will_delay_s=0)
     made += mqtt.end_connection(1, 1, session, has_will=True, expiry_s=0, first_unsent=0) + mqtt.wills_done(1)
     machine.checkpoint(full=False)
-    machine.apply(Meta(1, shard.now_ms, 1), b"".join(made), 0)
+    machine.apply(ApplyContext(1, shard.now_ms, 1), b"".join(made), 0)
     assert [key for key, _ in machine.checkpoint(full=False)] == [b"T\0"]  # the counters

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
@@ -83,7 +83,7 @@ def test_timers_of_replaced_messages_do_not_pile_up(monkeypatch: pytest.MonkeyPa
 
 
 def test_timers_of_replaced_messages_with_long_topics_do_not_pile_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(timer_heap, "STALE_SIZE_MAX", 5_000)
+    monkeypatch.setattr(timer_heap, "STALE_KEY_BYTES_MAX", 5_000)
     shard = Shard()
     store(shard, *[Retained("a" * 1_000, b"a", shard.now_ms + ms) for ms in range(1, 20)])
     assert shard.machine.due_ts == shard.now_ms + 19
@@ -135,7 +135,7 @@ def test_page_for_a_gateway_refers_to_the_stored_record() -> None:
     store(shard, *named("a"))
     shard.machine.relayed = {3}
     data = b"".join(mqtt.read_retained(1, VHOST, ["a"], (0, "")))
-    effects: Any = shard.machine.apply(Meta(99, shard.now_ms, 3), data, 0)
+    effects: Any = shard.machine.apply(ApplyContext(99, shard.now_ms, 3), data, 0)
     page = effects[0].by_origin[3][0].value
     assert page.pieces[-1] is shard.machine.state_of(MqttState).retained.get(VHOST, "a").record  # type: ignore[union-attr]  # it is there
     assert pages.decode_retained_page(bytes(page)) == ([(0, 1, b"a ")], None)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Rejection, TakenOver
 from node.broker.queues import commands
 from node.broker.queues.commands.internal import announce
@@ -156,7 +156,7 @@ def test_operator_deletes_a_session() -> None:
 
 
 def test_dropped_vhost_goes_in_parts_and_without_wills(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(handlers, "DROPPED_MAX", 2)
+    monkeypatch.setattr(handlers, "VHOST_DROP_BATCH_MAX", 2)
     shard = Shard()
     shard.close(shard.open("gone", will=WILL, will_delay_s=9))
     shard.open("a", will=WILL)
@@ -192,7 +192,7 @@ def test_sessions_are_listed_by_client_id() -> None:
 def test_commands_do_nothing_before_their_version() -> None:
     machine = QueueMachine(1)
     machine.version = Behaviour.RELEASE_0_3
-    assert machine.apply(Meta(1, 1000, 1), open_command(WILL), 0) == []
+    assert machine.apply(ApplyContext(1, 1000, 1), open_command(WILL), 0) == []
     assert state_bytes(machine) == state_bytes(QueueMachine(1))
 
 

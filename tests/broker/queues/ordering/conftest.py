@@ -13,4 +13,4 @@ def _small(monkeypatch):
     monkeypatch.setattr(key_index, "SEGMENT_POSITIONS", 4)
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 9)
     monkeypatch.setattr(limits, "BLOCK_RECORDS", 2)
-    monkeypatch.setattr(fair_order, "STALE_MIN", 2)
+    monkeypatch.setattr(fair_order, "STALE_ITEMS_ALLOWED", 2)

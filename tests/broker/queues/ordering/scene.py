@@ -2,7 +2,7 @@
 
 from node.broker.effects import Deliver, GetResult, Reply
 from node.broker.queues import commands
-from node.broker.queues.browse import START, MessageState
+from node.broker.queues.browse import START_POSITION, MessageState
 from node.broker.queues.commands import MessageRange, QueueConfig
 from node.message import codec
 from node.message.properties import BasicProperties
@@ -101,7 +101,7 @@ class Scene(Replicas):
     def browsed(self, state=MessageState.READY):
         """By name, the selection for a message operation."""
         found = {}
-        for batch in self.machine.browse(UID, state, START):
+        for batch in self.machine.browse(UID, state, START_POSITION):
             for run in batch:
                 due, _, _, index, offset, first = run.position
                 for record in range(first, first + run.messages):

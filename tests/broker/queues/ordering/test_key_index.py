@@ -74,7 +74,7 @@ def test_rows_of_the_last_release_have_no_index_and_give_the_same_one() -> None:
     shard.machine.version = Behaviour.RELEASE_0_5
     older = shard.machine.checkpoint(full=True)
     added = [LANE_KEY.unpack(key)[2:4] for key, _ in set(shard.rows) - set(older)]
-    assert sorted(added) == [key_orders.KEY_SPANS, key_orders.KEY_SEGMENTS]
+    assert sorted(added) == [key_orders.KEY_SPANS_PART, key_orders.KEY_SEGMENTS_PART]
     shard.rows = older
     shard.start()
     built = shard.machine._queues[Q].kind.order.parked.by_key
@@ -111,7 +111,7 @@ def test_compiled_loops_agree_with_their_reference(seed: int) -> None:
             loops.add_records(keys, slots, draw.choices(KEYS, k=draw.randint(3, 20)), first)
             loops.remove_records(keys, slots, dict(draw.sample(list(zip(slots, keys, strict=True)), 3)))
             yield keys[:], slots[:], loops.find_slot(keys, slots, draw.choice(KEYS), draw.randint(-99, 400))
-        widths = draw.choices((0, 8, 16, 32, 63), k=packed.FIELDS)
+        widths = draw.choices((0, 8, 16, 32, 63), k=packed.RUN_COLUMN_COUNT)
         runs = [packed.run_of([7 + draw.getrandbits(bits) for bits in widths]) for _ in range(256)]
         blocks, tail = {0: parked_reference.Block(packed.pack(runs), bytes(range(256)))}, {0: runs[0]}
         yield loops.pack_runs(runs)

@@ -67,14 +67,15 @@ def test_returned_message_goes_before_a_former_priority_while_the_keys_are_unrea
 
 
 def test_leader_reads_a_bounded_number_of_keys_for_one_command(monkeypatch):
-    monkeypatch.setattr(reconfigure, "RUNS_MAX", 6)
+    monkeypatch.setattr(reconfigure, "BACKFILL_RUNS_MAX", 6)
     scene = Scene("")
     for key in "abcde":
         scene.publish(f"{key}1 {key}2 {key}3")
     scene.change(x_order_by="routing-key")
     assert scene.attach(1) == "a1"
     leader = LoneLeader(
-        backfill.BACKFILLS, lambda index: Entry(index=index, term=1, ts=0, kind=0, data=scene._log[index])
+        backfill.BACKFILL_JOB_KIND,
+        lambda index: Entry(index=index, term=1, ts=0, kind=0, data=scene._log[index]),
     )
     for expected in ("b1", "c1 d1", "e1"):
         (command,) = leader.step(scene.machine)

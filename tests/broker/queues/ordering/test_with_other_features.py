@@ -108,7 +108,7 @@ def random_command(rng, scene):
             rng.choice([cancel_replay, commands.purge])(0, UID),
             commands.set_read_ahead(consumer, rng.randint(1, 5)),
             commands.rewind(rng.choice([consumer, GETTER]), rng.randint(1, 9)),
-            commands.resize(consumer, rng.randrange(4)),
+            commands.resize_window(consumer, rng.randrange(4)),
             rng.choice([commands.close_session, commands.detach])(0, consumer),
             commands.get_some(1, GETTER, GETTER, UID, rng.randrange(3)),
             commands.pause_queue(0, UID, is_paused=rng.random() < 0.2, by=""),

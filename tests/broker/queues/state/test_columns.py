@@ -10,7 +10,7 @@ RECORDS = st.lists(st.lists(VALUES, min_size=3, max_size=3), min_size=1, max_siz
 
 
 def records_of(block: bytes) -> list[list[int]]:
-    return [columns.record(block, at) for at in range(columns.length(block))]
+    return [columns.record(block, at) for at in range(columns.record_count(block))]
 
 
 @given(RECORDS)

@@ -111,7 +111,7 @@ def test_the_ids_of_1_0_are_saved_whole_until_the_upgrade_and_still_match_afterw
 @pytest.mark.parametrize("target", [Behaviour.RELEASE_1_0, Behaviour.RELEASE_1_1])
 def test_ids_move_between_shards_at_different_versions(source: int, target: int) -> None:
     driver, queue, ids = at_version(Driver(), target), Queue(7, QueueConfig()), uuids(3)
-    queue.own_dedup_window().add(digests_of(ids), ids if source == Behaviour.RELEASE_1_0 else ())
+    queue.ensure_dedup_window().add(digests_of(ids), ids if source == Behaviour.RELEASE_1_0 else ())
     driver.run(commands.tick())
     driver.run(moves.import_queue(1, 7, 1, export_queue(queue)))
     driver.checkpoint()

@@ -51,7 +51,7 @@ def test_the_ids_agree_with_a_model_through_changes_and_restarts(
     seed: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(id_timers, "FREED_CHUNKS_MAX", 1)
-    monkeypatch.setattr(dedup, "TIMED_IDS_MAX", 3000)
+    monkeypatch.setattr(dedup, "IDS_WITH_WINDOW_MAX", 3000)
     driver, rng, ids = with_queue(x_dedup_window="5s"), random.Random(seed), uuids(6000)
     window_s, ids_max, known = 5, 0, dict[bytes, int]()
 

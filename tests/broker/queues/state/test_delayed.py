@@ -4,12 +4,12 @@ import hypothesis.strategies as st
 from hypothesis import given
 
 from node.broker.queues.state.delayed import DelayedRuns
-from node.broker.queues.state.runs import PLAIN, Run
+from node.broker.queues.state.runs import PLAIN_TRAITS, Run
 
 
 def run(index: int) -> Run:
     """One message of entry `index`."""
-    return (index, 18, 0, 1, 0, 0, (index % 3, 0, 0) if index % 3 else PLAIN)
+    return (index, 18, 0, 1, 0, 0, (index % 3, 0, 0) if index % 3 else PLAIN_TRAITS)
 
 
 TIMES = st.integers(0, 300_000)

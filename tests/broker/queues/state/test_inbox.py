@@ -2,11 +2,11 @@
 
 import pytest
 
-from cluster.replication.state_machine import Meta
+from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Inbound, PeerAnnouncement, QueueEffect, Reply
-from node.broker.metadata.records import OUTSIDE_METADATA
+from node.broker.metadata.records import DIRECT_REPLY_UID_BIT
 from node.broker.queues import commands
-from node.broker.queues.commands import INBOX, NUMBERED, Parts
+from node.broker.queues.commands import INBOX_TARGET_BIT, NUMBERED_SOURCE_BIT, Parts
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import inbox
@@ -15,13 +15,15 @@ from tests.broker.queues.driver import CONFIG, REQUEST_ID, enqueue, enqueue_with
 
 
 def apply(machine: QueueMachine, command: Parts, origin: int = 1) -> list[QueueEffect]:
-    return machine.apply(Meta(1, 1000, origin), b"".join(command), 0)
+    return machine.apply(ApplyContext(1, 1000, origin), b"".join(command), 0)
 
 
 def numbered(machine: QueueMachine, source: int, first: int, count: int) -> list[tuple[int, int]]:
     """Send messages whose sizes are their numbers. Returns (first number, count) of what arrives."""
     records = b"".join([packed(1, number) for number in range(first, first + count)])
-    command = enqueue_with([INBOX | 5], count, records, source_uid=NUMBERED | source, source_seq=first)
+    command = enqueue_with(
+        [INBOX_TARGET_BIT | 5], count, records, source_uid=NUMBERED_SOURCE_BIT | source, source_seq=first
+    )
     effects = apply(machine, command, origin=2)
     return [(each.data[each.offset + 7], each.count) for each in effects if isinstance(each, Inbound)]
 
@@ -29,18 +31,18 @@ def numbered(machine: QueueMachine, source: int, first: int, count: int) -> list
 def test_messages_pass_through_beside_those_for_queues() -> None:
     machine, records = TransientQueueMachine(1), packed(2, 3)
     apply(machine, commands.create_queue(0, 7, CONFIG))
-    command = enqueue([7, INBOX | 5, 8], 2, records)
+    command = enqueue([7, INBOX_TARGET_BIT | 5, 8], 2, records)
     data = b"".join(command)
     assert apply(machine, command) == [Inbound(5, data, len(data) - len(records), 2), Reply(REQUEST_ID, 1)]
     assert sum(machine.live().values()) == 2
 
 
 def test_shard_has_no_inbox() -> None:
-    assert apply(QueueMachine(1), enqueue([INBOX | 5], 1)) == [Reply(REQUEST_ID, 1)]
+    assert apply(QueueMachine(1), enqueue([INBOX_TARGET_BIT | 5], 1)) == [Reply(REQUEST_ID, 1)]
 
 
 def test_address_of_a_direct_reply_never_names_the_inbox() -> None:
-    command = enqueue([OUTSIDE_METADATA | INBOX | 5], 1)
+    command = enqueue([DIRECT_REPLY_UID_BIT | INBOX_TARGET_BIT | 5], 1)
     assert apply(TransientQueueMachine(1), command) == [Reply(REQUEST_ID, 1)]
 
 
@@ -61,7 +63,9 @@ def test_source_that_was_silent_longest_is_dropped(monkeypatch: pytest.MonkeyPat
     assert arrived == [True, True, False, True, False, True]
 
 
-@pytest.mark.parametrize(("source_uid", "is_dead_letter"), [(0, False), (4, True), (NUMBERED | 4, False)])
+@pytest.mark.parametrize(
+    ("source_uid", "is_dead_letter"), [(0, False), (4, True), (NUMBERED_SOURCE_BIT | 4, False)]
+)
 def test_numbered_message_is_no_dead_letter(source_uid: int, *, is_dead_letter: bool) -> None:
     data = b"".join(enqueue_with([7], 1, source_uid=source_uid))
     assert commands.is_dead_letter(data, 0) is is_dead_letter

@@ -7,13 +7,13 @@ from hypothesis import given
 
 from node.broker.queues.state import packed
 from node.broker.queues.state.lane import Lane
-from node.broker.queues.state.runs import PLAIN, Run, size_of
+from node.broker.queues.state.runs import PLAIN_TRAITS, Run, size_of
 
 counts = st.lists(st.integers(1, 3) | st.integers(1, 2**32 - 1), max_size=8)
 
 
 def runs_from(first: int, sizes: list[int]) -> list[Run]:
-    return [(first + place, 7, 1, size, 0, 0, PLAIN) for place, size in enumerate(sizes)]
+    return [(first + place, 7, 1, size, 0, 0, PLAIN_TRAITS) for place, size in enumerate(sizes)]
 
 
 def view(lane: Lane) -> Any:
@@ -70,4 +70,4 @@ def test_summaries_of_packed_runs(sizes: list[int], others: set[int], traits: tu
     assert (packed.first_run(raw), packed.last_run(raw)) == (runs[0], runs[-1])
     assert packed.message_count(raw) == sum(sizes)
     assert packed.size_of(raw) == size_of(runs)
-    assert list(packed.references(raw)) == [(run[0], run[3]) for run in runs]
+    assert list(packed.counts_by_log_index(raw)) == [(run[0], run[3]) for run in runs]

@@ -6,14 +6,14 @@ from node.broker.queues import commands, engine
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN, RETURNS_MAX, Run, delivery_count_of
+from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN_TRAITS, RETURNS_MAX, Run, delivery_count_of
 from tests.broker.queues.driver import config, enqueue
 from tests.broker.queues.replicas import Replicas
 
 
 def run(index: int, first: int, count: int, returns: int = 0, failures: int = 0) -> Run:
     """Return a run of entry `index` at command offset 18."""
-    return (index, 18, first, count, returns, failures, PLAIN)
+    return (index, 18, first, count, returns, failures, PLAIN_TRAITS)
 
 
 def consumer() -> Consumer:

@@ -21,7 +21,7 @@ VALUES = st.recursive(
 @pytest.fixture(autouse=True, scope="module")
 def _all_are_long() -> Any:
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(json_reader, "SHORT_BYTES", -1)
+        patch.setattr(json_reader, "ONE_SHOT_BYTES_MAX", -1)
         yield
 
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 from aiohttp.test_utils import TestClient, TestServer
 
-from cluster.backup.stream import Entries, Header, Live, Record, read_records
+from cluster.backup.stream import Entries, Header, LiveIndexes, Record, read_records
 from cluster.replication.envelope import Health
 from node.management.api.resources import backup as resource
 from node.management.http.server import build
@@ -56,7 +56,7 @@ def test_increment_lists_all_live_entries_and_sends_the_new_ones(api: ApiDriver)
     _publish(api, b"third")
     header, records = _backup(api, _after(header))
     assert (header.is_incremental, header.groups[1][4:7]) == (True, (3, 1, 3))
-    assert [len(each.indexes) for each in records if isinstance(each, Live)] == [3]
+    assert [len(each.indexes) for each in records if isinstance(each, LiveIndexes)] == [3]
     assert b"third" in _sent(records) and b"first" not in _sent(records)
 
 

@@ -145,8 +145,8 @@ def test_page_in_the_default_order_needs_only_its_own_rows(user: str) -> None:
     for number in range(24):
         api.connect("anna" if number % 2 else "guest")
     asked: list[int] = []
-    socket_of = api.here.socket_of
-    api.here.socket_of = lambda conn: asked.append(conn) or socket_of(conn)  # type: ignore[func-returns-value]  # a spy
+    socket_stats_of = api.here.socket_stats_of
+    api.here.socket_stats_of = lambda conn: asked.append(conn) or socket_stats_of(conn)  # type: ignore[func-returns-value]  # a spy
     path = "connections?page=2&page_size=3&name=T%201"
     page = api("GET", path, user=user).json
     assert (len(asked), len(page["items"])) == (6, 3)

@@ -66,8 +66,8 @@ def test_page_needs_only_its_own_rows_and_is_the_same_with_older_nodes(
     api: ApiDriver, query: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[int] = []
-    socket_of = api.here.socket_of
-    api.here.socket_of = lambda conn: asked.append(conn) or socket_of(conn)  # type: ignore[func-returns-value]  # a spy
+    socket_stats_of = api.here.socket_stats_of
+    api.here.socket_stats_of = lambda conn: asked.append(conn) or socket_stats_of(conn)  # type: ignore[func-returns-value]  # a spy
     page = api("GET", f"consumers?page=2&page_size=1&{query}").json
     assert (len(page["items"]), page["total_count"]) == (1, 4)
     assert len(asked) == 2 or "search" in query

@@ -161,7 +161,7 @@ def test_old_standby_raises_an_alarm_that_stops_nobody_until_it_is_forgotten(api
 def test_reports_reach_all_nodes_without_a_log_entry_and_outlast_restarts(
     cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(standby_reports, "SILENCE_MS", 1_000)
+    monkeypatch.setattr(standby_reports, "SAVE_DEBOUNCE_MS", 1_000)
     apis, log = apis_of(cluster), cluster.cores[1].host.groups[METADATA_GROUP]
     report(apis[1])
     wait(cluster, 4_000)  # for the consistency check that follows each change

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.backup.remote import ROUNDS_MAX
-from cluster.backup.stream import Continued, encode
+from cluster.backup.stream import StreamResumed, encode
 from node.management import held_answers
 from tests.cluster.standby.following import standby
 from tests.management.api.client import ApiDriver
@@ -41,7 +41,7 @@ def test_answer_goes_on_at_any_byte() -> None:
     for _ in range(150 // 5):
         assert outcome is None
         follower.fail()
-        outcome = follower.feed(ask()[: len(encode(Continued())) + 5])
+        outcome = follower.feed(ask()[: len(encode(StreamResumed())) + 5])
     assert outcome is not None
     assert [b"first" in entry.data for entry in copy.entries[1].values()] == [True]
 
@@ -53,14 +53,14 @@ def test_only_the_same_answer_goes_on(monkeypatch: pytest.MonkeyPatch, other: st
     api = ApiDriver()
     api.add_user("follower", "standby")
     if other == "forgotten":
-        monkeypatch.setattr(held_answers, "SENT_BYTES_MAX", 10)
+        monkeypatch.setattr(held_answers, "RESEND_BYTES_MAX", 10)
     for number in range(1 + ROUNDS_MAX * (other == "displaced")):
         api("POST", "standby/rounds", {"reader": f"r{number}", "attempt": 1})
     body = {"reader": "r0", "attempt": 3, "broken_attempt": 1, "offset": 5}
     if other in body:
         body[other] = "r1" if other == "reader" else 1 << 40
     answer = api("POST", "standby/rounds", body, user="follower" if other == "user" else "guest")
-    assert (answer.status, answer.body.startswith(encode(Continued()))) == (200, not other)
+    assert (answer.status, answer.body.startswith(encode(StreamResumed()))) == (200, not other)
 
 
 def test_other_users_get_no_round() -> None:

@@ -22,7 +22,7 @@ def ask() -> Iterator[Ask]:
     """Asks node 1. At node 2, USER has published twice to the stream `t`, which WITNESS reads."""
     with closing(Broker(STREAM, 2, {})) as broker:
         apis, listener = apis_of(broker), broker.shells[2].listener
-        apis[2].here.socket_of, apis[2].here.name_of = listener.socket_stats, listener.name_of
+        apis[2].here.socket_stats_of, apis[2].here.name_of = listener.socket_stats, listener.name_of
         broker.subscriber(node=2)
         broker.client(node=2, dialect=AMQP)
         publisher = broker.client(node=2)
@@ -60,7 +60,7 @@ def test_publishers_and_subscriptions_are_listed_where_they_belong(ask: Ask) -> 
 def test_subscription_at_the_end_of_a_quiet_stream_shows_the_next_offset() -> None:
     with closing(Broker(STREAM, 1, {})) as broker:
         api, listener, peer = apis_of(broker)[1], broker.shells[1].listener, Peer(broker)
-        api.here.socket_of, api.here.name_of = listener.socket_stats, listener.name_of
+        api.here.socket_stats_of, api.here.name_of = listener.socket_stats, listener.name_of
         peer.code(f.create, "s")
         peer.fill(range(5))
         peer.code(f.subscribe, 0, "s", f.NEXT)

@@ -5,11 +5,11 @@ from random import Random
 
 import pytest
 
-from node.management.api.responses.sorting import RUN, sorted_cooperatively
+from node.management.api.responses.sorting import ROWS_PER_RUN, sorted_cooperatively
 from tests.management.api.client import ApiDriver
 
 
-@pytest.mark.parametrize("count", [0, 1, RUN, 5 * RUN + 1])
+@pytest.mark.parametrize("count", [0, 1, ROWS_PER_RUN, 5 * ROWS_PER_RUN + 1])
 @pytest.mark.parametrize("kinds", [1, 50, 1_000_000])
 @pytest.mark.parametrize("wanted", [slice(None), slice(100), slice(990, 1010), slice(5000, 6000)])
 def test_order_is_that_of_sorted(count: int, kinds: int, wanted: slice) -> None:

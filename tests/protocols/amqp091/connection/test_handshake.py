@@ -5,7 +5,7 @@ import pytest
 from node.errors import AmqpError
 from node.message.field_types import encode_table
 from node.protocols.amqp091.connection import handshake
-from node.protocols.amqp091.connection.handshake import AmqpOptions, describe_header
+from node.protocols.amqp091.connection.handshake import AmqpOptions, describe_wrong_header
 from node.protocols.amqp091.wire.methods import ConnectionTuneOk
 
 OPTIONS = AmqpOptions()
@@ -81,10 +81,10 @@ def test_tune_ok_takes_less_and_no_limit_where_there_is_none() -> None:
 
 
 def test_log_tells_an_mqtt_client_from_other_bytes() -> None:
-    assert "see the setting mqtt" in describe_header(b"\x10\x0c\x00\x04MQTT")
-    assert describe_header(b"\x10" * 8).startswith("bad protocol header")
+    assert "see the setting mqtt" in describe_wrong_header(b"\x10\x0c\x00\x04MQTT")
+    assert describe_wrong_header(b"\x10" * 8).startswith("bad protocol header")
 
 
 @pytest.mark.parametrize("header", [b"CONNECT\n", b"CONNECT\r", b"STOMP\nac"])
 def test_log_points_a_stomp_client_to_its_port(header: bytes) -> None:
-    assert "see the setting stomp" in describe_header(header)
+    assert "see the setting stomp" in describe_wrong_header(header)

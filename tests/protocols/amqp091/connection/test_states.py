@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.connection.lifecycle import RULES, State
+from node.connection.lifecycle import STATE_RULES, State
 from node.protocols.amqp091.connection.channel import Channel
 from node.protocols.amqp091.connection.connection import Connection
 from node.protocols.amqp091.connection.states import ChannelState, HandshakeState
@@ -16,7 +16,7 @@ def test_state_has_one_name(state: HandshakeState | ChannelState) -> None:
 
 
 def test_each_state_has_its_transitions() -> None:
-    assert set(RULES) == set(State)
+    assert set(STATE_RULES) == set(State)
 
 
 @pytest.mark.parametrize("owner", [Connection, Channel, AmqpSession, AmqpChannel])

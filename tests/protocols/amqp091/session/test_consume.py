@@ -9,7 +9,7 @@ from node.broker.effects import Cancelled, Deliver, Rewound
 from node.broker.metadata import changes
 from node.config.settings import Config
 from node.protocols.amqp091.wire import methods as m
-from node.runtime.protocols.amqp091 import amqp_sessions
+from node.runtime.protocols.amqp091 import amqp_session_factory
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -442,7 +442,7 @@ def test_every_ack_of_a_consumer_that_takes_one_message_a_time_is_urgent() -> No
 def test_default_prefetch_holds_for_two_consumers_until_basic_qos(
     settings: dict[str, Any], qos: int | None, no_ack: bool, count: int
 ) -> None:
-    client = Loopback().connect(sessions=amqp_sessions(Config(**settings))).login().open()
+    client = Loopback().connect(sessions=amqp_session_factory(Config(**settings))).login().open()
     client.call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
     if qos is not None:
         client.call(m.BasicQos(prefetch_count=qos), m.BasicQosOk)

@@ -2,7 +2,7 @@
 
 import pytest
 
-from cluster.types import TRANSIENT_GROUP
+from cluster.types import TRANSIENT_GROUP_BASE
 from node.broker.metadata import changes
 from node.broker.queues import commands
 from node.broker.version import Behaviour
@@ -157,7 +157,7 @@ def test_exclusive_queue_is_its_connections_own_and_goes_with_it() -> None:
     assert close.reply_code == 405
     broker.lose(owner)
     assert broker.metadata.topology.queue("/", "mine") is None
-    assert list(broker.machines[TRANSIENT_GROUP + NODE].queue_uids()) == []
+    assert list(broker.machines[TRANSIENT_GROUP_BASE + NODE].queue_uids()) == []
 
 
 def test_publish_to_a_queue_on_a_lost_node_is_settled() -> None:
@@ -169,7 +169,7 @@ def test_publish_to_a_queue_on_a_lost_node_is_settled() -> None:
         ),
     )
     broker.run()
-    far = TRANSIENT_GROUP + OTHER_NODE
+    far = TRANSIENT_GROUP_BASE + OTHER_NODE
     broker.held[far] = None
     client = _open(broker)
     client.call(m.ConfirmSelect(), m.ConfirmSelectOk)
@@ -271,7 +271,9 @@ def test_exclusive_queue_is_created_at_once() -> None:
     _open(broker).call(m.QueueDeclare(queue="q", exclusive=True), m.QueueDeclareOk)
     record = broker.metadata.topology.queue("/", "q")
     assert record is not None
-    broker.submit_elsewhere(record.group, commands.enqueue(0, commands.targets([record.uid]), 1, [bytes(30)]))
+    broker.submit_elsewhere(
+        record.group, commands.enqueue(0, commands.pack_targets([record.uid]), 1, [bytes(30)])
+    )
     broker.run()
     assert broker.machines[record.group].counts(record.uid) == (1, 0, 0)
 

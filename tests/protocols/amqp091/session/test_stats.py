@@ -7,7 +7,7 @@ import pytest
 
 from node.message.field_types import Decimal
 from node.protocols.amqp091.wire import methods as m
-from node.session.clients.client import Kind
+from node.session.clients.client import RowKind
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
@@ -100,7 +100,7 @@ def test_transaction_reports_what_is_not_committed() -> None:
 
 
 @pytest.mark.parametrize(("kind", "names"), [("channels", [1, 2]), ("consumers", ["a", "c"])])
-def test_rows_are_made_while_channels_and_consumers_come_and_go(kind: Kind, names: list[object]) -> None:
+def test_rows_are_made_while_channels_and_consumers_come_and_go(kind: RowKind, names: list[object]) -> None:
     """Clients have their turn between any two rows."""
     broker = Loopback()
     client = ready(broker)

@@ -8,7 +8,13 @@ import pytest
 
 from node.errors import NotFound, SoftError
 from node.message.channel_events import Settle
-from node.protocols.amqp10.connection.events import Attached, Control, TransactionalOutcomes, Transfers, Verb
+from node.protocols.amqp10.connection.events import (
+    Attached,
+    TransactionalOutcomes,
+    Transfers,
+    TxnAction,
+    TxnControl,
+)
 from node.protocols.amqp10.connection.outgoing import OutgoingLink
 from node.protocols.amqp10.wire import performatives as p
 from tests.protocols.amqp10.connection.peers import Peers, deliver
@@ -55,8 +61,8 @@ class RandomBroker(Peers):
                 if first_seq:
                     link.confirm([(first_seq, first_seq + len(messages) - 1)], ok=self._rng.random() < 0.9)
                 link.grant(20)
-            case Control(link, seq, verb, txn):
-                link.settle(seq, seq, p.Declared(txn.id) if verb is Verb.DECLARE else p.ACCEPTED)
+            case TxnControl(link, seq, verb, txn):
+                link.settle(seq, seq, p.Declared(txn.id) if verb is TxnAction.DECLARE else p.ACCEPTED)
                 link.grant(20)
             case TransactionalOutcomes(_, _, Settle() as settle):
                 self._answer(settle)

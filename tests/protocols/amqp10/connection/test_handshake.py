@@ -7,10 +7,10 @@ import pytest
 from node.connection.lifecycle import ConnectionClosed, ConnectionClosing, Login
 from node.errors import AccessRefused, ConnectionForced, NotAllowed, ResourceError
 from node.limits import (
+    CLOSE_DRAIN_TIMEOUT_MS,
     CLOSE_TIMEOUT_MS,
+    HANDSHAKE_BUFFER_BYTES_MAX,
     HANDSHAKE_TIMEOUT_MS,
-    LEAVING_TIMEOUT_MS,
-    UNREAD_BYTES_MAX,
 )
 from node.protocols.amqp10.connection.events import Attached, Opened
 from node.protocols.amqp10.wire import performatives as p
@@ -136,7 +136,7 @@ def test_open_below_a_minimum_is_refused(fields: dict[str, Any]) -> None:
 def test_early_bytes_are_bounded() -> None:
     peers = Peers()
     peers.unanswered = {Login}
-    peers.connected().feed(bytes(UNREAD_BYTES_MAX))
+    peers.connected().feed(bytes(HANDSHAKE_BUFFER_BYTES_MAX))
     assert peers.take(ConnectionClosed)
     assert peers.core.partial_bytes == 0
 
@@ -205,7 +205,7 @@ def test_close_is_answered_after_the_outcomes() -> None:
     peers.client.close()
     assert peers.transcript() == ""
     peers.end_of(link).confirm([(1, 1)])
-    peers.wait(LEAVING_TIMEOUT_MS)
+    peers.wait(CLOSE_DRAIN_TIMEOUT_MS)
     assert peers.transcript() == "disposition close"
     assert peers.core.closing
 

@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 
 from node.errors import NotFound
-from node.limits import AMQP10_LINKS_MAX, LEAVING_TIMEOUT_MS
+from node.limits import AMQP10_LINKS_MAX, CLOSE_DRAIN_TIMEOUT_MS
 from node.message.channel_events import ChannelClosed, ChannelClosing
-from node.protocols.amqp10.connection.events import Attached, Grown
+from node.protocols.amqp10.connection.events import Attached, MemoryGrew
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.errors import Amqp10Error
 from tests.protocols.amqp10.connection.peers import Peers
@@ -109,7 +109,7 @@ def test_end_waits_for_the_links_but_not_for_ever() -> None:
     session.receiver("q")
     session.end()
     assert peers.transcript() == "begin attach"
-    peers.wait(LEAVING_TIMEOUT_MS)
+    peers.wait(CLOSE_DRAIN_TIMEOUT_MS)
     assert peers.transcript() == "end"
     assert peers.take(ChannelClosed)
     assert not peers.core.sessions
@@ -133,6 +133,6 @@ def test_memory_is_charged_by_its_peak() -> None:
         session.sender("q", incomplete_unsettled=True)
         session.end()
         peers.talk()
-        charged.append(sum(event.size_bytes for event in peers.take(Grown)))
+        charged.append(sum(event.size_bytes for event in peers.take(MemoryGrew)))
     assert charged[0] > 56_000
     assert charged[1:] == [0, 0]

@@ -203,7 +203,7 @@ def test_drain_does_not_wait_for_messages_that_are_another_consumers(site: Site,
 def test_drain_works_in_a_group_of_the_last_release(site: Site, monkeypatch, arguments) -> None:
     monkeypatch.setattr(site.core, "has_version", lambda _, version: version <= Behaviour.RELEASE_0_5)
     monkeypatch.setattr(engine, "ASSIGN_SLICES_MAX", 1)
-    monkeypatch.setattr(client_credit, "TURN_SLICES", 1)
+    monkeypatch.setattr(client_credit, "SLICES_PER_READER_TURN", 1)
     site.declare(arguments)
     for number in range(6):
         site.fill(numbered(number))

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.replication.envelope import Health
 from node.broker.queues import commands
-from node.broker.queues.browse import START, MessageState, cursor_after
+from node.broker.queues.browse import START_POSITION, MessageState, cursor_after
 from node.protocols.amqp10.session import publishing
 from node.protocols.amqp10.wire.sections import Header, Properties
 from node.protocols.amqp10.wire.types import Ubyte
@@ -107,7 +107,7 @@ def test_publisher_goes_on_consuming_during_an_alarm_within_a_bound(
     site: Site, monkeypatch, size_bytes: int, is_read: bool
 ) -> None:
     monkeypatch.setattr(publishing, "CREDIT_MAX", 4)
-    monkeypatch.setattr(backpressure, "LATE_BYTES_MAX", 50_000)
+    monkeypatch.setattr(backpressure, "NEWCOMER_BYTES_MAX", 50_000)
     sender = site.sender()
     receiver = site.receiver(session=sender.session)
     site.core.host.health.set_shortage(Health.LOW_ON_DISK)
@@ -131,7 +131,9 @@ def test_bare_body_that_an_operator_moves_keeps_the_default_priority(site: Site)
     site.outcomes(site.sender("/queues/ranked"), *others)
     site.fill(numbered(4))
     source, target = [site.core.metadata.topology.queue("/", name).uid for name in ("q", "ranked")]
-    (run,) = [run for part in site.core.shards[1].browse(source, MessageState.READY, START) for run in part]
+    (run,) = [
+        run for part in site.core.shards[1].browse(source, MessageState.READY, START_POSITION) for run in part
+    ]
     selection = [commands.MessageRange(*cursor_after(run, 0)[3:], 1, 0)]
     site.core.submit(1, commands.message_op(0, source, commands.MessageAction.MOVE, target, selection))
     site.until(lambda: site.ready("ranked") == 3)

@@ -13,7 +13,7 @@ from node.protocols.amqp10.session import link_pair
 from node.protocols.amqp10.session.link import LinkChannel
 from node.protocols.amqp10.session.session import Amqp10Session
 from node.protocols.amqp10.wire import performatives as p
-from node.runtime.protocols.amqp10 import amqp10_sessions
+from node.runtime.protocols.amqp10 import amqp10_session_factory
 from tests.protocols.amqp10.session.simulated import Peer, Q, Site, numbered, numbers, request
 
 
@@ -38,7 +38,7 @@ def site() -> Site:
     ],
 )
 def test_settings_decide_the_mechanisms(site: Site, mechanism, certified, settings, is_admitted) -> None:
-    sessions = amqp10_sessions(
+    sessions = amqp10_session_factory(
         load(None, {"name": "n1", "data": "nowhere"}).model_copy(update=settings), "n1"
     )
 

@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from node.protocols.amqp10.session.filters import APPLICATION_PROPERTIES, PROPERTIES
+from node.protocols.amqp10.session.filters import APP_PROPERTIES_FILTER, PROPERTIES_FILTER
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Message, Properties, value_body
 from node.protocols.amqp10.wire.types import Described, Int, Symbol, Timestamp, Ulong
-from node.session.delivery.filtered_reader import STEP_BYTES
+from node.session.delivery.filtered_reader import SKIP_COST_BYTES
 from tests.protocols.amqp10.topology.application import Application, refusal, terminus, values
 from tests.session.loopback import Loopback
 
@@ -58,17 +58,17 @@ def source(filters: dict[Any, Any], address: str = "/queues/s") -> p.Source:
         ({OFFSET: "15s"}, [3]),
         ({VALUES: "red"}, [0, 3]),
         ({VALUES: ["blue", "green"], UNFILTERED: True}, [1, 2]),
-        ({PROPERTIES: {"subject": "order.new"}}, [0]),
+        ({PROPERTIES_FILTER: {"subject": "order.new"}}, [0]),
         ({Ulong(0x173): {"subject": "&p:order."}}, [0, 1]),
-        ({PROPERTIES: {"subject": "&s:.new"}}, [0, 2]),
-        ({PROPERTIES: {"subject": "&&.new"}}, [2]),
-        ({PROPERTIES: {"subject": "order.new", "group-id": "g"}}, []),
-        ({APPLICATION_PROPERTIES: {"n": 1}}, [0, 2]),
-        ({APPLICATION_PROPERTIES: {"n": True}}, [1]),
-        ({APPLICATION_PROPERTIES: {"city": None}}, [0, 2]),
+        ({PROPERTIES_FILTER: {"subject": "&s:.new"}}, [0, 2]),
+        ({PROPERTIES_FILTER: {"subject": "&&.new"}}, [2]),
+        ({PROPERTIES_FILTER: {"subject": "order.new", "group-id": "g"}}, []),
+        ({APP_PROPERTIES_FILTER: {"n": 1}}, [0, 2]),
+        ({APP_PROPERTIES_FILTER: {"n": True}}, [1]),
+        ({APP_PROPERTIES_FILTER: {"city": None}}, [0, 2]),
         ({Ulong(0x174): {"city": "&p:Kö"}}, [0]),
-        ({PROPERTIES: {"subject": "&p:order"}, APPLICATION_PROPERTIES: {"n": 1}}, [0]),
-        ({PROPERTIES: {"subject": "&p:order"}, VALUES: "red"}, [0]),
+        ({PROPERTIES_FILTER: {"subject": "&p:order"}, APP_PROPERTIES_FILTER: {"n": 1}}, [0]),
+        ({PROPERTIES_FILTER: {"subject": "&p:order"}, VALUES: "red"}, [0]),
     ],
 )
 def test_reader_gets_what_passes_all_filters(filters: dict[Any, Any], offsets: list[int]) -> None:
@@ -84,7 +84,7 @@ def test_filter_without_a_descriptor_goes_by_its_name() -> None:
 def test_headers_from_another_protocol_are_application_properties() -> None:
     app = with_stream()
     app.broker.connect().login().open().publish("s", b"old", headers={"city": "Bonn"})
-    assert values(app.receiver(source({APPLICATION_PROPERTIES: {"city": "Bonn"}}))) == [b"old"]
+    assert values(app.receiver(source({APP_PROPERTIES_FILTER: {"city": "Bonn"}}))) == [b"old"]
 
 
 @pytest.mark.parametrize(
@@ -97,12 +97,12 @@ def test_headers_from_another_protocol_are_application_properties() -> None:
         ({OFFSET: Timestamp(-1)}, "invalid-field"),
         ({VALUES: [1]}, "precondition-failed"),
         ({VALUES: None}, "invalid-field"),
-        ({PROPERTIES: "subject"}, "invalid-field"),
-        ({PROPERTIES: {"colour": "red"}}, "invalid-field"),
-        ({PROPERTIES: {"subject": "&x:a"}}, "invalid-field"),
-        ({PROPERTIES: {"to": "a"}, Ulong(0x173): {"to": "b"}}, "invalid-field"),
-        ({APPLICATION_PROPERTIES: {"n": [1]}}, "invalid-field"),
-        ({APPLICATION_PROPERTIES: dict.fromkeys(map(str, range(17)))}, "invalid-field"),
+        ({PROPERTIES_FILTER: "subject"}, "invalid-field"),
+        ({PROPERTIES_FILTER: {"colour": "red"}}, "invalid-field"),
+        ({PROPERTIES_FILTER: {"subject": "&x:a"}}, "invalid-field"),
+        ({PROPERTIES_FILTER: {"to": "a"}, Ulong(0x173): {"to": "b"}}, "invalid-field"),
+        ({APP_PROPERTIES_FILTER: {"n": [1]}}, "invalid-field"),
+        ({APP_PROPERTIES_FILTER: dict.fromkeys(map(str, range(17)))}, "invalid-field"),
     ],
 )
 def test_filter_that_cannot_be_applied_refuses_the_link(filters: dict[Any, Any], condition: str) -> None:
@@ -122,6 +122,6 @@ def test_reader_of_a_missing_stream_declares_no_queue_in_its_place() -> None:
 
 
 def test_search_that_takes_many_turns_misses_nothing() -> None:
-    app = with_stream(Loopback(output_bytes_max=7 * STEP_BYTES), rounds=50)
-    link = app.receiver(source({PROPERTIES: {"subject": "&s:.new"}, VALUES: "red"}))
+    app = with_stream(Loopback(output_bytes_max=7 * SKIP_COST_BYTES), rounds=50)
+    link = app.receiver(source({PROPERTIES_FILTER: {"subject": "&s:.new"}, VALUES: "red"}))
     assert values(link) == list(range(0, 200, 4))

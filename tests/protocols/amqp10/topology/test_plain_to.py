@@ -14,7 +14,7 @@ NAMES = ("", "a", "amq.default", "a/b", "%41", "%", "é", "a\n", "n" * 255, "n" 
 
 def resolve(to: str, jms_kind: int | None) -> bytes | str:
     try:
-        return termini.Terminus(cast(ClientChannel, None))._by_to(to, "subject", jms_kind)
+        return termini.Terminus(cast(ClientChannel, None))._anonymous_destination(to, "subject", jms_kind)
     except Amqp10Error as error:
         return error.text
 
@@ -25,5 +25,5 @@ def test_the_shortcut_changes_no_destination_and_no_refusal(
 ) -> None:
     addresses = [f"/exchanges/{exchange}/{key}" for exchange in NAMES for key in NAMES]
     with_shortcut = [resolve(to, jms_kind) for to in addresses]
-    monkeypatch.setattr(termini, "_PLAIN_TO", re.compile(b""))
+    monkeypatch.setattr(termini, "_PLAIN_ADDRESS_PATTERN", re.compile(b""))
     assert with_shortcut == [resolve(to, jms_kind) for to in addresses]

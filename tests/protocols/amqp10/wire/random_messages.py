@@ -107,7 +107,7 @@ class Generator(Random):
         )
 
     def flag(self) -> bytes:
-        return self.choice(list(encoded.FLAGS))
+        return self.choice(list(encoded.NULLABLE_BOOLEANS))
 
     def uint(self, number: int) -> bytes:
         short = bytes((0x52, number & 0xFF)) if number else b"\x43"

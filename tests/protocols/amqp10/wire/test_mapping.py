@@ -7,7 +7,7 @@ import pytest
 from node.limits import FRAME_MAX_BYTES_DEFAULT, RUN_BYTES_MAX_DEFAULT
 from node.message import field_types
 from node.message.codec import with_header
-from node.message.properties import ORIGINAL_HEADER, BasicProperties
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.message.records import pack_record, read_record
 from node.protocols.amqp091.wire.codec import content_frames
 from node.protocols.amqp10.wire import codec as chosen
@@ -21,7 +21,7 @@ from node.protocols.amqp10.wire.sections import (
     data_body,
     decode_message,
     encode_message,
-    filter_view,
+    filterable_properties,
     value_body,
 )
 from node.protocols.amqp10.wire.types import (
@@ -85,7 +85,7 @@ def unpack(record: bytes) -> tuple[Any, bytes]:
 
 def test_a_record_has_the_converted_properties(codec: Any) -> None:
     properties, body = unpack(store(codec, USUAL))
-    assert b"order" not in properties.headers.pop(ORIGINAL_HEADER)
+    assert b"order" not in properties.headers.pop(AMQP10_ORIGINAL_HEADER)
     assert body == encode(USUAL.body[0])
     assert properties == BasicProperties(
         headers={"x-opt-jms-dest": 0, "n": 1, "x-own": "text"},
@@ -108,7 +108,7 @@ def test_only_data_needs_no_original(codec: Any) -> None:
 
 def test_only_data_without_a_priority_has_a_flag_that_no_receiver_sees(codec: Any) -> None:
     record = store(codec, Message(body=data_body(b"a")))
-    assert unpack(record) == (BasicProperties(headers={ORIGINAL_HEADER: True}, delivery_mode=1), b"a")
+    assert unpack(record) == (BasicProperties(headers={AMQP10_ORIGINAL_HEADER: True}, delivery_mode=1), b"a")
     unflagged = pack_record("x", "k", BasicProperties(delivery_mode=1), b"a")
     assert transfers(codec, record) == transfers(codec, unflagged)
 
@@ -144,7 +144,7 @@ def test_an_original_cannot_claim_a_user_that_was_not_verified(codec: Any) -> No
     properties.user_id = None
     message = deliver(codec, pack_record("x", "k", properties, body))
     assert (message.properties.user_id, message.body) == (None, USUAL.body)
-    assert ORIGINAL_HEADER not in message.annotations
+    assert AMQP10_ORIGINAL_HEADER not in message.annotations
 
 
 @pytest.mark.parametrize("body", [b"", b"text", b"\x00\x53\x77\xa1\x01\xff", encode_message(USUAL)])
@@ -157,11 +157,11 @@ def test_a_body_that_is_falsely_typed_arrives_as_data(codec: Any, body: bytes) -
 def test_large_properties_fit_the_frames_of_amqp_0_9_1(codec: Any) -> None:
     sent = {"small": "s" * 3000, "large": "l" * 100_000}
     record = store(codec, Message(application_properties=sent))
-    assert list(unpack(record)[0].headers) == ["small", "large", ORIGINAL_HEADER]
-    assert deliver(codec, record).application_properties == filter_view(record, 0)[1] == sent
+    assert list(unpack(record)[0].headers) == ["small", "large", AMQP10_ORIGINAL_HEADER]
+    assert deliver(codec, record).application_properties == filterable_properties(record, 0)[1] == sent
     frames, _ = content_frames(record, 0, 1, 1, b"", 1, b"", b"", FRAME_MAX_BYTES_DEFAULT)
     assert 103_000 < len(frames) < FRAME_MAX_BYTES_DEFAULT
-    assert ORIGINAL_HEADER.encode() not in frames
+    assert AMQP10_ORIGINAL_HEADER.encode() not in frames
 
 
 def nested(depth: int) -> bytes:

@@ -117,7 +117,7 @@ def test_no_retained_message_is_read_for_a_client_that_does_not_read(fleet: Flee
 def test_unacknowledged_retained_messages_end_a_session_on_a_crowded_node(
     fleet: Fleet, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(backlog, "CROWDED_BYTES_MAX", 1_000)
+    monkeypatch.setattr(backlog, "OVER_BUDGET_BYTES_MAX", 1_000)
     fleet.connect().send(*[wire.publish(topic, bytes(10_000), qos=1, retain=True) for topic in "ab"])
     device, service = fleet.connect(properties={"receive_maximum": 1}), fleet.cores[1].service(MqttService)
     service.counters.backlog_bytes += service.context.options.budget_bytes_max

@@ -160,7 +160,7 @@ def test_retirement_treats_wills_and_sessions_as_a_stop_does(fleet: Fleet, is_re
     fleet.connect(will=Will("state/b", b"gone", retain=True))
     core = fleet.cores[1]
     if is_retired:
-        core.submit(0, changes.retire(0, "west", is_final=False))
+        core.submit(0, changes.retire_cluster(0, "west", is_final=False))
     else:
         core.frontend.close_all("shutdown")
     fleet.world.wake(fleet.world.nodes[1])

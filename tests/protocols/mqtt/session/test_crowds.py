@@ -101,9 +101,9 @@ def test_held_command_leaves_by_itself_and_delays_no_other(wide: Fleet, has_ack:
         core.submit(SHARDS, sync_point(0), is_deferred=True)
     core.submit_held(SHARDS, sync_point(0))
     for _ in range(ticks):
-        assert pipeline.has_gathered
+        assert pipeline.has_unbatched
         wide.wait(TICK_MS)
-    assert not pipeline.has_gathered
+    assert not pipeline.has_unbatched
 
 
 def test_crowd_of_many_batches_subscribes_and_returns(wide: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:

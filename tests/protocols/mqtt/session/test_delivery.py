@@ -209,7 +209,7 @@ def test_unsent_messages_are_no_duplicates(fleet: Fleet) -> None:
 
 
 def test_packet_id_in_use_holds_back_its_next_message(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(outbound, "DERIVED_IDS", 2)
+    monkeypatch.setattr(outbound, "QUEUE_PACKET_ID_MAX", 2)
     device, publisher = fleet.persistent("a"), fleet.connect()
     device.subscribe(("t", 1))
     for _ in range(3):

@@ -3,7 +3,7 @@
 import pytest
 
 from node.broker.metadata import changes
-from node.broker.queues.state.books import FROM_QUEUE
+from node.broker.queues.state.books import EXITS_FROM_QUEUE
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 
@@ -36,7 +36,7 @@ def test_what_a_session_drops_is_not_booked_as_acknowledged(fleet: Fleet) -> Non
     core = fleet.cluster.cores[1]
     queue = core.metadata.topology.queue("/", QUEUE)
     books = core.shards[queue.group].books(queue.uid)
-    assert books.by_reason(FROM_QUEUE) == {"acked": 1, "expired": 1, "rejected": 1}
+    assert books.by_reason(EXITS_FROM_QUEUE) == {"acked": 1, "expired": 1, "rejected": 1}
 
 
 def test_purge_leaves_the_deliveries_that_have_begun(fleet: Fleet) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from node.session.monitoring import stats
-from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, SUM
+from node.session.monitoring.latencies import AT_CONSUMER, IN_QUEUE, SUM_INDEX
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
@@ -30,4 +30,4 @@ def test_subscriber_is_stuck_until_it_acks(
         device.send(wire.ack("PUBACK" if qos == 1 else "PUBREC", message.packet_id))
     assert progress() == ("meter", "slow" if qos else "healthy", False)
     (latencies,) = frontend.counters.queue_latencies.values()
-    assert [sum(latencies.numbers[at : at + SUM]) for at in (IN_QUEUE, AT_CONSUMER)] == [1, qos > 0]
+    assert [sum(latencies.numbers[at : at + SUM_INDEX]) for at in (IN_QUEUE, AT_CONSUMER)] == [1, qos > 0]

@@ -93,7 +93,7 @@ def test_persistent_session_gets_them_after_a_failover(fleet: Fleet) -> None:
 
 
 def test_reads_take_turns(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(service, "READS_MAX", 1)
+    monkeypatch.setattr(service, "RETAINED_READS_MAX", 1)
     fleet.connect().publish("t", retain=True)
     devices = [fleet.connect() for _ in range(4)]
     for each in devices:

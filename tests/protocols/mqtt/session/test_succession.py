@@ -6,7 +6,7 @@ from contextlib import contextmanager
 import pytest
 
 from cluster.types import METADATA_GROUP
-from node.limits import RELEASE_TIMEOUT_MS
+from node.limits import REQUEUE_TIMEOUT_MS
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
 from node.session.topology.request_batcher import ROUND_MS_MAX
@@ -51,7 +51,7 @@ def test_will_is_not_sent_if_the_next_connection_overtakes_the_disconnect(fleet:
 def test_disconnect_counts_that_waits_behind_back_pressure(fleet: Fleet) -> None:
     watcher, old = fleet.subscriber("state"), fleet.connect("a", node=2, will=WILL)
     frontend = fleet.cores[2].frontend
-    end_pause = frontend.context.pressure.pause_for_a_while(*frontend.sessions())
+    end_pause = frontend.context.pressure.pause_until_released(*frontend.sessions())
     fleet.world.wake(fleet.world.nodes[2])
     fleet.wait(5)
     old.socket.hang_up(wire.publish("state", b"last"), wire.disconnect())
@@ -82,7 +82,7 @@ def test_publish_of_the_old_connection_precedes_its_will_and_the_new_one(fleet: 
 
 
 @pytest.mark.parametrize("has_queue", [True, False])
-@pytest.mark.parametrize("delay_ms", [0, RELEASE_TIMEOUT_MS + 1_000], ids=["in turn", "by force"])
+@pytest.mark.parametrize("delay_ms", [0, REQUEUE_TIMEOUT_MS + 1_000], ids=["in turn", "by force"])
 def test_late_subscribe_does_not_beat_an_unsubscribe(fleet: Fleet, delay_ms: int, has_queue: bool) -> None:
     old = fleet.persistent("a", node=2)
     if has_queue:
@@ -108,7 +108,7 @@ def test_late_first_subscribe_leaves_no_filter_for_later_connections(fleet: Flee
         old.send(wire.subscribe(2, ("t", 1)))
         new = fleet.persistent("a", node=3)
         new.send(wire.unsubscribe(3, "t"))
-        fleet.wait(RELEASE_TIMEOUT_MS + 1_000)
+        fleet.wait(REQUEUE_TIMEOUT_MS + 1_000)
     fleet.connect().publish("t", qos=1)
     last = fleet.persistent("a")
     assert (last.connack and last.connack.is_present, last.messages()) == (True, [])
@@ -120,7 +120,7 @@ def test_late_first_subscribe_leaves_nothing_in_the_queue_of_the_next_connection
         old.send(wire.subscribe(2, ("t", 1)))
         new = fleet.persistent("a", node=3)
         new.send(wire.unsubscribe(3, "t"))
-        fleet.wait(RELEASE_TIMEOUT_MS + 1_000)
+        fleet.wait(REQUEUE_TIMEOUT_MS + 1_000)
     publisher.publish("t", qos=1)
     new.take()
     new.subscribe(("u", 1))
@@ -136,7 +136,7 @@ def test_late_unsubscribe_of_a_connection_that_was_given_up_is_void(fleet: Fleet
         old.send(wire.unsubscribe(2, "t"))
         new = fleet.persistent("a", node=3)
         new.send(wire.subscribe(3, ("t", 1)))
-        fleet.wait(RELEASE_TIMEOUT_MS + 1_000)
+        fleet.wait(REQUEUE_TIMEOUT_MS + 1_000)
     fleet.connect().publish("t")
     assert new.messages() == [("t", b"x")]
 

@@ -106,8 +106,8 @@ def test_heartbeats_are_sent_and_expected() -> None:
 def test_a_token_is_renewed_by_the_same_mechanism() -> None:
     peer = Peer().open()
     assert peer.send(f.authenticate(7, "", "token")) == [RenewLogin(7, Login("PLAIN", "", "token"))]
-    peer.core.renewed(RenewLogin(7, Login("PLAIN", "", "token")), None)
-    peer.core.renewed(RenewLogin(8, Login("PLAIN", "", "token")), AccessRefused("no"))
+    peer.core.answer_renewal(RenewLogin(7, Login("PLAIN", "", "token")), None)
+    peer.core.answer_renewal(RenewLogin(8, Login("PLAIN", "", "token")), AccessRefused("no"))
     peer.send(f.authenticate(9, "", "", "EXTERNAL"))
     assert [code for _, code in peer.codes()] == [1, 8, 20, 20]
 

@@ -5,7 +5,7 @@ import pytest
 from node.message.channel_events import Request
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
-from node.protocols.stream.connection.events import CREDIT_GRANTED, UpdateAnswered
+from node.protocols.stream.connection.events import CREDIT_GRANTED, ConsumerUpdateAnswered
 from node.protocols.stream.connection.subscription import Subscription
 from node.protocols.stream.wire.requests import OffsetKind, OffsetSpec, QueryOffset, StoreOffset
 from tests.protocols.stream import frames as f
@@ -56,7 +56,7 @@ def test_a_message_that_fits_no_frame_goes_alone_in_a_larger_one() -> None:
     largest = bytes(512 - 57 - 4 - 8)
     subscription = peer.subscription()
     deliver(subscription, largest, largest + b"!", b"", b"")
-    assert (chunks(peer), subscription.oversized) == ([(10, 1), (11, 1), (12, 2)], 11)
+    assert (chunks(peer), subscription.oversized_offset) == ([(10, 1), (11, 1), (12, 2)], 11)
 
 
 def test_nothing_is_delivered_behind_unsubscribe() -> None:
@@ -88,22 +88,22 @@ def test_ids_are_checked_by_the_core() -> None:
 def test_only_the_first_answer_to_the_latest_update_counts(rest: bytes, start: OffsetSpec) -> None:
     peer = Peer().open()
     subscription = peer.subscription(255)
-    subscription.send_update(False)
-    subscription.send_update(True)
+    subscription.send_consumer_update(False)
+    subscription.send_consumer_update(True)
     stale, latest = peer.take()
     assert (stale.value, latest.value) == ((255, False), (255, True))
     answers = [
         f.encode(f.CONSUMER_UPDATE | f.RESPONSE, each.correlation_id, rest)
         for each in (stale, latest, latest)
     ]
-    assert peer.send(*answers) == [Request(subscription, UpdateAnswered(True, start))]
+    assert peer.send(*answers) == [Request(subscription, ConsumerUpdateAnswered(True, start))]
 
 
 def test_a_member_that_becomes_inactive_gets_no_held_chunk() -> None:
     peer = Peer().open()
     subscription = peer.subscription(credit=0)
     deliver(subscription, b"held")
-    subscription.send_update(False)
+    subscription.send_consumer_update(False)
     peer.send(f.credit(1))
     assert peer.codes() == [(f.CONSUMER_UPDATE, None)]
 

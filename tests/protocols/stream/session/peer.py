@@ -6,7 +6,7 @@ from itertools import count
 from typing import Any
 
 from node.protocols.stream.wire.codes import Code
-from node.runtime.protocols import PROTOCOLS, sessions_of
+from node.runtime.protocols import PROTOCOLS, session_factory_of
 from tests.contract.broker import LOCAL, PASSWORD, USER, VHOST, Broker
 from tests.contract.link import Link
 from tests.protocols.stream import frames as f
@@ -23,7 +23,7 @@ class Peer:
     ) -> None:
         self.broker, self.frames, decoder = broker, list[f.Frame](), f.Decoder()
         self._correlation_ids = count(10)
-        sessions = sessions_of(broker.config, broker.cores[node], PROTOCOLS["stream"].ports[0])
+        sessions = session_factory_of(broker.config, broker.cores[node], PROTOCOLS["stream"].ports[0])
         accept = partial(broker.shells[node].listener.accept, sessions)
         self.link = Link(
             broker.world, accept, (LOCAL, next(_ports)), lambda data: self.frames.extend(decoder.feed(data))

@@ -16,14 +16,14 @@ from tests.protocols.stream.session.test_new_names import amqp091_reader, stomp_
 @pytest.fixture
 def stuck(peer: Peer, monkeypatch: pytest.MonkeyPatch):
     """Lists the stuck consumers of the overview. The stream has three messages."""
-    monkeypatch.setattr(start_check, "AGAIN_MS", start_check.FIRST_MS)
+    monkeypatch.setattr(start_check, "RECHECK_MS", start_check.FIRST_CHECK_MS)
     broker = peer.broker
     api, listener = apis_of(broker)[1], broker.shells[1].listener
-    api.here.socket_of, api.here.name_of = listener.socket_stats, listener.name_of
+    api.here.socket_stats_of, api.here.name_of = listener.socket_stats, listener.name_of
     peer.fill(range(3))
 
     def ask() -> list[dict[str, Any]]:
-        broker.wait(2 * start_check.FIRST_MS)
+        broker.wait(2 * start_check.FIRST_CHECK_MS)
         return broker.loop.run_until_complete(api.request("GET", "overview")).json["stuck_consumers"]["worst"]
 
     return ask

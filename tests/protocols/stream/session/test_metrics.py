@@ -12,7 +12,7 @@ def scrape(peer: Peer, prefix: str) -> dict[str, float]:
     core.frontend.counters.collect()
     return {
         metric.name.removeprefix(prefix).removesuffix("_total"): value
-        for metric in rabbitmq.of_node(core, defaultdict(int))
+        for metric in rabbitmq.node_metrics(core, defaultdict(int))
         if metric.name.startswith(prefix)
         for labels, value in metric.samples
         if labels.get("protocol") == "stream"

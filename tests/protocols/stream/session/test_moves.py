@@ -6,7 +6,7 @@ from node.broker.metadata.records import MoveReason
 from tests.contract.broker import VHOST, Broker
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
-from tests.protocols.stream.session.test_subscribing import MEMBER, take_turn
+from tests.protocols.stream.session.test_subscribing import MEMBER, try_admit_in_order
 from tests.sim.cluster import WatchedFrontend, divert_effects
 from tests.sim.cutovers import EACH_HALT, cutover
 
@@ -51,13 +51,13 @@ def test_next_member_finds_the_offset_that_was_stored_in_the_cutover(peer: Peer,
     second = Peer(peer.broker)
     for each in (peer, second):
         each.code(f.subscribe, 0, "s", properties=MEMBER)
-    take_turn(peer)
+    try_admit_in_order(peer)
     with moving(peer, halt):
         peer.send(f.store_offset("group", "s", 1))
         peer.link.hang_up()
         second.send(f.query_offset(7, "group", "s"))
     assert second.take(f.QUERY_OFFSET)[0].value == 1
-    assert (take_turn(second, (f.OFFSET, 2)), second.offsets()) == ([True], [2, 3])
+    assert (try_admit_in_order(second, (f.OFFSET, 2)), second.offsets()) == ([True], [2, 3])
     second.send(f.store_offset("group", "s", 3))
     assert second.ask(f.query_offset, "group", "s").value == 3
 
@@ -67,7 +67,7 @@ def test_member_takes_its_turn_in_the_cutover(peer: Peer, halt: str) -> None:
     peer.fill(range(3))
     peer.code(f.subscribe, 0, "s", properties=MEMBER)
     with moving(peer, halt):
-        assert take_turn(peer, (f.OFFSET, 1)) == [True]
+        assert try_admit_in_order(peer, (f.OFFSET, 1)) == [True]
     assert peer.offsets() == [1, 2]
 
 
@@ -78,7 +78,7 @@ def test_member_gets_its_turn_although_its_node_lags_in_the_source(start, is_att
     first.code(f.create, "s")
     first.fill(range(2))
     first.code(f.subscribe, 0, "s", properties=MEMBER)
-    take_turn(first)
+    try_admit_in_order(first)
     record = broker.cores[1].metadata.topology.queue(VHOST, "s")
     uid, source = record.uid, record.group
     core = next(broker.cores[node] for node in (3, 2) if not broker.cores[node].leads(source))
@@ -98,4 +98,4 @@ def test_member_gets_its_turn_although_its_node_lags_in_the_source(start, is_att
     broker.wait_until(lambda: not core.frontend.moves.is_moving(uid))
     broker.wait()
     assert core.metadata.topology.queue(VHOST, "s").group != source
-    assert (take_turn(second, (f.OFFSET, 1)), second.offsets()) == ([True], [1])
+    assert (try_admit_in_order(second, (f.OFFSET, 1)), second.offsets()) == ([True], [1])

@@ -15,8 +15,8 @@ NO_ROOM = Room(0, 0)
 @pytest.fixture
 def stream(peer: Peer, monkeypatch: pytest.MonkeyPatch):
     """Its names with a are 15 s old, those with b 4 s, and those with c are new."""
-    monkeypatch.setattr(names, "FEW_NAMES", 5)
-    monkeypatch.setattr(forgetting, "SCAN_NAMES", 4)
+    monkeypatch.setattr(names, "SMALL_TABLE_NAMES_MAX", 5)
+    monkeypatch.setattr(forgetting, "NAMES_PER_SCAN", 4)
     monkeypatch.setattr(name_eviction, "UNUSED_MS", 3_000)
     for letter, wait_ms in (("a", 11_000), ("b", 4_000), ("c", 10)):
         for name in [f"{number}{letter}" for number in range(6)]:
@@ -58,5 +58,5 @@ def test_names_stay_if_memory_is_free_or_something_else_has_filled_it(peer: Peer
 
 
 def test_a_stream_with_few_names_keeps_them(peer: Peer, stream, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(names, "FEW_NAMES", 18)
+    monkeypatch.setattr(names, "SMALL_TABLE_NAMES_MAX", 18)
     assert letters_with(NO_ROOM, peer, stream) == ["abc", "abc"]

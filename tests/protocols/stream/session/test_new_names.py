@@ -9,7 +9,7 @@ from node.core import NodeCore
 from node.protocols.amqp091.wire import methods
 from node.protocols.stream.wire.codes import Code
 from node.session.flow_control.memory_guard import Room
-from node.session.flow_control.stream_names import TOO_MANY_WAITING
+from node.session.flow_control.stream_names import TOO_MANY_WAITING_TEXT
 from tests.contract.broker import VHOST, Broker
 from tests.contract.client import Client
 from tests.contract.drivers import amqp091, stomp
@@ -66,7 +66,7 @@ def test_connection_with_too_many_waiting_offsets_is_closed_and_the_log_names_ea
     set_alarm(peer.broker, Health.LOW_ON_MEMORY)
     peer.send(*[f.store_offset(f"r{number}", "s", 7) for number in range(100)])
     assert (frontend.connection_count, frontend.open_requests, frontend.pending_bytes) == (0, 0, 0)
-    assert TOO_MANY_WAITING in caplog.text
+    assert TOO_MANY_WAITING_TEXT in caplog.text
     assert f"has ended: 7 in queue 's' in vhost '{VHOST}', for 'r0'" in caplog.text
     set_alarm(peer.broker, Health(0))
     assert offsets(peer.broker) == {}

@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.protocols.stream.wire.codes import Code
-from node.session.access.readers import RENEWAL_GRACE_MS
+from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
 from node.session.interfaces import LocalEnd
 from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL_SCOPES, NONE, PASSWORD, USER, VHOST, Broker
@@ -158,7 +158,7 @@ def test_renewed_token_keeps_a_subscription_and_that_of_another_user_ends_it(
     peer = Peer(broker, "", signer.token(*ALL_SCOPES, exp=broker.world.now_ms // 1000 + 2))
     assert [peer.code(f.create, "s"), peer.code(f.subscribe, 0, "s")] == [OK, OK]
     assert peer.code(f.authenticate, "", signer.token(*ALL_SCOPES)) is OK
-    broker.wait(2_000 + RENEWAL_GRACE_MS)
+    broker.wait(2_000 + TOKEN_RENEWAL_GRACE_MS)
     peer.fill(range(1))
     assert peer.offsets() == [0]
     assert peer.code(f.authenticate, "", signer.token(*ALL_SCOPES, sub="other")) is not OK

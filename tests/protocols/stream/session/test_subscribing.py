@@ -118,7 +118,7 @@ def test_offset_that_is_not_stored_is_logged(peer: Peer, caplog) -> None:
     assert "the offset of 'app' is not stored" in caplog.text
 
 
-def take_turn(member: Peer, start: f.Start = f.NONE, *before: bytes) -> list[bool]:
+def try_admit_in_order(member: Peer, start: f.Start = f.NONE, *before: bytes) -> list[bool]:
     """Answer its ConsumerUpdates, and return whether they made it active."""
     updates = member.take(f.CONSUMER_UPDATE)
     member.send(*before, *[f.consumer_update_response(each.correlation_id, start) for each in updates])
@@ -131,17 +131,17 @@ def test_one_member_is_active_and_the_next_begins_where_its_client_says(start) -
     first.code(f.create, "s")
     first.fill(range(3))
     assert [each.code(f.subscribe, 0, "s", properties=MEMBER) for each in (first, second)] == [OK, OK]
-    assert (first.offsets(), take_turn(first), first.offsets()) == ([], [True], [0, 1, 2])
+    assert (first.offsets(), try_admit_in_order(first), first.offsets()) == ([], [True], [0, 1, 2])
     (session,) = broker.cores[3].frontend.sessions()
     assert (second.frames, [row["activity_status"] for row in session.rows("consumers")]) == ([], ["waiting"])
     first.link.hang_up()
     broker.wait()
-    assert (take_turn(second, (f.OFFSET, 2)), second.offsets()) == ([True], [2])
+    assert (try_admit_in_order(second, (f.OFFSET, 2)), second.offsets()) == ([True], [2])
 
 
 def test_member_that_names_an_offset_beyond_the_end_gets_the_next_message(peer: Peer) -> None:
     peer.code(f.subscribe, 0, "s", properties=MEMBER)
-    assert take_turn(peer, (f.OFFSET, 1)) == [True]
+    assert try_admit_in_order(peer, (f.OFFSET, 1)) == [True]
     peer.fill(range(2))
     assert peer.offsets() == [0, 1]
 
@@ -151,14 +151,14 @@ def test_partition_is_handed_on_after_the_answer_and_the_offset_of_its_member(br
     first.code(f.create_super_stream, "o", ["r", "s"], ["0", "1"])
     first.fill(range(3))
     first.code(f.subscribe, 0, "s", properties=properties)
-    assert (take_turn(first), first.offsets()) == ([True], [0, 1, 2])
+    assert (try_admit_in_order(first), first.offsets()) == ([True], [0, 1, 2])
     second.code(f.subscribe, 0, "s", properties=properties)
     assert second.frames == []
     slow = f.create_super_stream(7, "slow", [f"p{each}" for each in range(80)], ["k"] * 80)
-    assert take_turn(first, f.NONE, slow, f.store_offset("group", "s", 1)) == [False]
+    assert try_admit_in_order(first, f.NONE, slow, f.store_offset("group", "s", 1)) == [False]
     broker.wait_until(lambda: second.frames != [])
     assert second.ask(f.query_offset, "group", "s")[2:] == (OK, 1)
-    assert (take_turn(second, (f.OFFSET, 2)), second.offsets(), first.offsets()) == ([True], [2], [])
+    assert (try_admit_in_order(second, (f.OFFSET, 2)), second.offsets(), first.offsets()) == ([True], [2], [])
     assert second.code(f.subscribe, 1, "s", properties=MEMBER) is Code.PRECONDITION_FAILED
 
 
@@ -174,7 +174,7 @@ def test_member_that_does_not_answer_loses_its_subscription(peer: Peer) -> None:
     other = Peer(peer.broker)
     assert [each.code(f.subscribe, 0, "s", properties=MEMBER) for each in (peer, other)] == [OK, OK]
     peer.broker.wait(62_000)
-    assert (peer.lost_streams(), take_turn(other)) == (["s"], [True])
+    assert (peer.lost_streams(), try_admit_in_order(other)) == (["s"], [True])
 
 
 @pytest.mark.parametrize(("platform", "offsets"), [("Rust", [1, 3]), ("", [1, 3]), ("Java", [1, 2, 3])])

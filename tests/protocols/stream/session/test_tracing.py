@@ -58,7 +58,7 @@ def test_an_annotation_gives_spans_too(peer: Peer, key: str) -> None:
 def test_newest_messages_are_followed_through_a_merge(peer: Peer, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(merging, "WINDOW_WEIGHT", 4_000)
     monkeypatch.setattr(merging, "COMMANDS_MIN", 2)
-    monkeypatch.setattr(stream_timelines, "STORED_MAX", 2)
+    monkeypatch.setattr(stream_timelines, "TRACED_MESSAGES_MAX", 2)
     notes, core = exported(peer.broker), peer.broker.cores[1]
     peer.fill()
     for number in range(1, 4):

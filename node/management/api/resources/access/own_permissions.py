@@ -27,8 +27,8 @@ class OwnPermissions(Resource, path="whoami/permissions"):
         """The patterns for each vhost in which the caller has permissions. A token's scopes are shown as patterns."""
         # An administrator has not been asked about yet.
         if isinstance(grant := request.caller.grant, RemoteGrant):
-            await request.decided(lambda: list(map(grant.may_enter, request.open_vhosts())))
-        rows = await map_cooperatively(lambda vhost: _patterns(request, vhost), request.open_vhosts())
+            await request.decided(lambda: list(map(grant.may_enter, request.accessible_vhosts())))
+        rows = await map_cooperatively(lambda vhost: _patterns(request, vhost), request.accessible_vhosts())
         return Listing([row for row in rows if row is not None])
 
 

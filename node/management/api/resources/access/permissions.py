@@ -97,7 +97,7 @@ def user_and_vhost(request: ApiRequest) -> tuple[str, str]:
 
 
 def _find(request: ApiRequest) -> Permission:
-    return errors.found(request.metadata.accounts.permission(request["user"], request["vhost"]))
+    return errors.found_or_404(request.metadata.accounts.permission(request["user"], request["vhost"]))
 
 
 def list_permissions(request: ApiRequest, rows: Iterable[PermissionRow]) -> Listing[PermissionRow]:

@@ -112,7 +112,9 @@ def _of_user_in_vhost(request: ApiRequest) -> list[Row]:
 
 
 def _find(request: ApiRequest, exchange: str = "") -> list[Row]:
-    return errors.found([row for row in _of_user_in_vhost(request) if exchange in {"", row[2]}] or None)
+    return errors.found_or_404(
+        [row for row in _of_user_in_vhost(request) if exchange in {"", row[2]}] or None
+    )
 
 
 async def _clear(request: ApiRequest, exchange: str) -> None:

@@ -14,7 +14,7 @@ from node.broker.metadata.accounts.passwords import (
     export_hash,
     hash_password,
     import_hash,
-    version_of,
+    required_version,
 )
 from node.broker.metadata.records import Scope, UserRecord
 from node.broker.metadata.sites import STANDBY_TAG
@@ -100,7 +100,7 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
         """Create the user, or replace the password and tags. Without a password the user cannot log in with one."""
         name, body = request["user"], request.body(UserBody)
         # Older nodes cannot check a password that was hashed here.
-        await request.require(version_of(body.hashing_algorithm))
+        await request.require(required_version(body.hashing_algorithm))
         if STANDBY_TAG in body.tags:
             # It counts only from this version on, which a new cluster reaches soon. Before, it is just a word.
             with suppress(PreconditionFailed):
@@ -123,7 +123,7 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
 
 def find_user(request: ApiRequest) -> UserRecord:
     """The user of the path. Raises 404."""
-    return errors.found(request.metadata.accounts.user(request["user"]))
+    return errors.found_or_404(request.metadata.accounts.user(request["user"]))
 
 
 async def read_password(body: UserBody) -> tuple[bytes, bytes]:

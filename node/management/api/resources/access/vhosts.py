@@ -16,14 +16,14 @@ from node.management.api.rate_details import SampleRange, show_lengths
 from node.management.api.request import ApiRequest, ManagedNode, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.resources.topology.queues import (
-    RANGES,
+    SAMPLE_RANGES,
     VhostTotals,
-    count_vhosts,
-    lengths_keys,
-    show_unreachable,
+    length_series_keys,
+    show_unreachable_shards,
+    totals_per_vhost,
 )
-from node.management.api.responses.pagination import Listing, columns_as_names
-from node.management.definitions.definitions import PROTECTION, protection_of
+from node.management.api.responses.pagination import Listing, searchable_columns
+from node.management.definitions.definitions import DELETE_PROTECTION_KEY, protection_parameter_name
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import message_stats
 from node.system.cooperative import yield_if_due
@@ -42,21 +42,21 @@ class VhostBody(Model):
 class Vhosts(Resource, path="vhosts"):
     """Virtual hosts."""
 
-    @takes(ranges=RANGES)
+    @takes(ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those that the caller can access; with the `monitoring` tag, all of them."""
         sees_all = request.has_tag(Tag.MONITORING)
         names = [name for name in request.metadata.vhosts.names() if sees_all or request.may_enter(name)]
-        return Listing(await _with_samples(request, names), names=columns_as_names("description"))
+        return Listing(await _vhost_rows(request, names), names=searchable_columns("description"))
 
 
 class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, write_tag=Tag.ADMINISTRATOR):
     """One virtual host."""
 
-    @takes(ranges=RANGES)
+    @takes(ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its metadata, message counts and rates."""
-        return (await _with_samples(request, [request.vhost]))[0]
+        return (await _vhost_rows(request, [request.vhost]))[0]
 
     @takes(VhostBody)
     async def put(self, request: ApiRequest) -> Created | None:
@@ -117,7 +117,9 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
         vhost = request.vhost
         await request.change(
             f"vhost {vhost!r}: protected from deletion",
-            lambda request_id: changes.set_parameter(request_id, "", "", protection_of(vhost), value=True),
+            lambda request_id: changes.set_parameter(
+                request_id, "", "", protection_parameter_name(vhost), value=True
+            ),
         )
 
     async def delete(self, request: ApiRequest) -> None:
@@ -126,20 +128,22 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
         if _is_protected(request.node, vhost):
             await request.change(
                 f"vhost {vhost!r}: no longer protected from deletion",
-                lambda request_id: changes.clear_parameter(request_id, "", "", protection_of(vhost)),
+                lambda request_id: changes.clear_parameter(
+                    request_id, "", "", protection_parameter_name(vhost)
+                ),
             )
 
 
-async def _with_samples(request: ApiRequest, names: Sequence[str]) -> list[dict[str, Any]]:
+async def _vhost_rows(request: ApiRequest, names: Sequence[str]) -> list[dict[str, Any]]:
     lengths, counters = SampleRange(request, "lengths"), SampleRange(request, "msg_rates")
-    await lengths.load(lengths_keys(names), rows=len(names))
+    await lengths.load(length_series_keys(names), rows=len(names))
     await counters.load([("vhost", name) for name in names], rows=len(names))
     traffic = await request.node.stats.traffic([])
     rows = []
-    for name, totals in zip(names, await count_vhosts(request.node, names, traffic), strict=True):
+    for name, totals in zip(names, await totals_per_vhost(request.node, names, traffic), strict=True):
         shown = show_vhost(request, name, traffic, totals)
         counters.add_to(shown["message_stats"], [("vhost", name)])
-        rows.append(lengths.add_to(shown, lengths_keys([name])))
+        rows.append(lengths.add_to(shown, length_series_keys([name])))
         await yield_if_due()
     return rows
 
@@ -153,7 +157,7 @@ def show_vhost(
         "description": vhost_metadata.description,
         "tags": list(vhost_metadata.tags),
         "default_queue_type": "classic",  # of a queue declared without a type
-        PROTECTION: _is_protected(node, name),
+        DELETE_PROTECTION_KEY: _is_protected(node, name),
     }
     return {
         "name": name,
@@ -163,12 +167,12 @@ def show_vhost(
         "cluster_state": dict.fromkeys(map(node_name_of, node.names.values()), "running"),
         "queues": totals.queues,
         **show_lengths(totals.lengths),
-        **show_unreachable(request, totals.unreachable_shards),
+        **show_unreachable_shards(request, totals.unreachable_shards),
         "message_stats": message_stats(traffic.vhosts([name])),
-        "messages_in_streams": totals.lengths.in_streams,
+        "messages_in_streams": totals.lengths.stream_messages,
     }
 
 
 def _is_protected(node: ManagedNode, vhost: str) -> bool:
-    parameter = node.core.metadata.parameters.get("", "", protection_of(vhost))
+    parameter = node.core.metadata.parameters.get("", "", protection_parameter_name(vhost))
     return parameter is not None and parameter.value is True

@@ -10,7 +10,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, takes
 from node.management.api.protected_users import REMEDY, ForceParams, is_protected
 from node.management.api.request import ApiRequest, Tag
-from node.management.api.request_body import NOT_JSON
+from node.management.api.request_body import NOT_JSON_REASON
 from node.management.api.resource import Resource
 from node.management.api.warnings import add_warnings
 from node.management.definitions.definitions import Definitions
@@ -21,7 +21,7 @@ from node.system.cooperative import map_cooperatively, yield_if_due
 ADMIN = Tag.ADMINISTRATOR
 MEMORY_CHARGED_SECTIONS = ("queues", "exchanges", "bindings")
 """Every node keeps these in memory. An import never modifies one, so each of their steps adds one."""
-LOGGED_MAX = 100
+LOGGED_REMARKS_MAX = 100
 """Remarks of each kind that are logged. The response has all of them."""
 Section = Annotated[Any, WithJsonSchema({"type": "array", "items": {"type": "object"}})]
 
@@ -84,7 +84,7 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     await request.node.changes.catch_up()
     if not isinstance(request.content, dict):
         cause = "the file is empty" if request.content is None else "the file is not a JSON object"
-        raise errors.bad_request(NOT_JSON, {"file": cause})
+        raise errors.bad_request(NOT_JSON_REASON, {"file": cause})
     # A caller with a token gets permissions only from the token.
     owner = request.caller.name if request.caller.grant is None else None
     params = request.params(ImportParams)
@@ -98,8 +98,8 @@ async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | No
     text = f"definitions: {len(plan.steps)} entities"
     refused = await run_import(
         plan,
-        partial(request.node.changes.change_all, request.caller, text, is_growth=is_growth),
-        LOGGED_MAX,
+        partial(request.node.changes.commit_imports, request.caller, text, is_growth=is_growth),
+        LOGGED_REMARKS_MAX,
     )
     if refused:
         raise await _import_error(refused, plan)

@@ -38,7 +38,7 @@ class DisksShrink(Resource, path="cluster/disks/shrink", write_tag=Tag.ADMINISTR
             Behaviour.RELEASE_1_1
         )  # release 1.0 would count the holes as space that it owns
         text = f"shrink the stores of {', '.join(names)}"
-        node.changes.record_eventually(request.caller, Detail("cluster", "shrink_begun", text=text))
+        node.changes.audit_eventually(request.caller, Detail("cluster", "shrink_begun", text=text))
         return await ask_disks(node.queries, node.names, names, DiskUse(shrinks=True))
 
 
@@ -60,7 +60,7 @@ class DisksScrub(
         """Begin one, unless it is running."""
         node, names = request.node, _named_nodes(request)
         text = f"scrub the stores of {', '.join(names)}"
-        node.changes.record_eventually(request.caller, Detail("cluster", "scrub_begun", text=text))
+        node.changes.audit_eventually(request.caller, Detail("cluster", "scrub_begun", text=text))
         return await ask_scrubs(node.queries, node.names, names, Scrub(begins=True))
 
 

@@ -26,7 +26,7 @@ from node.management.stats.local import NodeInfo
 NAMES_MAX = 2 * roster_changes.MEMBERS_MAX
 
 
-def _names(value: Any) -> list[str]:
+def _parse_node_names(value: Any) -> list[str]:
     is_list = isinstance(value, list) and 0 < len(value) <= NAMES_MAX
     if not is_list or not all(isinstance(name, str) for name in value):
         raise ValueError(f"a list of 1 to {NAMES_MAX} names")
@@ -35,11 +35,13 @@ def _names(value: Any) -> list[str]:
 
 class NamesBody(Model):
     names: Annotated[
-        list[str], PlainValidator(_names), WithJsonSchema({"type": "array", "items": {"type": "string"}})
+        list[str],
+        PlainValidator(_parse_node_names),
+        WithJsonSchema({"type": "array", "items": {"type": "string"}}),
     ]
 
 
-def _ids(value: str) -> list[int]:
+def _parse_member_ids(value: str) -> list[int]:
     words = value.split(",") if value else []
     if not all(is_number(word, 5) for word in words):
         raise ValueError("ids of members, separated by commas")
@@ -49,7 +51,7 @@ def _ids(value: str) -> list[int]:
 class ClusterQuery(Model):
     draining: Annotated[
         Sequence[int],
-        PlainValidator(_ids),
+        PlainValidator(_parse_member_ids),
         WithJsonSchema({"type": "string"}),
         Field(
             description="Ids of members whose drain the caller waits for. If this node is one, it leaves last."
@@ -102,11 +104,11 @@ class ClusterMembers(
                 is_leaving = member is not None and member.departure is not None
                 if is_leaving or (member is None and name in removed):
                     roster = roster_changes.undrain(roster, name)
-            return membership.drain(roster, _other_members(roster, names))
+            return membership.drain(roster, _members_except(roster, names))
 
-        _check_majorities(request, _other_members(membership.roster, names))
-        roster = await _change(request, f"keep only the nodes {names}", keep)
-        return _drain_response(request, roster, _other_members(roster, names))
+        _check_majorities(request, _members_except(membership.roster, names))
+        roster = await _change_roster(request, f"keep only the nodes {names}", keep)
+        return _drain_response(request, roster, _members_except(roster, names))
 
 
 class DrainMembers(Resource, path="cluster/drain", write_tag=Tag.ADMINISTRATOR, serves_retired=True):
@@ -131,7 +133,9 @@ class DrainMember(
     async def delete(self, request: ApiRequest) -> None:
         """Cancel it. A node that was removed already may join again."""
         name = request["name"]
-        await _change(request, f"undrain the node {name!r}", partial(roster_changes.undrain, name=name))
+        await _change_roster(
+            request, f"undrain the node {name!r}", partial(roster_changes.undrain, name=name)
+        )
 
 
 class Replicas(
@@ -151,12 +155,12 @@ class Replicas(
     async def put(self, request: ApiRequest) -> None:
         """Set it. The votes have moved when `/api/cluster` lists no rebalance."""
         replicas = request.body(ReplicasBody).replicas
-        await _change(
+        await _change_roster(
             request, f"{replicas} replicas", partial(roster_changes.set_replicas, replicas=replicas)
         )
 
 
-def _other_members(roster: Roster, names: list[str]) -> list[str]:
+def _members_except(roster: Roster, names: list[str]) -> list[str]:
     return [name for name in roster.node_names if name not in names]
 
 
@@ -170,7 +174,7 @@ def _drain_response(request: ApiRequest, roster: Roster, names: list[str]) -> di
 async def _drain(request: ApiRequest, names: list[str]) -> Roster:
     _check_majorities(request, names)
     change = partial(request.node.core.host.membership.drain, names=names)
-    return await _change(request, f"drain the nodes {names}", change)
+    return await _change_roster(request, f"drain the nodes {names}", change)
 
 
 def _check_majorities(request: ApiRequest, names: list[str]) -> None:
@@ -178,13 +182,13 @@ def _check_majorities(request: ApiRequest, names: list[str]) -> None:
     host = request.node.core.host
     outage = Outage(host.membership, host.health.detector, host.handles)
     down = [node for node in outage.down if host.roster.members[node].profile.node_name in names]
-    if stopped := outage.stopped_by(down):
+    if stopped := outage.groups_stopped_by(down):
         raise errors.bad_request(
             f"the drain of {', '.join(names)} could not end, since {outage.explain(stopped)}"
         )
 
 
-async def _change(request: ApiRequest, text: str, change: Change) -> Roster:
+async def _change_roster(request: ApiRequest, text: str, change: Change) -> Roster:
     try:
         return await request.node.changes.change_roster(request.caller, text, change)
     except UnknownMember as refusal:

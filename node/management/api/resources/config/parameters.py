@@ -17,12 +17,12 @@ from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
-from node.management.definitions.definitions import protection_of
+from node.management.definitions.definitions import protection_parameter_name
 from node.management.links import LinkChanges
 from node.system import logs
 
 POLICYMAKER = Tag.POLICYMAKER
-ELSEWHERE = {
+ENDPOINT_BY_COMPONENT = {
     "vhost-limits": "/api/vhost-limits",
     "policy": "/api/policies",
     "operator_policy": "/api/operator-policies",
@@ -42,7 +42,11 @@ class Parameters(Resource, path="parameters", read_tag=POLICYMAKER):
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
         return _list(
-            [one for vhost in request.open_vhosts() for one in request.metadata.parameters.in_vhost(vhost)]
+            [
+                one
+                for vhost in request.accessible_vhosts()
+                for one in request.metadata.parameters.in_vhost(vhost)
+            ]
         )
 
 
@@ -51,7 +55,7 @@ class ParametersOfComponent(Resource, path="parameters/{component}", read_tag=PO
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return _list([one for vhost in request.open_vhosts() for one in _of_component(request, vhost)])
+        return _list([one for vhost in request.accessible_vhosts() for one in _of_component(request, vhost)])
 
 
 class ParametersOfComponentInVhost(
@@ -103,20 +107,20 @@ class OneGlobalParameter(
     @takes(ParameterBody)
     async def put(self, request: ApiRequest) -> Created | None:
         """Set it to `value`."""
-        _guard_global(request)
-        if request["name"] == logs.PARAMETER:
+        _require_admin_if_reserved(request)
+        if request["name"] == logs.LEVELS_PARAMETER:
             logs.check_levels(request.body(ParameterBody).value)
         return await _set(request, "", "")
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete it."""
-        _guard_global(request)
+        _require_admin_if_reserved(request)
         await clear_parameter(request, find_parameter(request, "", ""))
 
 
-def _guard_global(request: ApiRequest) -> None:
+def _require_admin_if_reserved(request: ApiRequest) -> None:
     """The levels of the logs and the protection of a vhost are an administrator's, although they are stored here."""
-    if request["name"] == logs.PARAMETER or request["name"].startswith(protection_of("")):
+    if request["name"] == logs.LEVELS_PARAMETER or request["name"].startswith(protection_parameter_name("")):
         request.require_tag(Tag.ADMINISTRATOR)
 
 
@@ -131,13 +135,13 @@ def _list(parameters: Iterable[Parameter]) -> Listing[Parameter]:
 
 
 def find_parameter(request: ApiRequest, vhost: str, component: str) -> Parameter:
-    return errors.found(request.metadata.parameters.get(vhost, component, request["name"]))
+    return errors.found_or_404(request.metadata.parameters.get(vhost, component, request["name"]))
 
 
 async def _set(request: ApiRequest, vhost: str, component: str) -> Created | None:
     await request.require(Behaviour.RELEASE_0_3)
-    if component in ELSEWHERE:
-        raise errors.bad_request(f"{component} is not a parameter: use {ELSEWHERE[component]}")
+    if component in ENDPOINT_BY_COMPONENT:
+        raise errors.bad_request(f"{component} is not a parameter: use {ENDPOINT_BY_COMPONENT[component]}")
     if len(component) > NAME_SIZE_MAX:
         raise errors.bad_request(f"component has more than {NAME_SIZE_MAX} characters")
     value = request.body(ParameterBody).value
@@ -149,11 +153,11 @@ async def _set(request: ApiRequest, vhost: str, component: str) -> Created | Non
     except ValueError as error:
         if not isinstance(error, Unsupported) or links.has_links(names):
             raise errors.invalid(error) from None
-        logger.warning("%s is only stored: %s", _name_of(*names), error)
+        logger.warning("%s is only stored: %s", _describe_parameter(*names), error)
         command = links.store(names, value)
     is_new = await request.change(
         # A value may hold the password of another broker, so the log does not show it.
-        f"{_name_of(vhost, component, name)}: set",
+        f"{_describe_parameter(vhost, component, name)}: set",
         command,
     )
     return Created() if is_new else None
@@ -163,12 +167,12 @@ async def clear_parameter(request: ApiRequest, parameter: Parameter) -> None:
     await request.require(Behaviour.RELEASE_0_3)
     _, vhost, component, name, _ = parameter
     await request.change(
-        f"{_name_of(vhost, component, name)}: deleted",
+        f"{_describe_parameter(vhost, component, name)}: deleted",
         lambda request_id: changes.clear_parameter(request_id, vhost, component, name),
     )
 
 
-def _name_of(vhost: str, component: str, name: str) -> str:
+def _describe_parameter(vhost: str, component: str, name: str) -> str:
     """The parameter, for the log."""
     if not vhost:
         return f"global parameter {name!r}"

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
-from node.broker.metadata.accounts.permissions import allows, expand_variables, read_pattern
+from node.broker.metadata.accounts.permissions import allows, automaton_of, expand_variables
 from node.broker.metadata.policies.policy import APPLY_TO
 from node.broker.regex.automaton import Automaton
 from node.broker.topics.filter_lists import FilterListRule, check_list, is_filter_list
@@ -17,7 +17,7 @@ from node.management.api.resource import Resource
 from node.management.api.responses.sorting import sorted_cooperatively
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
-NAMED_MAX = 10
+LISTED_NAMES_MAX = 10
 """Names returned per kind."""
 
 QualifiedName = tuple[str, str]
@@ -82,7 +82,7 @@ class MatchingKeys(Resource, path="matches/{vhost}/{exchange}"):
 
 async def _compile(pattern: str) -> Automaton:
     """Raises 406 for an invalid pattern. Runs in a thread: compiling a complex one takes up to 0.1 s."""
-    return await asyncio.to_thread(read_pattern, pattern)
+    return await asyncio.to_thread(automaton_of, pattern)
 
 
 async def _summarize(
@@ -92,4 +92,7 @@ async def _summarize(
     await map_cooperatively(
         lambda matched: names.setdefault(matched[1]), await filter_cooperatively(matches, candidates)
     )
-    return {"count": len(names), "names": await sorted_cooperatively(list(names), str, slice(NAMED_MAX))}
+    return {
+        "count": len(names),
+        "names": await sorted_cooperatively(list(names), str, slice(LISTED_NAMES_MAX)),
+    }

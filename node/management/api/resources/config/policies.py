@@ -15,13 +15,13 @@ from typing import Annotated, Any
 from pydantic import Field
 
 from node.broker.argument_conflicts import find_conflicts
-from node.broker.argument_tables import EMPTY, check_unframed, decode_table
+from node.broker.argument_tables import EMPTY, check_fits_frame, decode_table
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import check_pattern
 from node.broker.metadata.policies.definition import (
     FEDERATION_KEYS,
     effective_definition,
-    explain,
+    settings_with_sources,
     validation_error,
     version_of_definition,
 )
@@ -35,11 +35,11 @@ from node.management.api.parsing.models import Model, Object, falsy_as, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
 from node.management.api.responses.pagination import Listing
-from node.management.api.warnings import preview, warning_of
-from node.management.consequences import DORMANT, Proposal
+from node.management.api.warnings import preview, warn_of_consequences
+from node.management.consequences import DORMANT_ARGUMENT_TEXT, ProposedChanges
 from node.management.interfaces import Command
 from node.management.links import LinkChanges
-from node.session.access.access_control import Writer
+from node.session.access.access_control import DetachedPrincipal
 from node.session.access.forwarding import forwarding_error, targets_of_policy
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
@@ -58,7 +58,7 @@ class Policies(Resource, path="policies"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return self._list(request, request.open_vhosts())
+        return self._list(request, request.accessible_vhosts())
 
     def _list(self, request: ApiRequest, vhosts: list[str]) -> Listing[Any]:
         by_vhost = [
@@ -96,31 +96,33 @@ class OnePolicy(
         """Create or replace it. Omitted fields get their defaults."""
         await request.require(Behaviour.RELEASE_0_3)
         vhost, name = request.vhost, request["policy"]
-        body, proposal = await _propose(request, is_operator=self.is_operator)
+        body, proposal = await _validated_proposal(request, is_operator=self.is_operator)
         command: Command = partial(
             changes.set_policy, vhost=vhost, name=name, **dict(body), is_operator=self.is_operator
         )
         if not body.definition.keys().isdisjoint(FEDERATION_KEYS):
             links = LinkChanges(request.node.core, request.caller)
             command = links.with_author((vhost, POLICY_COMPONENT, name), command)
-        async with warning_of(request, proposal):
-            reply = await request.change(f"{self._title} {name!r} in vhost {vhost!r}: {dict(body)}", command)
+        async with warn_of_consequences(request, proposal):
+            reply = await request.change(
+                f"{self._kind_label} {name!r} in vhost {vhost!r}: {dict(body)}", command
+            )
         return Created() if reply.created else None
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete the policy."""
         await request.require(Behaviour.RELEASE_0_3)
         vhost, name = request.vhost, request["policy"]
-        async with warning_of(request, _propose_deletion(request, is_operator=self.is_operator)):
+        async with warn_of_consequences(request, _deletion_proposal(request, is_operator=self.is_operator)):
             await request.change(
-                f"{self._title} {name!r} in vhost {vhost!r}: deleted",
+                f"{self._kind_label} {name!r} in vhost {vhost!r}: deleted",
                 lambda request_id: changes.clear_policy(
                     request_id, vhost, name, is_operator=self.is_operator
                 ),
             )
 
     @property
-    def _title(self) -> str:
+    def _kind_label(self) -> str:
         return "operator policy" if self.is_operator else "policy"
 
 
@@ -134,12 +136,12 @@ class PolicyDryRun(
     @takes(PolicyBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
         """Preview its creation or replacement."""
-        _, proposal = await _propose(request, is_operator=self.is_operator)
+        _, proposal = await _validated_proposal(request, is_operator=self.is_operator)
         return await preview(request, proposal)
 
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
         """Preview its deletion."""
-        return await preview(request, _propose_deletion(request, is_operator=self.is_operator))
+        return await preview(request, _deletion_proposal(request, is_operator=self.is_operator))
 
 
 class OperatorPolicies(Policies, path="operator-policies"):
@@ -174,17 +176,19 @@ class OperatorPolicyDryRun(
 
 
 def _find(request: ApiRequest, *, is_operator: bool) -> Policy:
-    return errors.found(
+    return errors.found_or_404(
         request.metadata.policies.get(request.vhost, request["policy"], is_operator=is_operator)
     )
 
 
-async def _propose(request: ApiRequest, *, is_operator: bool) -> tuple[PolicyBody, Proposal]:
+async def _validated_proposal(
+    request: ApiRequest, *, is_operator: bool
+) -> tuple[PolicyBody, ProposedChanges]:
     """Validate the policy of a request. Raises 400."""
     vhost, name = request.vhost, request["policy"]
     body = request.body(PolicyBody)
     await request.require(version_of_definition(body.definition, is_operator=is_operator))
-    check_unframed(body.definition)
+    check_fits_frame(body.definition)
     with suppress(PreconditionFailed):  # the command raises it again
         await asyncio.to_thread(check_pattern, body.pattern)  # caches the automaton for the command
     await _check_federation(request, body.definition)
@@ -194,28 +198,30 @@ async def _propose(request: ApiRequest, *, is_operator: bool) -> tuple[PolicyBod
         raise errors.bad_request(error.text, _field_errors(body, is_operator=is_operator)) from None
     except UnicodeEncodeError:
         raise errors.bad_request("a name or a text is not valid Unicode") from None
-    proposal = Proposal().set_policy(vhost, name, **dict(body), is_operator=is_operator)
+    proposal = ProposedChanges().set_policy(vhost, name, **dict(body), is_operator=is_operator)
     if not request.has_tag(Tag.ADMINISTRATOR) and (policy := proposal.policies[vhost][is_operator, name]):
-        await _check_forwarding(request, policy)
+        await _check_topic_permissions(request, policy)
     return body, proposal
 
 
-async def _check_forwarding(request: ApiRequest, policy: Policy) -> None:
+async def _check_topic_permissions(request: ApiRequest, policy: Policy) -> None:
     """Raises 401 if the policy would pass the caller's topic permissions. Anybody may set again what exists."""
     old = request.metadata.policies.get(policy.vhost, policy.name, is_operator=policy.is_operator)
     content_of = attrgetter("pattern", "apply_to", "priority", "definition")
     if old is not None and content_of(old) == content_of(policy):
         return
-    maker = Writer(request.node.core, request.caller.name, request.caller.grant, policy.vhost, None)
+    maker = DetachedPrincipal(
+        request.node.core, request.caller.name, request.caller.grant, policy.vhost, None
+    )
     for target in dict.fromkeys(await filter_cooperatively(bool, targets_of_policy(maker, policy))):
         if target and (error := await request.decided(partial(forwarding_error, maker, target))):
             raise errors.not_allowed(error.text)
         await yield_if_due()
 
 
-def _propose_deletion(request: ApiRequest, *, is_operator: bool) -> Proposal:
+def _deletion_proposal(request: ApiRequest, *, is_operator: bool) -> ProposedChanges:
     policy = _find(request, is_operator=is_operator)
-    return Proposal({policy.vhost: {(is_operator, policy.name): None}})
+    return ProposedChanges({policy.vhost: {(is_operator, policy.name): None}})
 
 
 def _field_errors(body: PolicyBody, *, is_operator: bool) -> dict[str, str]:
@@ -261,12 +267,14 @@ def effective_settings(record: QueueRecord) -> dict[str, Any]:
     names = {source: each.name for source, each in policies.items() if each is not None}
     shown = {
         key: {"value": value, "source": source, "policy": names.get(source)}
-        for key, (value, source) in explain(record.active_table, record.online, *tables).items()
+        for key, (value, source) in settings_with_sources(
+            record.table_without_dormant, record.online, *tables
+        ).items()
     }
     for conflict in find_conflicts(decode_table(record.effective_arguments)):
         shown[conflict.loser.removeprefix("x-")]["no_effect"] = conflict.advice
     for name, value in record.arguments.items():
-        dormant = {"value": value, "source": "argument", "policy": None, "no_effect": DORMANT}
+        dormant = {"value": value, "source": "argument", "policy": None, "no_effect": DORMANT_ARGUMENT_TEXT}
         shown.setdefault(name.removeprefix("x-"), dormant)
     return shown
 

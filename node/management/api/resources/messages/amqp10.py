@@ -6,18 +6,18 @@ from typing import Any, Final
 from uuid import UUID
 
 from node.message.field_types import shown
-from node.message.properties import ORIGINAL_HEADER, BasicProperties
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.protocols.amqp10.wire import encoded, layout
 from node.protocols.amqp10.wire.codec import find_sections
 from node.protocols.amqp10.wire.errors import DecodeError
 from node.protocols.amqp10.wire.sections import Properties
-from node.protocols.amqp10.wire.to_record import ENCODED_TYPE
+from node.protocols.amqp10.wire.to_record import ENCODED_BODY_TYPE
 from node.protocols.amqp10.wire.types import Described, Uuid, decode
 from node.session.clients.client import Row
 
 DECODED_BYTES_MAX: Final = 16 << 10
 """Of the properties, and of a body that is no string. Each byte may be a value, which takes a microsecond or two."""
-_STRING_HEADS: Final = {
+_STRING_BODY_PREFIXES: Final = {
     encoded.described(layout.VALUE, bytes([code])): encoded.WIDTHS[code] for code in b"\xa1\xb1"
 }
 """How a body begins that is a string, and the bytes of the size that follows."""
@@ -28,13 +28,13 @@ def show_amqp10(properties: BasicProperties, body: bytes) -> Row:
 
     What cannot be decoded is left out: the header and the payload are shown in any case.
     """
-    original = (properties.headers or {}).get(ORIGINAL_HEADER)
+    original = (properties.headers or {}).get(AMQP10_ORIGINAL_HEADER)
     if not isinstance(original, bytes | bytearray):
         return {}
     fields: Row = {"properties": {}}
     with suppress(DecodeError):
         fields["properties"] = _properties(bytes(original))
-    if properties.type == ENCODED_TYPE.decode():
+    if properties.type == ENCODED_BODY_TYPE.decode():
         with suppress(DecodeError):
             fields |= _body(body)
     return {"amqp10": fields}
@@ -48,7 +48,7 @@ def _properties(original: bytes) -> Row:
 
 
 def _body(body: bytes) -> Row:
-    for head, width in _STRING_HEADS.items():
+    for head, width in _STRING_BODY_PREFIXES.items():
         if body.startswith(head):
             start = len(head) + width
             text = body[start : start + int.from_bytes(body[len(head) : start])]

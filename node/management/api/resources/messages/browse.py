@@ -13,7 +13,7 @@ from cluster.roster import node_name_of
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
-from node.broker.queues.commands.provenance import NOWHERE, Provenance
+from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.version import Behaviour
 from node.errors import ResourceLocked
 from node.management.api import errors
@@ -27,14 +27,14 @@ from node.management.api.resources.messages.moved_ids import translate
 from node.management.api.resources.messages.remote_search import RemoteSearch
 from node.management.api.resources.messages.search import (
     NUMBER_DIGITS_MAX,
-    NUMBER_END,
+    UINT64_LIMIT,
     Cursor,
     Filters,
     FoundMessage,
     Search,
     SearchParams,
-    names_of,
     provenance_in,
+    records_by_command,
 )
 from node.management.interfaces import Command
 from node.message.field_types import shown
@@ -45,7 +45,7 @@ COUNT_DEFAULT = 50
 COUNT_MAX = 500
 PAGE_BYTES_MAX = 1 << 20
 """Message bytes in one response. A longer payload is truncated."""
-MOVE_SEPARATOR = "_"
+CURSOR_GENERATION_SEPARATOR = "_"
 """In a cursor of a queue that has moved, its generation and the provenance of the next message follow this."""
 
 
@@ -60,7 +60,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
     @takes(query=BrowseParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Browse or search them without consuming. Returns one page, and the cursor `next`."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         params = request.params(BrowseParams)
         if params.state == "retained":
             await request.require(Behaviour.RELEASE_0_5)
@@ -78,12 +78,15 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
                     search.cursor = each.cursor
                     break
                 messages.append(
-                    {"id": each.id_in(request.node.core), **_show(each, now_ms, min(truncate, left_bytes))}
+                    {
+                        "id": each.browse_id(request.node.core),
+                        **_show(each, now_ms, min(truncate, left_bytes)),
+                    }
                 )
                 left_bytes -= size_bytes
                 await yield_if_due()
         rest = await continuation(request, record, search)
-        await name_holders(request, messages)
+        await add_consumer_details(request, messages)
         return {"messages": messages, **rest}
 
 
@@ -92,24 +95,28 @@ class MessagePayload(Resource, path="queues/{vhost}/{queue}/messages/{id}/payloa
 
     async def get(self, request: ApiRequest) -> Payload:
         """Download it in full, as raw bytes. `id` comes from `.../messages`."""
-        record = await open_queue(request)
-        params = SearchParams.parse({"ids": request["id"], "state": _state_of(request["id"], record)})
+        record = await authorized_queue(request)
+        params = SearchParams.parse(
+            {"ids": request["id"], "state": _search_state_for_id(request["id"], record)}
+        )
         search = await search_in(request, record, params, count=0, body_bytes_max=sys.maxsize)
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 return Payload(each.record.body)
-        request.node.changes.check_place(record)
+        request.node.changes.check_not_moved(record)
         raise errors.not_found()
 
 
-def _state_of(message_id: str, record: QueueRecord) -> str:
+def _search_state_for_id(message_id: str, record: QueueRecord) -> str:
     """The `state` in which a search finds a message."""
     if record.settings.is_stream:
         return "retained" if message_id.isdigit() else "delayed"
     return "retained" if message_id.isdigit() and record.settings.retention_ms else ""
 
 
-async def open_queue(request: ApiRequest, *, action: str = "read", name: str | None = None) -> QueueRecord:
+async def authorized_queue(
+    request: ApiRequest, *, action: str = "read", name: str | None = None
+) -> QueueRecord:
     """The queue of the path, or `name` in its vhost, after checking the caller's permission for `action`.
 
     On return, the replica that this node reads has applied all earlier operations on the queue.
@@ -124,10 +131,10 @@ async def open_queue(request: ApiRequest, *, action: str = "read", name: str | N
     record = metadata.topology.queue(vhost, name)
     if record is None:
         await request.node.changes.catch_up()
-        record = errors.found(metadata.topology.queue(vhost, name))
+        record = errors.found_or_404(metadata.topology.queue(vhost, name))
     if record.exclusive:
         raise ResourceLocked(f"queue '{name}' is exclusive: only its own connection can use its messages")
-    record = errors.found(await request.node.changes.settled_queue(record.uid))
+    record = errors.found_or_404(await request.node.changes.queue_after_cutover(record.uid))
     await request.node.changes.query_queue(record)
     return record
 
@@ -141,7 +148,7 @@ async def change_messages(
     action: str,
     count: Callable[[Any], int] | None = None,
 ) -> object:
-    """Commit a command in the shard of a queue that `open_queue` has returned. See `Administration.submit`."""
+    """Commit a command in the shard of a queue that `authorized_queue` has returned. See `Administration.submit`."""
     text = f"queue {record.name!r} in vhost {record.vhost!r}: {text}"
     subject = Detail("queue", action, record.vhost, record.name)
     return await request.node.changes.submit(
@@ -172,14 +179,14 @@ async def search_in(
     filters = replace(filters, states=tuple([state for state in filters.states if state in states]))
     if not filters.states:
         raise errors.bad_request("the operation does not apply to messages in this state")
-    cursor, made_in, provenance = _read_cursor(params.cursor) if params.cursor else (None, 0, NOWHERE)
+    cursor, made_in, provenance = _read_cursor(params.cursor) if params.cursor else (None, 0, NO_PROVENANCE)
     if cursor is not None and (cursor.state == MessageState.RETAINED) != (params.state == "retained"):
         raise errors.bad_request("from must be the next of an earlier response")
     stats, generation = request.node.stats, 0
     if params.state != "retained":  # an offset is the same in each shard
         generation, places = await translate(stats, record, list(map(provenance_in, params.ids)))
         if generation and places:
-            filters = replace(filters, names=names_of(places.values()), ids=sorted(params.ids))
+            filters = replace(filters, names=records_by_command(places.values()), ids=sorted(params.ids))
         if cursor is not None and made_in != generation:
             _, places = await translate(stats, record, [provenance])
             cursor = cursor._replace(position=(*cursor.position[:3], *places[provenance].place))
@@ -194,19 +201,19 @@ async def search_in(
 
 def _read_cursor(text: str) -> tuple[Cursor, int, Provenance]:
     """Read what `cursor_text` wrote. Raises 400."""
-    place, separator, rest = text.partition(MOVE_SEPARATOR)
+    place, separator, rest = text.partition(CURSOR_GENERATION_SEPARATOR)
     cursor, parts = Cursor.parse(place), rest.split(".")
     if not separator:
         return cursor, 0, Provenance(0, *cursor.position[3:])
-    numbers = [int(part) if is_number(part, NUMBER_DIGITS_MAX) else NUMBER_END for part in parts]
-    if len(numbers) != 1 + len(Provenance._fields) or max(numbers) >= NUMBER_END:
+    numbers = [int(part) if is_number(part, NUMBER_DIGITS_MAX) else UINT64_LIMIT for part in parts]
+    if len(numbers) != 1 + len(Provenance._fields) or max(numbers) >= UINT64_LIMIT:
         raise errors.bad_request("from must be the next of an earlier response")
     return cursor, numbers[0], Provenance._make(numbers[1:])
 
 
 def cursor_text(cursor: Cursor, generation: int, provenance: Provenance) -> str:
     return (
-        f"{cursor}{MOVE_SEPARATOR}{'.'.join(map(str, (generation, *provenance)))}"
+        f"{cursor}{CURSOR_GENERATION_SEPARATOR}{'.'.join(map(str, (generation, *provenance)))}"
         if generation
         else str(cursor)
     )
@@ -220,7 +227,7 @@ async def continuation(request: ApiRequest, record: QueueRecord, search: Search)
         place = Provenance(search.generation, *cursor.position[3:])
         _, provenances = await translate(request.node.stats, record, [place], is_reverse=True)
         text = cursor_text(cursor, search.generation, provenances[place])
-    request.node.changes.check_place(record)
+    request.node.changes.check_not_moved(record)
     return {"next": text, "unreadable": search.unreadable}
 
 
@@ -273,7 +280,7 @@ def show_base64(payload: bytes) -> dict[str, str]:
     return {"payload": b64encode(payload).decode(), "payload_encoding": "base64"}
 
 
-async def name_holders(request: ApiRequest, messages: list[dict[str, Any]]) -> None:
+async def add_consumer_details(request: ApiRequest, messages: list[dict[str, Any]]) -> None:
     """Add the consumer of each unacked message, where the caller may see it."""
     held = [message for message in messages if "holder" in message]
     consumers = await visible_consumers(request) if held else {}

@@ -19,7 +19,7 @@ from node.system.cooperative import drain
 
 GET_BYTES_MAX = 16 << 20
 """No further message is fetched beyond this: all of them stay in memory until the response is sent."""
-OUTCOMES = {
+OUTCOME_BY_ACKMODE = {
     "ack_requeue_false": Disposition.ACK,
     "reject_requeue_false": Disposition.REJECT,
     "ack_requeue_true": Disposition.NACK,
@@ -59,7 +59,7 @@ class QueueGet(Resource, path="queues/{vhost}/{queue}/get", is_long=True):
                 deliveries.append(delivery)
                 size_bytes += len(delivery.record.header) + len(delivery.record.body)
             if deliveries:
-                client.settle(deliveries, OUTCOMES[body.ackmode])
+                client.settle(deliveries, OUTCOME_BY_ACKMODE[body.ackmode])
         return LargeRows(_show(delivery, body.encoding, body.truncate) for delivery in drain(deliveries))
 
 

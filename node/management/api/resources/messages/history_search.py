@@ -8,8 +8,14 @@ from cluster.types import Entry
 from node.broker.queues.browse import BrowsedRun, MessageState, cursor_after
 from node.broker.queues.state.history import Extent, History
 from node.core import NodeCore
-from node.management.api.resources.messages.search import Cursor, Filters, FoundMessage, Search, kept_messages
-from node.management.awaiting import await_readable
+from node.management.api.resources.messages.search import (
+    Cursor,
+    Filters,
+    FoundMessage,
+    Search,
+    read_run_messages,
+)
+from node.management.awaiting import await_disk_read
 from node.system.cooperative import yield_if_due
 
 
@@ -36,7 +42,7 @@ class HistorySearch(Search):
                 try:
                     entry = self._entry(run, 0)
                 except ReadPending:
-                    await await_readable(self._core)
+                    await await_disk_read(self._core)
                     continue
             if entry is None or self._count_if_lost(entry, run):
                 self.left -= 1
@@ -65,7 +71,7 @@ class HistorySearch(Search):
             since_ms = max(since_ms, self._now_ms() - filters.age_ms_max)
         stream, skipped = self._core.queues[self._group].stream(self._uid), filters.position - 1
         resumed = self._offset or (stream.offset_after(skipped) if stream else history.start + skipped)
-        return max(resumed, filters.offset, history.position_at(since_ms))
+        return max(resumed, filters.offset, history.position_at_time(since_ms))
 
     def _next_extent(self, history: History | None) -> Extent | None:
         """The next messages that may match. None: there are no more."""
@@ -85,7 +91,7 @@ class HistorySearch(Search):
     def _messages(self, run: BrowsedRun, entry: Entry, ts: int) -> Iterator[FoundMessage]:
         command_offset, first = run.position[4:]
         count = min(run.messages, self.left)
-        for number, record, _ in kept_messages(entry.data, command_offset, first, count):
+        for number, record, _ in read_run_messages(entry.data, command_offset, first, count):
             self.left -= 1
             passed = number - first
             self._move_to(run.position[2] + passed + 1)

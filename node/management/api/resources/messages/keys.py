@@ -16,7 +16,12 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import COUNT_DEFAULT, COUNT_MAX, name_holders, open_queue
+from node.management.api.resources.messages.browse import (
+    COUNT_DEFAULT,
+    COUNT_MAX,
+    add_consumer_details,
+    authorized_queue,
+)
 from node.management.api.resources.messages.search import generation_of, message_id_of
 from node.management.stats.keys import MessageKey, read_backlogs, read_key
 from node.management.stats.shard_queries import ShardQuery
@@ -37,7 +42,7 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
     @takes(query=KeysParams)
     async def get(self, request: ApiRequest) -> list[dict[str, Any]]:
         """List the largest backlogs and what holds them back, or the keys that have been at one message for longest."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         params, settings = request.params(KeysParams), record.settings
         is_backlog = params.view == "backlog" or (settings.is_fair and not (params.view or settings.order_by))
         if not (settings.is_fair if is_backlog else settings.order_by):
@@ -51,8 +56,8 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
         )
         query = ShardKeys([record.group], record.uid, min(params.count, COUNT_MAX), only, is_backlog)
         rows = await request.node.stats.query_shard(query)
-        request.node.changes.check_place(record)
-        await name_holders(request, rows)
+        request.node.changes.check_not_moved(record)
+        await add_consumer_details(request, rows)
         return rows
 
 

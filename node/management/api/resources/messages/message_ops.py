@@ -13,17 +13,17 @@ from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
-from node.broker.queues.death_headers import origin_of
+from node.broker.queues.death_headers import route_before_death
 from node.broker.version import Behaviour
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.browse import (
+    authorized_queue,
     change_messages,
     continuation,
     cursor_text,
-    open_queue,
     search_in,
 )
 from node.management.api.resources.messages.search import FoundMessage, SearchParams
@@ -58,7 +58,7 @@ class DeleteMessages(Resource, path="queues/{vhost}/{queue}/messages/delete"):
     @takes(Selection)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Delete them."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         matches, rest, _ = await _select(
             request, request.body(Selection), record, MessageState.READY, MessageState.DELAYED
         )
@@ -73,8 +73,8 @@ class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Move them `to` a queue of the same virtual host."""
         body = request.body(MoveBody)
-        record = await open_queue(request)
-        target = await open_queue(request, action="write", name=body.to)
+        record = await authorized_queue(request)
+        target = await authorized_queue(request, action="write", name=body.to)
         if target.uid == record.uid:
             raise errors.bad_request("the messages are in this queue")
         matches, rest, _ = await _select(request, body, record, MessageState.READY)
@@ -90,20 +90,20 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
     @takes(Selection)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         matches, rest, generation = await _select(
             request, request.body(Selection), record, MessageState.READY
         )
         by_origin: dict[str, list[FoundMessage]] = {}
         for each in matches:
-            origin = origin_of(each.record.properties, record.name) if each.is_dead_letter else None
+            origin = route_before_death(each.record.properties, record.name) if each.is_dead_letter else None
             by_origin.setdefault(origin[0] if origin is not None else "", []).append(each)
         targets: list[tuple[QueueRecord, list[FoundMessage]]] = []
         for name, dead_letters in by_origin.items():
             target = request.metadata.topology.queue(record.vhost, name)
             if target is not None and not target.exclusive:
                 # All permissions are checked before anything is sent.
-                targets.append((await open_queue(request, action="write", name=name), dead_letters))
+                targets.append((await authorized_queue(request, action="write", name=name), dead_letters))
         redriven = 0
         for target, dead_letters in targets:
             to = f" back to queue {target.name!r}"
@@ -128,8 +128,8 @@ class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/resched
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Make them ready after `delay_ms`, or at `deliver_at_ms`."""
         # It is a move within one queue: messages are taken out, and put back with another time.
-        await open_queue(request)
-        record = await open_queue(request, action="write")
+        await authorized_queue(request)
+        record = await authorized_queue(request, action="write")
         body = request.body(RescheduleBody)
         given = body.model_fields_set
         if ("delay_ms" in given) == ("deliver_at_ms" in given):
@@ -159,7 +159,7 @@ async def _select(
     await request.require(Behaviour.RELEASE_0_3)
     limit = min(body.limit, SELECTED_MAX)
     search = await search_in(request, record, body, states, count=limit, body_bytes_max=0)
-    if not (search.filters.is_bounded or body.all):
+    if not (search.filters.has_criteria or body.all):
         raise errors.bad_request("select the messages with ids, search criteria or all")
     matches: list[FoundMessage] = []
     async with aclosing(search.results()) as messages:

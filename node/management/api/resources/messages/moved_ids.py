@@ -15,19 +15,19 @@ from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from node.broker.metadata.records import NO_MOVE, QueueRecord
 from node.broker.queues.commands import hollow
 from node.broker.queues.commands.framing import MalformedCommand
-from node.broker.queues.commands.provenance import NOWHERE, Provenance
+from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.moves.entry_runs import EntryRuns
 from node.broker.version import Behaviour
 from node.core import NodeCore
-from node.management.awaiting import await_readable
+from node.management.awaiting import await_disk_read
 from node.management.stats.cluster import ClusterStats
 from node.management.stats.shard_queries import ShardQuery
 from node.system.cooperative import yield_if_due
 
-PART_S: Final = 0.5
+QUERY_TIME_BUDGET_S: Final = 0.5
 """After so long a replica ends its response, well before the timeout of the query."""
-PART_IDS_MAX = 2_000
-LISTED_MIN = 1_024
+IDS_PER_QUERY_MAX = 2_000
+EARLY_STOP_ENTRIES_MIN = 1_024
 """After so many entries, and whenever they have doubled, a search looks whether it needs any later ones."""
 
 
@@ -51,7 +51,7 @@ async def translate(
         return 0, dict(zip(ids, ids, strict=True))
     left, found = sorted(set(ids)), dict[Provenance, Provenance]()
     while True:
-        query = TranslateIds([record.group], record.uid, [*left[:PART_IDS_MAX]], is_reverse)
+        query = TranslateIds([record.group], record.uid, [*left[:IDS_PER_QUERY_MAX]], is_reverse)
         generation, *rows = await stats.query_shard(query)
         found.update(zip(left, map(Provenance._make, rows), strict=False))
         if not (left := left[len(rows) :]):
@@ -72,7 +72,7 @@ async def answer_translation(core: NodeCore, query: TranslateIds) -> AsyncIterat
         ends_s = 0.0
         for sought in ids:
             rows.append(await translator.translate(sought))
-            if time.monotonic() > (ends_s := ends_s or time.monotonic() + PART_S):
+            if time.monotonic() > (ends_s := ends_s or time.monotonic() + QUERY_TIME_BUDGET_S):
                 break
             await yield_if_due()
         yield [[group], queue.generation, *rows] if core.shards.get(group) is machine else [[]]
@@ -96,10 +96,10 @@ class _Translator:
         self._group = group
         self._runs = runs
         self._is_reverse = is_reverse
-        self._last_id = max(filter(self._needs_search, ids), default=NOWHERE)
+        self._highest_sought_id = max(filter(self._needs_search, ids), default=NO_PROVENANCE)
         self._indexes: list[int] | None = None
-        self._firsts: dict[int, _Span] = {}
-        self._damaged: list[int] = []
+        self._first_span_by_index: dict[int, _Span] = {}
+        self._damaged_indexes: list[int] = []
         self._last_read: tuple[int, list[_Span]] = (0, [])
 
     async def translate(self, sought: Provenance) -> Provenance:
@@ -110,8 +110,8 @@ class _Translator:
         before, behind = await self._neighbours(sought)
         if before and before.given <= sought < before.given.after(before.messages):
             return before.wanted.after(sought.record - before.given.record)
-        end = before.wanted.after(before.messages) if before else NOWHERE
-        for index in () if self._is_reverse else sorted(self._damaged):
+        end = before.wanted.after(before.messages) if before else NO_PROVENANCE
+        for index in () if self._is_reverse else sorted(self._damaged_indexes):
             if end.log_index < index and (behind is None or index < behind.wanted.log_index):
                 place = min(next(self._runs.places_in(index)))
                 return Provenance(self._runs.generation, *place)  # a search counts it as unreadable
@@ -133,21 +133,25 @@ class _Translator:
         low, high = 0, len(indexes)
         while low < high:
             middle = (low + high) // 2
-            if indexes[middle] not in self._firsts and not await self._spans_in(indexes[middle]):
+            if indexes[middle] not in self._first_span_by_index and not await self._spans_in(indexes[middle]):
                 del indexes[middle]
                 high -= 1
-            elif self._firsts[indexes[middle]].given <= sought:
+            elif self._first_span_by_index[indexes[middle]].given <= sought:
                 low = middle + 1
             else:
                 high = middle
-        spans = (await self._spans_in(indexes[low - 1]) or [self._firsts[indexes[low - 1]]]) if low else []
+        spans = (
+            (await self._spans_in(indexes[low - 1]) or [self._first_span_by_index[indexes[low - 1]]])
+            if low
+            else []
+        )
         at = bisect_right(spans, sought, key=attrgetter("given"))
-        following = self._firsts[indexes[low]] if low < len(indexes) else None
+        following = self._first_span_by_index[indexes[low]] if low < len(indexes) else None
         return spans[at - 1] if at else None, spans[at] if at < len(spans) else following
 
     async def _list_entries(self) -> list[int]:
         """Ascending, up to one that lies behind all ids. So the messages that came since a move cost little."""
-        bounded, due_count = [], LISTED_MIN
+        bounded, due_count = [], EARLY_STOP_ENTRIES_MIN
         for each in self._runs.blocks():
             bounded.append(each)
             await yield_if_due()
@@ -157,7 +161,11 @@ class _Translator:
                     2 * len(self._runs.by_index),
                     sorted(filter(low.__gt__, self._runs.by_index)),
                 )
-                if whole and (spans := await self._spans_in(whole[-1])) and spans[0].given > self._last_id:
+                if (
+                    whole
+                    and (spans := await self._spans_in(whole[-1]))
+                    and spans[0].given > self._highest_sought_id
+                ):
                     return whole
             self._runs.add(block)
             await yield_if_due()
@@ -171,7 +179,7 @@ class _Translator:
                 await yield_if_due()
             self._last_read = (index, await self._read(index, sorted(offsets)))
         if spans := self._last_read[1]:
-            self._firsts[index] = spans[0]
+            self._first_span_by_index[index] = spans[0]
         return spans
 
     async def _read(self, index: int, command_offsets: list[int]) -> list[_Span]:
@@ -191,9 +199,9 @@ class _Translator:
             try:
                 return self._core.host.directory.entry(self._group, index).data
             except ReadPending:
-                await await_readable(self._core)
+                await await_disk_read(self._core)
             except (RepairPending, LostEntry):
-                self._damaged.append(index)
+                self._damaged_indexes.append(index)
                 break
             except KeyError:
                 break

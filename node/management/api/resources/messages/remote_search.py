@@ -20,9 +20,9 @@ from node.message.records import Record
 from node.session.clients.client import Row
 from node.system.cooperative import yield_if_due
 
-PART_S: Final = 0.5
+QUERY_TIME_BUDGET_S: Final = 0.5
 """After so long a replica ends its response, well before the timeout of the query."""
-PART_BYTES_MAX: Final = 2 << 20
+RESPONSE_BYTES_MAX: Final = 2 << 20
 """Headers and bodies in one response."""
 BODY_PART_BYTES_MAX: Final = 32 << 20
 """Of a single body that is downloaded. Each part reads the whole log entry."""
@@ -121,14 +121,14 @@ async def answer_search(core: NodeCore, query: MessageSearch) -> AsyncIterator[l
         return
     search = local_search(core, group, query.uid, _unpack_filters(query.filters), Cursor.parse(query.cursor))
     search.left, search.left_bytes = query.budget
-    search.ends_s = time.monotonic() + PART_S
-    matches_left, left_bytes = query.matches, BODY_PART_BYTES_MAX if offset else PART_BYTES_MAX
+    search.ends_s = time.monotonic() + QUERY_TIME_BUDGET_S
+    matches_left, left_bytes = query.matches, BODY_PART_BYTES_MAX if offset else RESPONSE_BYTES_MAX
     part: list[Any] = [[group]]
     part_bytes = 0
     async with aclosing(search.results()) as matches:
         async for each in matches:
             if matches_left == query.matches:  # reading a large entry may have taken all the time
-                search.ends_s = max(search.ends_s, time.monotonic() + PART_S / 2)
+                search.ends_s = max(search.ends_s, time.monotonic() + QUERY_TIME_BUDGET_S / 2)
             part.append(_pack_found(each))
             size_bytes = len(each.record.header) + 200
             body = memoryview(each.record.body)[offset:body_bytes_max]

@@ -15,7 +15,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Flag, LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import change_messages, open_queue
+from node.management.api.resources.messages.browse import authorized_queue, change_messages
 from node.management.api.resources.topology.queue_rows import show_retained
 from node.management.api.resources.topology.queues import refuse_stream
 from node.management.interfaces import UnansweredError
@@ -41,7 +41,7 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Their number, the time of the oldest, and the progress of the last replay."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         queue_stats = (await read_queues(request.node.stats, [record])).queue_stats(record)
         if queue_stats is None:
             raise UnansweredError("no replica of the queue is in reach")
@@ -63,9 +63,9 @@ class QueueReplay(Resource, path="queues/{vhost}/{queue}/replay"):
         command = partial(start_replay, uid=record.uid, period=period)
         if body.dry_run:
             return await _dry_run(request, record, period)
-        until = "now" if body.until_ms is None else _format(body.until_ms)
-        text = f"replay what was acknowledged from {_format(body.since_ms)} to {until}"
-        command = partial(command, token=_token(body.id), by=request.caller.name)
+        until = "now" if body.until_ms is None else _format_time(body.until_ms)
+        text = f"replay what was acknowledged from {_format_time(body.since_ms)} to {until}"
+        command = partial(command, token=_idempotency_token(body.id), by=request.caller.name)
         return _answer(await change_messages(request, record, text, command, action="replayed", count=int))
 
     async def delete(self, request: ApiRequest) -> None:
@@ -87,11 +87,11 @@ class QueueRetained(Resource, path="queues/{vhost}/{queue}/retained"):
     async def delete(self, request: ApiRequest) -> dict[str, Any]:
         """Drop them, and cancel a replay of any of them. Returns how many they were."""
         until_ms = request.params(DropParams).until_ms
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         refuse_stream(record, "truncate it")
         await request.require(Behaviour.RELEASE_1_0)
         period = _period(ReplayBody(since_ms=0, until_ms=until_ms))
-        until = "now" if until_ms is None else _format(until_ms)
+        until = "now" if until_ms is None else _format_time(until_ms)
         command = partial(drop_history, uid=record.uid, period=period)
         reply = await change_messages(
             request,
@@ -110,7 +110,7 @@ async def _history_count(request: ApiRequest, record: QueueRecord) -> int:
 
 
 async def _dry_run(request: ApiRequest, record: QueueRecord, period: Period) -> dict[str, Any]:
-    request.node.changes.check_place(record)
+    request.node.changes.check_not_moved(record)
     command = partial(start_replay, uid=record.uid, period=period, is_dry_run=True)
     return _answer(await request.node.changes.read(record.group, command))
 
@@ -119,7 +119,7 @@ async def _open(request: ApiRequest, *, is_change: bool) -> QueueRecord:
     """A replay both reveals messages and puts them into the queue, so it needs both permissions."""
     if is_change:
         await request.require_access("write", "queue", request["queue"])
-    record = await open_queue(request)
+    record = await authorized_queue(request)
     refuse_stream(record, "its readers choose where they begin")
     await request.require(Behaviour.RELEASE_0_5)
     return record
@@ -135,7 +135,7 @@ def _period(body: ReplayBody) -> Period:
     return Period(body.since_ms, body.until_ms)
 
 
-def _token(request_id: str) -> int:
+def _idempotency_token(request_id: str) -> int:
     return (
         int.from_bytes(blake2b(check_unicode("id", request_id), digest_size=8).digest()) if request_id else 0
     )
@@ -147,5 +147,5 @@ def _answer(reply: object) -> dict[str, Any]:
     return {"messages": 0 if isinstance(reply, Rejection) else reply}  # its shard has no such queue yet
 
 
-def _format(ms: int) -> str:
+def _format_time(ms: int) -> str:
     return dt.datetime.fromtimestamp(ms // 1000, dt.UTC).isoformat()

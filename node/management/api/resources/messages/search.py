@@ -18,8 +18,8 @@ from pydantic import BeforeValidator, Field
 from cluster.interfaces import LostEntry, ReadPending, RepairPending
 from cluster.types import Entry, EntryKind
 from node.broker.queues import commands
-from node.broker.queues.browse import START, BrowsedRun, MessageState, Position, cursor_after
-from node.broker.queues.commands.provenance import NOWHERE, Provenance
+from node.broker.queues.browse import START_POSITION, BrowsedRun, MessageState, Position, cursor_after
+from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Behaviour
@@ -27,8 +27,8 @@ from node.core import NodeCore
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import CommaStrings, Count, LongCount, Model, check_unicode, is_number
-from node.management.awaiting import await_readable
-from node.message.ids import ids_of, may_have_id, wanted_id
+from node.management.awaiting import await_disk_read
+from node.message.ids import ids_of, may_have_id, normalize_search_id
 from node.message.properties import BasicProperties
 from node.message.records import Record, read_record
 from node.system.cooperative import yield_if_due
@@ -46,9 +46,9 @@ STATES = {
     "": (MessageState.HELD, MessageState.READY, MessageState.DELAYED),
 }
 """By the `state` parameter. Messages in a consumer's read-ahead buffer count as unacked."""
-NUMBER_END = 1 << 64
-NUMBER_DIGITS_MAX = len(str(NUMBER_END))
-MessageName = tuple[int, int, int]
+UINT64_LIMIT = 1 << 64
+NUMBER_DIGITS_MAX = len(str(UINT64_LIMIT))
+MessagePlace = tuple[int, int, int]
 """Log index, command offset and record of a message."""
 
 
@@ -84,7 +84,7 @@ class Cursor(NamedTuple):
 
     state: MessageState
     number: int = 1
-    position: Position = START
+    position: Position = START_POSITION
 
     def __str__(self) -> str:
         """The opaque `next` and `from` of the API."""
@@ -98,7 +98,7 @@ class Cursor(NamedTuple):
         if (
             len(numbers) != len(parts)
             or len(parts) != 8
-            or max(numbers) >= NUMBER_END
+            or max(numbers) >= UINT64_LIMIT
             or numbers[0] > MessageState.RETAINED
         ):
             raise errors.bad_request("from must be the next of an earlier response")
@@ -160,20 +160,20 @@ class Filters:
             1000 * params.age_s_min,
             None if params.age_s_max is None else 1000 * params.age_s_max,
             params.position,
-            names_of(map(provenance_in, params.ids)) if has_ids and not is_retained else None,
+            records_by_command(map(provenance_in, params.ids)) if has_ids and not is_retained else None,
             params.offset,
             params.since_ms,
             sorted([_read_id(text, 1)[0] for text in params.ids]) if has_ids and is_retained else None,
             checked_id("known_as", params.known_as) if params.known_as else None,
-            sorted(params.ids) if any(map(_has_time, params.ids)) else None,
+            sorted(params.ids) if any(map(_id_has_timestamp, params.ids)) else None,
         )
 
     @property
-    def is_bounded(self) -> bool:
+    def has_criteria(self) -> bool:
         """Whether there is any criterion besides the state."""
         return self != Filters(self.states)
 
-    def may_have(self, run: BrowsedRun) -> bool:
+    def may_match_run(self, run: BrowsedRun) -> bool:
         """Whether a run may contain one of the requested ids."""
         if self.names is None:
             return True
@@ -191,7 +191,7 @@ class Filters:
     def matches_age(self, age_ms: int) -> bool:
         return self.age_ms_min <= age_ms and (self.age_ms_max is None or age_ms <= self.age_ms_max)
 
-    def matches(self, name: MessageName, record: Record) -> bool:
+    def matches(self, name: MessagePlace, record: Record) -> bool:
         """Whether a message meets all criteria except its age."""
         return (
             (self.names is None or name[2] in self.names.get(name[:2], ()))
@@ -208,7 +208,7 @@ class Filters:
 
 def checked_id(name: str, text: str) -> str:
     """Of a longer id, only the beginning is compared. Raises 400."""
-    return wanted_id(check_unicode(name, text)[:NAME_BYTES_MAX].decode("utf-8", "surrogateescape"))
+    return normalize_search_id(check_unicode(name, text)[:NAME_BYTES_MAX].decode("utf-8", "surrogateescape"))
 
 
 def provenance_in(message_id: str) -> Provenance:
@@ -217,7 +217,7 @@ def provenance_in(message_id: str) -> Provenance:
     return Provenance(numbers[4] if len(numbers) == 5 else 0, *numbers[:3])
 
 
-def names_of(places: Iterable[Provenance]) -> dict[tuple[int, int], frozenset[int]]:
+def records_by_command(places: Iterable[Provenance]) -> dict[tuple[int, int], frozenset[int]]:
     names: dict[tuple[int, int], list[int]] = {}
     for _, index, command_offset, record in places:
         names.setdefault((index, command_offset), []).append(record)
@@ -239,7 +239,7 @@ def _id_of(provenance: Provenance, ts: int | None) -> str:
     return "-".join(map(str, (*provenance.place, *rest)))
 
 
-def _has_time(message_id: str) -> bool:
+def _id_has_timestamp(message_id: str) -> bool:
     return message_id.count("-") >= 3
 
 
@@ -282,7 +282,7 @@ class FoundMessage(NamedTuple):
     def provenance(self) -> Provenance:
         return self.moved_provenance or Provenance(0, *self.cursor.position[3:])
 
-    def id_in(self, core: NodeCore) -> str:
+    def browse_id(self, core: NodeCore) -> str:
         """Stable for as long as the message is in the queue. That of a retained message is its offset."""
         if self.run.state == MessageState.RETAINED:
             return str(self.cursor.position[2])
@@ -339,7 +339,7 @@ class Search:
                     continue
                 for run in step:
                     while (messages := self._try_read(run)) is None:
-                        await await_readable(self._core)
+                        await await_disk_read(self._core)
                         if self._core.queues.get(self._group) is not machine:
                             return
                     for message in messages:
@@ -378,8 +378,10 @@ class Search:
             if run.state == MessageState.READY
             else 0
         )
-        entry = self._entry(run, skipped) if self.filters.may_have(run) else None
-        provenance, ts = _arrival(entry, run, self.generation) if entry is not None else (NOWHERE, 0)
+        entry = self._entry(run, skipped) if self.filters.may_match_run(run) else None
+        provenance, ts = (
+            _provenance_and_time(entry, run, self.generation) if entry is not None else (NO_PROVENANCE, 0)
+        )
         if (
             entry is None
             or self._count_if_lost(entry, run)
@@ -389,7 +391,7 @@ class Search:
             yield None
             return
         command_offset, record = run.position[4:]
-        kept = kept_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
+        kept = read_run_messages(entry.data, command_offset, record + skipped, run.messages - skipped)
         for record_number, message, is_dead_letter in kept:
             if self.left <= 0:
                 return
@@ -445,7 +447,7 @@ class Search:
         return entry if self._last_scanned_entry[1] else None
 
 
-def _arrival(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance, int]:
+def _provenance_and_time(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance, int]:
     """Where and when the first message of a run has come into its queue."""
     for first, found in commands.find_all(entry.data, *run.position[4:], run.messages) if generation else ():
         if found.data and (provenance := found.provenance):
@@ -455,7 +457,7 @@ def _arrival(entry: Entry, run: BrowsedRun, generation: int) -> tuple[Provenance
     return Provenance(generation, *run.position[3:]), entry.ts
 
 
-def kept_messages(
+def read_run_messages(
     data: bytes, command_offset: int, first: int, count: int
 ) -> Iterator[tuple[int, Record, bool]]:
     """The messages of a run that its entry still has: the record's number, it, and whether it is a dead letter."""

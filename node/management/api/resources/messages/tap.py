@@ -33,7 +33,7 @@ from node.session.topology.declare import SERVER_NAME_PREFIX
 from node.system.cooperative import map_cooperatively, yield_if_due
 
 ID_SIZE_MAX: Final = 64
-WORDS_MAX: Final = 16
+PATTERN_WORDS_MAX: Final = 16
 """Of a pattern. Publishers pay for matching it."""
 MESSAGES_MAX: Final = 100
 """In one answer, from all nodes."""
@@ -48,7 +48,7 @@ class ExchangeTapBody(TapBody):
     routing_key: str = Field("#", description="A pattern, as in a binding to a topic exchange.")
 
 
-class TopicReader(NamedTuple):
+class TopicPrincipal(NamedTuple):
     """The caller, as `topic_error` needs it."""
 
     node: NodeInterface
@@ -75,14 +75,16 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
         pattern = body.routing_key
         if (
             len(check_unicode("routing_key", pattern)) > NAME_BYTES_MAX
-            or len(split_words(pattern)) > WORDS_MAX
+            or len(split_words(pattern)) > PATTERN_WORDS_MAX
         ):
-            raise errors.bad_request(f"routing_key may have {NAME_BYTES_MAX} bytes and {WORDS_MAX} words")
-        reader = TopicReader(core, caller.name, caller.grant, vhost)
+            raise errors.bad_request(
+                f"routing_key may have {NAME_BYTES_MAX} bytes and {PATTERN_WORDS_MAX} words"
+            )
+        reader = TopicPrincipal(core, caller.name, caller.grant, vhost)
         await request.require_access("read", "exchange", exchange)
         if error := await request.decided(lambda: topic_error(reader, "read", exchange, [pattern])):
             raise error
-        await require_queue(request)
+        await require_consumer_rights(request)
         is_by_pattern = isinstance(caller.grant, RemoteGrant)  # a server decides it as it would a binding
 
         def show(copy: Copy) -> Row | None:
@@ -92,7 +94,7 @@ class ExchangeTap(Resource, path="exchanges/{vhost}/{exchange}/tap", serves_reti
         return await read_tap(request, ReadTap(caller.name, body.id, vhost, exchange, pattern, False), show)
 
 
-async def require_queue(request: ApiRequest, subscription: str = "") -> None:
+async def require_consumer_rights(request: ApiRequest, subscription: str = "") -> None:
     """Raise 401 unless the caller could consume: by a temporary queue, as a `subscription`, or by a queue that exists.
 
     The permission to read an exchange shows no message by itself. A server is not asked about every queue.

@@ -10,11 +10,11 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, LongCount, Model, is_number, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.audit_search import NO_ID, AuditFilter, displaced, search
+from node.management.audit_search import ABOVE_ALL_IDS, AuditFilter, displaced_ms_by_user, search
 
 COUNT_MAX: Final = 1000
 _EXACT_MATCH_FIELDS: Final = ("user", "vhost", "kind", "action", "name")
-_EMPTY: Final[Record] = {
+_RECORD_DEFAULTS: Final[Record] = {
     **dict.fromkeys(("id", "at_ms", "until_ms", "kind", "action", "vhost", "name", "text", "cause")),
     **dict.fromkeys(("user", "address", "protocol", "connection", "node", "messages", "before", "after")),
     "count": 1,
@@ -45,7 +45,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
         """List the changes, newest first. Returns `items`, and the cursor `next`; a page before the last may be empty.
 
         `is_recording` is false until all nodes are upgraded. `is_complete` is false if older records are out of reach.
-        `displaced` lists each `user` whose records up to `until_ms` have made room for newer ones.
+        `displaced_ms_by_user` lists each `user` whose records up to `until_ms` have made room for newer ones.
         """
         params, core = request.params(AuditParams), request.node.core
         if not 1 <= params.count <= COUNT_MAX:
@@ -56,19 +56,20 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
             {field: value for field in _EXACT_MATCH_FIELDS if (value := getattr(params, field))},
             params.text.lower(),
             max(params.since_ms, core.cluster_ms() - core.frontend.context.options.audit_age_s_max * 1000),
-            params.until_ms or NO_ID,
+            params.until_ms or ABOVE_ALL_IDS,
             params.temporary,
         )
-        found = await search(request.node.stats, wanted, int(params.cursor or NO_ID), params.count)
+        found = await search(request.node.stats, wanted, int(params.cursor or ABOVE_ALL_IDS), params.count)
         return {
             "items": [
-                _EMPTY | each | {"id": str(each["id"]), "text": sentence(each)} for each in found.records
+                _RECORD_DEFAULTS | each | {"id": str(each["id"]), "text": sentence(each)}
+                for each in found.records
             ],
             "next": str(found.next_id) if found.next_id else None,
             "is_recording": core.auditor.is_recording,
             "is_complete": found.is_complete,
             "displaced": [
                 {"user": user or None, "until_ms": until_ms}
-                for user, until_ms in sorted(displaced(core, wanted).items())
+                for user, until_ms in sorted(displaced_ms_by_user(core, wanted).items())
             ],
         }

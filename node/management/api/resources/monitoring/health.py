@@ -8,7 +8,7 @@ from typing import Any
 from cluster.replication.envelope import Health
 from cluster.roster import State, node_name_of
 from cluster.types import METADATA_GROUP
-from node.broker.metadata.accounts.permissions import read_pattern
+from node.broker.metadata.accounts.permissions import automaton_of
 from node.management.api import errors
 from node.management.api.parsing.models import is_number
 from node.management.api.request import ApiRequest
@@ -20,7 +20,7 @@ from node.system.cooperative import filter_cooperatively
 
 PASSED = {"status": "ok"}
 ALIVENESS_QUEUE = "aliveness-test"
-NAMED_MAX = 1000
+LISTED_QUEUES_MAX = 1000
 """Queues that a failed check names."""
 RESOURCE_ALARMS = {"disk": Health.LOW_ON_DISK, "memory": Health.LOW_ON_MEMORY}
 """The resource alarms, which block publishers."""
@@ -113,8 +113,8 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
     async def get(self, request: ApiRequest) -> dict[str, Any] | HealthCheckFailed:
         """Passes if this node knows a leader for each."""
         core = request.node.core
-        vhosts = [request.vhost] if "vhost" in request.path else request.open_vhosts()
-        pattern = await asyncio.to_thread(read_pattern, request.path.get("pattern", ""))
+        vhosts = [request.vhost] if "vhost" in request.path else request.accessible_vhosts()
+        pattern = await asyncio.to_thread(automaton_of, request.path.get("pattern", ""))
         groups = {gid for gid, handle in core.host.handles.items() if not handle.leader} - {METADATA_GROUP}
         records = (
             chain.from_iterable([core.metadata.topology.queues(vhost) for vhost in vhosts]) if groups else ()
@@ -124,7 +124,7 @@ class Leaderless(Resource, path="health/checks/quorum-queues-without-elected-lea
         )
         if not queues:
             return PASSED
-        named = [{"name": record.name, "virtual_host": record.vhost} for record in queues[:NAMED_MAX]]
+        named = [{"name": record.name, "virtual_host": record.vhost} for record in queues[:LISTED_QUEUES_MAX]]
         return _failed("Detected quorum queues without an elected leader", queues=named, count=len(queues))
 
 

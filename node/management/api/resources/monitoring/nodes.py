@@ -14,7 +14,7 @@ from node.management.api.responses.pagination import Listing
 from node.management.memory_holders import MemoryUse, without_other_vhosts
 from node.management.processes import NODE_WIDE_FIELD, by_node, fold_node_row
 from node.management.stats.local import NodeInfo
-from node.management.stats.process import absent
+from node.management.stats.process import unreachable_node_row
 from node.session.clients.client import Row
 
 MEMORY_PARTS = (
@@ -25,10 +25,10 @@ MEMORY_PARTS = (
     "stream_queue_procs", "stream_queue_replica_reader_procs",
 )  # fmt: skip
 """RabbitMQ's memory breakdown. Warren has no such categories, but tools require every key."""
-RABBIT = "rabbit@"
+RABBIT_NODE_PREFIX = "rabbit@"
 """Tools such as the Nagios checks prefix node names with this."""
 ALARMS = {"memory": "mem_alarm", "disk": "disk_free_alarm"}
-LAST_COLUMNS = ("cpu_ms", "cpu_ms_details")
+TRAILING_COLUMNS = ("cpu_ms", "cpu_ms_details")
 """Newer than the others. Scripts count the columns of CSV, so each older one keeps its place."""
 
 
@@ -72,7 +72,7 @@ class NodeCheck(Resource, path="healthchecks/node/{node}", read_tag=Tag.MONITORI
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Report whether the node is running and has no resource alarm. The status is 200 either way."""
-        return _check(await _find(request, request["node"]))
+        return _health_result(await _find(request, request["node"]))
 
 
 class OwnCheck(Resource, path="healthchecks/node", read_tag=Tag.MONITORING):
@@ -80,7 +80,7 @@ class OwnCheck(Resource, path="healthchecks/node", read_tag=Tag.MONITORING):
 
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Report whether it has no resource alarm. The status is 200 either way."""
-        return _check(await _find(request, request.node.status.status().node))
+        return _health_result(await _find(request, request.node.status.status().node))
 
 
 async def visible_memory(request: ApiRequest, rows: list[Row]) -> list[Row]:
@@ -99,13 +99,13 @@ async def visible_alarms(request: ApiRequest, rows: list[Row]) -> list[Row]:
     if request.has_tag(Tag.ADMINISTRATOR) or not any(row.get("alarms") for row in rows):
         return rows
     try:
-        vhosts = await request.decided(request.open_vhosts)
+        vhosts = await request.decided(request.accessible_vhosts)
     except errors.ApiError:
         vhosts = []
     return [with_visible_alarms(row, vhosts) for row in rows]
 
 
-def _check(row: Row) -> dict[str, Any]:
+def _health_result(row: Row) -> dict[str, Any]:
     if not row["running"]:
         return {"status": "failed", "reason": f"node {row['name']} does not answer"}
     short = [name for name, alarm in ALARMS.items() if row[alarm]]
@@ -120,18 +120,18 @@ async def _nodes(request: ApiRequest) -> list[Row]:
     await samples.load([("node", row["name"]) for row in reported.rows], rows=len(reported.rows))
     rows = []
     for name, processes in by_node(
-        (row["name"], row) for row in (*reported.rows, *map(absent, reported.unreachable))
+        (row["name"], row) for row in (*reported.rows, *map(unreachable_node_row, reported.unreachable))
     ).items():
         row, keys = fold_node_row(name, processes), [("node", each["name"]) for each in processes]
         shared = {key: row[key] for key in (NODE_WIDE_FIELD, f"{NODE_WIDE_FIELD}_details") if key in row}
         row = samples.add_to(row, keys) | samples.add_to(shared, keys[:1])
-        last = {key: row.pop(key) for key in LAST_COLUMNS if key in row}
+        last = {key: row.pop(key) for key in TRAILING_COLUMNS if key in row}
         rows.append(row | last)
     return await visible_alarms(request, rows)
 
 
 async def _find(request: ApiRequest, name: str) -> Row:
     for row in await _nodes(request):
-        if row["name"] in (name, name.removeprefix(RABBIT)):
+        if row["name"] in (name, name.removeprefix(RABBIT_NODE_PREFIX)):
             return row
     raise errors.not_found()

@@ -10,14 +10,18 @@ from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.config.cluster import display_name
 from node.management.api.resources.monitoring.deliveries import show_deliveries
-from node.management.api.resources.topology.queues import count_vhosts, lengths_keys, show_unreachable
+from node.management.api.resources.topology.queues import (
+    length_series_keys,
+    show_unreachable_shards,
+    totals_per_vhost,
+)
 from node.management.protocol_stats import PROTOCOL_STATS
 from node.management.stats.cluster import ClusterTraffic
 from node.management.stats.message_stats import churn_rates, message_stats
 from node.management.stats.queue_reader import add_lengths
 from node.management.stats.time_series import RETENTION
 
-AGES_S = [age_s for age_s, _ in RETENTION]
+SAMPLE_RETENTIONS_S = [age_s for age_s, _ in RETENTION]
 
 
 class Overview(Resource, path="overview"):
@@ -29,7 +33,7 @@ class Overview(Resource, path="overview"):
         status = request.node.status.status()
         version = node.RABBITMQ_VERSION
         traffic = await request.node.stats.traffic([])
-        vhosts, counters = request.open_vhosts(), SampleRange(request, "msg_rates")
+        vhosts, counters = request.accessible_vhosts(), SampleRange(request, "msg_rates")
         stats = await counters.fill(
             message_stats(traffic.vhosts(vhosts)), [("vhost", name) for name in vhosts]
         )
@@ -44,7 +48,7 @@ class Overview(Resource, path="overview"):
             "erlang_full_version": "",
             "default_queue_type": "classic",
             "rates_mode": "basic",
-            "sample_retention_policies": dict.fromkeys(("global", "basic", "detailed"), AGES_S),
+            "sample_retention_policies": dict.fromkeys(("global", "basic", "detailed"), SAMPLE_RETENTIONS_S),
             "disable_stats": False,
             "enable_queue_totals": False,  # it counts only where statistics are disabled
             "is_op_policy_updating_enabled": True,
@@ -86,8 +90,8 @@ class Overview(Resource, path="overview"):
 
 async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any]:
     """Count what the caller may see."""
-    vhosts = request.open_vhosts()
-    counted = await count_vhosts(request.node, vhosts, traffic)
+    vhosts = request.accessible_vhosts()
+    counted = await totals_per_vhost(request.node, vhosts, traffic)
     lengths, queues = add_lengths([each.lengths for each in counted]), sum([each.queues for each in counted])
     exchanges = sum([sum(1 for _ in request.metadata.topology.exchanges(vhost)) for vhost in vhosts])
     objects = {"consumers": lengths.consumers, "queues": queues, "exchanges": exchanges}
@@ -95,8 +99,11 @@ async def _totals(request: ApiRequest, traffic: ClusterTraffic) -> dict[str, Any
         "object_totals": {**traffic.open, **objects},
         "queue_totals": await SampleRange(request, "lengths").fill(
             show_lengths(lengths)
-            | {"messages_in_streams": lengths.in_streams, "messages_lost_recently": lengths.lost_recently},
-            lengths_keys(vhosts),
+            | {
+                "messages_in_streams": lengths.stream_messages,
+                "messages_lost_recently": lengths.lost_recently,
+            },
+            length_series_keys(vhosts),
         ),
-        **show_unreachable(request, {gid for each in counted for gid in each.unreachable_shards}),
+        **show_unreachable_shards(request, {gid for each in counted for gid in each.unreachable_shards}),
     }

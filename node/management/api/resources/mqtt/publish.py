@@ -9,7 +9,7 @@ from pydantic import Field
 from node.broker.version import Behaviour
 from node.errors import AccessRefused, AmqpError, ConnectionForced, PreconditionFailed, ResourceError
 from node.management.api import errors
-from node.management.api.internal_client import InternalClient, Wireless
+from node.management.api.internal_client import InProcessConnection, InternalClient
 from node.management.api.parsing.models import Count, Flag, Model, takes
 from node.management.api.request import ApiRequest, logged_in
 from node.management.api.resource import Resource
@@ -34,7 +34,7 @@ _ERRORS: Final[dict[int, type[AmqpError]]] = {
     Reason.SERVER_SHUTTING_DOWN: ConnectionForced,
     Reason.ADMINISTRATIVE_ACTION: ConnectionForced,
 }
-_TEXTS: Final[dict[int, str]] = {
+_REFUSAL_TEXTS: Final[dict[int, str]] = {
     Reason.IMPLEMENTATION_SPECIFIC_ERROR: "a queue is full and rejected the message, or a node is out of reach",
     Reason.QUOTA_EXCEEDED: "the virtual host has as many retained messages as it may: delete some",
 }
@@ -60,7 +60,7 @@ class MqttPublish(Resource, path="mqtt/publish/{vhost}"):
         header, payload = _header(body), read_payload(body.payload, body.payload_encoding)
         await request.require(Behaviour.RELEASE_0_4)
         service = request.node.core.service(MqttService)
-        core = _Core(service.options, request.node.core.now_ms())
+        core = _Connection(service.options, request.node.core.now_ms())
         peer = request.node.accept(partial(_Session, service=service, core=core))
         client = InternalClient(peer, request.host, core)
         async with logged_in(client, _connect(request, vhost)):
@@ -83,7 +83,7 @@ class _Session(MqttSession):
         return super().refusal_for(error)
 
 
-class _Core(Wireless, Connection):
+class _Connection(InProcessConnection, Connection):
     """It stands for a client of MQTT 5, which is told why a request is refused."""
 
     def __init__(self, *arguments: Any) -> None:
@@ -102,7 +102,7 @@ class _Core(Wireless, Connection):
 
 
 def _error(reason: int, text: str) -> AmqpError:
-    return _ERRORS.get(reason, PreconditionFailed)(text or _TEXTS.get(reason, Reason(reason).name))
+    return _ERRORS.get(reason, PreconditionFailed)(text or _REFUSAL_TEXTS.get(reason, Reason(reason).name))
 
 
 def _connect(request: ApiRequest, vhost: str) -> Connect:

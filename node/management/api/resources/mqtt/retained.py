@@ -30,7 +30,7 @@ from node.session.clients.client import Row
 from node.system.cooperative import yield_if_due
 
 TRUNCATE_BYTES_DEFAULT: Final = 4096
-LEVELS_MAX: Final = 500
+LEVELS_PER_READ_MAX: Final = 500
 """That one command reads."""
 
 
@@ -55,7 +55,7 @@ class RetainedMessages(Resource, path="mqtt/retained/{vhost}"):
     @takes(query=RetainedParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """List those that match `filter` and that the caller may read. Returns `items`, and the cursor `next`."""
-        topics = await topics_of(request, "read")
+        topics = await topic_access_of(request, "read")
         params = request.params(RetainedParams)
         if not is_valid_filter(check_text("filter", params.filter)) or params.filter.startswith(SHARE_PREFIX):
             raise errors.bad_request("filter must be a topic filter, such as home/+/temperature or home/#")
@@ -70,13 +70,13 @@ class RetainedMessage(Resource, path="mqtt/retained/{vhost}/{topic}", is_long=Tr
     @takes(query=OneParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its payload and properties."""
-        topics = await topics_of(request, "read")
+        topics = await topic_access_of(request, "read")
         truncate = request.params(OneParams).truncate
         return await _find(topics, sys.maxsize if truncate is None else truncate)
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete it, with the permission to publish to the topic. Subscribers are sent nothing."""
-        topics = await topics_of(request, "write")
+        topics = await topic_access_of(request, "write")
         await _find(topics, 0)
         vhost, topic, service = topics.vhost, request["topic"], request.node.core.service(MqttService)
         await request.node.changes.submit(
@@ -94,20 +94,20 @@ class RetainedTopics(Resource, path="mqtt/topics/{vhost}"):
     @takes(query=TreeParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """List the levels right below `prefix` that the caller may read. Returns `items`, and the cursor `next`."""
-        topics = await topics_of(request, "read")
+        topics = await topic_access_of(request, "read")
         params = request.params(TreeParams)
         if check_text("prefix", params.prefix) and not params.prefix.endswith("/"):
             raise errors.bad_request("prefix must be empty or end with a slash")
-        return await page_of(_levels(topics, params.prefix, params.cursor), params)
+        return await page_of(_child_level_rows(topics, params.prefix, params.cursor), params)
 
 
-async def topics_of(request: ApiRequest, action: str) -> "Topics":
+async def topic_access_of(request: ApiRequest, action: str) -> "TopicAccess":
     """Raises 401 or 404."""
     await request.require_access(action, "exchange", EXCHANGE)
-    return Topics(request, action)
+    return TopicAccess(request, action)
 
 
-class Topics:
+class TopicAccess:
     """The topics of the path's vhost, for a caller who may `read` or `write` at `amq.topic`.
 
     Attributes:
@@ -125,19 +125,21 @@ class Topics:
         self._permissions = topic_permissions(self.node, request.identity, self.vhost, action, None)
         self.is_by_filter = self._permissions is not None and self._permissions.is_by_filter
 
-    def shows(self, topic: str) -> bool:
+    def is_visible(self, topic: str) -> bool:
         """Whether the caller sees a message. If it `is_by_filter`, the filter must have passed `error_for`."""
-        return self._permissions is None or self.is_by_filter or self._permissions.allows_text(topic)
+        return self._permissions is None or self.is_by_filter or self._permissions.allows_filter_text(topic)
 
     async def error_for(self, topic_filter: str) -> AccessRefused | None:
         """By the topic permissions."""
         permissions = self._permissions
-        if permissions is None or await self.request.decided(partial(permissions.allows_text, topic_filter)):
+        if permissions is None or await self.request.decided(
+            partial(permissions.allows_filter_text, topic_filter)
+        ):
             return None
         return permissions.refusal(topic_filter)
 
 
-async def _find(topics: Topics, truncate: int) -> Row:
+async def _find(topics: TopicAccess, truncate: int) -> Row:
     """The message of the path. Raises 400, 401 or 404."""
     topic = check_text("topic", topics.request["topic"])
     if not topic or has_wildcards(topic):
@@ -150,8 +152,8 @@ async def _find(topics: Topics, truncate: int) -> Row:
     raise errors.not_found()
 
 
-async def _messages(topics: Topics, topic_filter: str, after: str, truncate: int) -> Rows:
-    position: mqtt_commands.Position | None = (0, after)
+async def _messages(topics: TopicAccess, topic_filter: str, after: str, truncate: int) -> Rows:
+    position: mqtt_commands.RetainedCursor | None = (0, after)
     while topics.shard and position is not None:
         command = partial(
             mqtt_commands.read_retained, vhost=topics.uid, filters=[topic_filter], position=position
@@ -163,7 +165,7 @@ async def _messages(topics: Topics, topic_filter: str, after: str, truncate: int
             for _ in range(count):
                 [(header, [payload])] = unpack_records(records, offset, 1)
                 offset = codec.skip(records, offset, 1)
-                if topics.shows(header.topic):
+                if topics.is_visible(header.topic):
                     yield header.topic, _show(header, payload, truncate)
                 await yield_if_due()
 
@@ -192,12 +194,12 @@ def show_properties(header: Header) -> Row:
     return {name: value for name, value in shown.items() if value}
 
 
-async def _levels(topics: Topics, prefix: str, after: str) -> Rows:
+async def _child_level_rows(topics: TopicAccess, prefix: str, after: str) -> Rows:
     """Of each level, only what the caller may read: its own topic, or all below it."""
     above = prefix[:-1] if prefix else None
     while topics.shard:
         command = partial(
-            mqtt_commands.list_topics, vhost=topics.uid, prefix=above, after=after, count=LEVELS_MAX
+            mqtt_commands.list_topics, vhost=topics.uid, prefix=above, after=after, count=LEVELS_PER_READ_MAX
         )
         levels = decode_topics(await read_page(topics.request, topics.shard, command))
         for level in levels:

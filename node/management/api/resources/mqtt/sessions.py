@@ -39,12 +39,12 @@ from node.protocols.mqtt.session.service import MqttService
 from node.session.clients.client import Row
 from node.system.cooperative import map_cooperatively, yield_if_due, yield_to_loop
 
-FIRST_ROWS: Final = 128
+FIRST_QUERY_ROWS: Final = 128
 SHARD_ROWS_MAX: Final = PAGE_ITEMS_MAX
 """Sessions that the first query reads of a shard, and that later ones do. Each visits all of the shard's."""
 BATCH_SIZE: Final = 128
 """Sessions about which their nodes are asked at once."""
-SEPARATOR: Final = "\0"
+CURSOR_SEPARATOR: Final = "\0"
 """In a cursor, between a client id and a filter. Neither can have it."""
 
 
@@ -137,7 +137,7 @@ async def _batches(request: ApiRequest, vhost: str, after: str) -> AsyncGenerato
     waiting: list[SessionInfo] = []
 
     async def read(shard: int) -> None:
-        count = FIRST_ROWS if reached[shard] == after else SHARD_ROWS_MAX
+        count = FIRST_QUERY_ROWS if reached[shard] == after else SHARD_ROWS_MAX
         page = await _read(request, ShardSessions([shard], uid, reached[shard], count, False))
         sessions = decode_sessions(page)
         waiting.extend([each for each in sessions if request.may_act_for(each.user, Tag.MONITORING)])
@@ -168,7 +168,7 @@ async def _session_rows(request: ApiRequest, vhost: str, after: str) -> Rows:
 
 
 async def _subscription_rows(request: ApiRequest, vhost: str, cursor: str) -> Rows:
-    client_id, _, after = cursor.partition(SEPARATOR)
+    client_id, _, after = cursor.partition(CURSOR_SEPARATOR)
     begun = await _find(request, vhost, client_id) if client_id else []
     sessions = [each for each in begun if request.may_act_for(each.user, Tag.MONITORING)]
     async with aclosing(_batches(request, vhost, client_id)) as batches:
@@ -183,7 +183,10 @@ async def _subscription_rows(request: ApiRequest, vhost: str, cursor: str) -> Ro
                 owner = {"vhost": vhost, "client_id": session.client_id, "user": session.user}
                 for each in filters:
                     if session.client_id != client_id or each[0] > after:
-                        yield f"{session.client_id}{SEPARATOR}{each[0]}", owner | _show_subscription(each)
+                        yield (
+                            f"{session.client_id}{CURSOR_SEPARATOR}{each[0]}",
+                            owner | _show_subscription(each),
+                        )
                     await yield_if_due()
 
 
@@ -191,7 +194,7 @@ async def _subscription_rows(request: ApiRequest, vhost: str, cursor: str) -> Ro
 
 
 async def _show(request: ApiRequest, sessions: Sequence[SessionInfo]) -> list[Row]:
-    connections = dict(await _query_owners(request, SessionConnections, sessions))
+    connections = dict(await _query_session_nodes(request, SessionConnections, sessions))
     queues = {each.client_id: request.metadata.topology.queue_by_uid(each.queue_uid) for each in sessions}
     reader = await read_queues(request.node.stats, [queue for queue in queues.values() if queue is not None])
 
@@ -243,7 +246,7 @@ async def _filters(request: ApiRequest, sessions: Sequence[SessionInfo]) -> dict
             items = list(queue.filters.items()) if queue is not None else []
             found[session.client_id] = await map_cooperatively(lambda each: (each[0], each[1].pack()), items)
             budget -= len(items)
-    for client_id, subscription in await _query_owners(request, SessionFilters, clean):
+    for client_id, subscription in await _query_session_nodes(request, SessionFilters, clean):
         if subscription is None:
             found[client_id] = []
         else:
@@ -265,7 +268,7 @@ def _show_subscription(packed: tuple[str, int]) -> Row:
     }
 
 
-async def _query_owners(
+async def _query_session_nodes(
     request: ApiRequest, kind: type[SessionQuery], sessions: Sequence[SessionInfo]
 ) -> list[Any]:
     """The rows of the nodes at which these sessions are connected."""

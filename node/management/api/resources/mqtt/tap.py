@@ -11,9 +11,9 @@ from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.tap import TapBody, read_tap, require_queue, show_copy
+from node.management.api.resources.messages.tap import TapBody, read_tap, require_consumer_rights, show_copy
 from node.management.api.resources.mqtt.paging import check_text
-from node.management.api.resources.mqtt.retained import Topics, show_properties, topics_of
+from node.management.api.resources.mqtt.retained import TopicAccess, show_properties, topic_access_of
 from node.management.tap_queries import ReadTap
 from node.message.records import stored_form
 from node.protocols.mqtt.records import EXCHANGE, unpack_records
@@ -35,7 +35,7 @@ class MqttTap(Resource, path="mqtt/tap/{vhost}", serves_retired=True):
     @takes(TopicTapBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Get copies of the messages that were published since the last call with this `id`, as for an exchange."""
-        topics, body = await topics_of(request, "read"), request.body(TopicTapBody)
+        topics, body = await topic_access_of(request, "read"), request.body(TopicTapBody)
         wanted = check_text("filter", body.filter)
         if len(wanted) > FILTER_SIZE_MAX or not is_valid_filter(wanted) or wanted.startswith(SHARE_PREFIX):
             raise errors.bad_request(
@@ -43,14 +43,14 @@ class MqttTap(Resource, path="mqtt/tap/{vhost}", serves_retired=True):
             )
         if error := await topics.error_for(wanted):
             raise error
-        await require_queue(request, SUBSCRIPTION_QUEUE)
+        await require_consumer_rights(request, SUBSCRIPTION_QUEUE)
         query = ReadTap(request.caller.name, body.id, topics.vhost, EXCHANGE, wanted, True)
         return await read_tap(request, query, partial(_show, topics))
 
 
-def _show(topics: Topics, copy: Copy) -> Row | None:
+def _show(topics: TopicAccess, copy: Copy) -> Row | None:
     [(header, _)] = unpack_records(stored_form(copy.record), 0, 1)
-    if not topics.shows(header.topic):
+    if not topics.is_visible(header.topic):
         return None
     details = {"qos": header.qos, "retain": header.retain, "properties": show_properties(header)}
     return {"topic": header.topic, **details, **show_copy(copy)}

@@ -34,7 +34,7 @@ class AllBindings(Resource, path="bindings"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return _list_vhosts(request, request.open_vhosts())
+        return _list_vhost_bindings(request, request.accessible_vhosts())
 
 
 class BindingsOfVhost(Resource, path="bindings/{vhost}"):
@@ -42,7 +42,7 @@ class BindingsOfVhost(Resource, path="bindings/{vhost}"):
 
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
-        return _list_vhosts(request, [request.vhost])
+        return _list_vhost_bindings(request, [request.vhost])
 
 
 class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
@@ -52,7 +52,7 @@ class BindingsOfQueue(Resource, path="queues/{vhost}/{queue}/bindings"):
         """List them, including the implicit one from the default exchange."""
         vhost, name = request.vhost, find_queue(request).name
         explicit = request.metadata.topology.bindings_at(vhost, name, is_exchange=False)
-        return list_bindings(request, chain([_implicit(vhost, name)], explicit))
+        return list_bindings(request, chain([_implicit_binding(vhost, name)], explicit))
 
 
 class BindingsFromExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings/source"):
@@ -63,7 +63,7 @@ class BindingsFromExchange(Resource, path="exchanges/{vhost}/{exchange}/bindings
         vhost, name, metadata = request.vhost, find_exchange(request).name, request.metadata
         if not name:
             return list_bindings(
-                request, (_implicit(vhost, queue.name) for queue in metadata.topology.queues(vhost))
+                request, (_implicit_binding(vhost, queue.name) for queue in metadata.topology.queues(vhost))
             )
         candidates = metadata.topology.bindings_at(vhost, name, is_exchange=True)
         return list_bindings(
@@ -96,7 +96,7 @@ class BindingsBetween(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{dest
     @takes(BindingBody)
     async def post(self, request: ApiRequest) -> Created:
         """Create a binding; idempotent. The header Location has its `properties_key`."""
-        to_exchange = _leads_to_exchange(request)
+        to_exchange = _is_to_exchange(request)
         body = request.body(BindingBody)
         routing_key, arguments = body.routing_key, body.arguments
         source, target = exchange_name(request), request["destination"]
@@ -127,33 +127,35 @@ class OneBinding(Resource, path="bindings/{vhost}/e/{exchange}/{kind}/{destinati
             await client.change_binding(declare.unbind, binding)
 
     async def _find(self, request: ApiRequest) -> BindingRecord:
-        return errors.found(await find_binding(await _bindings_between(request), request["properties_key"]))
+        return errors.found_or_404(
+            await find_binding(await _bindings_between(request), request["properties_key"])
+        )
 
 
-def _leads_to_exchange(request: ApiRequest) -> bool:
+def _is_to_exchange(request: ApiRequest) -> bool:
     if request["kind"] not in ("e", "q"):
         raise errors.not_found()
     return request["kind"] == "e"
 
 
 async def _bindings_between(request: ApiRequest) -> list[BindingRecord]:
-    vhost, metadata, to_exchange = request.vhost, request.metadata, _leads_to_exchange(request)
+    vhost, metadata, to_exchange = request.vhost, request.metadata, _is_to_exchange(request)
     source, target = exchange_name(request), request["destination"]
     if not source:
         exists = not to_exchange and metadata.topology.queue(vhost, target) is not None
-        return [_implicit(vhost, target)] if exists else []
+        return [_implicit_binding(vhost, target)] if exists else []
     candidates = metadata.topology.bindings_at(vhost, target, is_exchange=to_exchange)
     return await filter_cooperatively(
         lambda each: (each.source, each.destination) == (source, target), candidates
     )
 
 
-def _implicit(vhost: str, queue: str) -> BindingRecord:
+def _implicit_binding(vhost: str, queue: str) -> BindingRecord:
     """The binding that every queue has to the default exchange."""
     return BindingRecord(vhost, "", queue, False, queue, {})
 
 
-def _list_vhosts(request: ApiRequest, vhosts: Iterable[str]) -> Listing[BindingRecord]:
+def _list_vhost_bindings(request: ApiRequest, vhosts: Iterable[str]) -> Listing[BindingRecord]:
     """In the default order, a page needs only the first vhosts, and in each the implicit bindings come first."""
     topology, query = request.metadata.topology, request.query
     needed = None if query.get("name") or search_text(query) else rows_needed(query)

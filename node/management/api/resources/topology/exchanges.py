@@ -19,7 +19,7 @@ from node.management.stats.message_stats import exchange_stats
 from node.management.stats.time_series import Key
 from node.session.topology import declare
 
-DEFAULT_NAMES = ("amq.default", "(default exchange)")
+DEFAULT_EXCHANGE_ALIASES = ("amq.default", "(default exchange)")
 """By which a search finds the exchange without a name."""
 
 
@@ -41,7 +41,7 @@ class AllExchanges(Resource, path="exchanges"):
     @takes(ranges=("msg_rates",))
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        by_vhost = [request.metadata.topology.exchanges(vhost) for vhost in request.open_vhosts()]
+        by_vhost = [request.metadata.topology.exchanges(vhost) for vhost in request.accessible_vhosts()]
         return await _list(request, chain.from_iterable(by_vhost))
 
 
@@ -62,7 +62,7 @@ class OneExchange(Resource, path="exchanges/{vhost}/{exchange}"):
         """Get its type, arguments and message rates."""
         record = find_exchange(request)
         shown = show_exchange(record, await request.node.stats.traffic([]))
-        await SampleRange(request, "msg_rates").fill(shown["message_stats"], [_key(record)])
+        await SampleRange(request, "msg_rates").fill(shown["message_stats"], [_series_key(record)])
         return shown
 
     @takes(ExchangeBody)
@@ -91,7 +91,7 @@ def exchange_name(request: ApiRequest) -> str:
 
 def find_exchange(request: ApiRequest) -> ExchangeRecord:
     """The exchange of the path. Raises 404 if there is none."""
-    return errors.found(request.metadata.topology.exchange(request.vhost, exchange_name(request)))
+    return errors.found_or_404(request.metadata.topology.exchange(request.vhost, exchange_name(request)))
 
 
 async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listing[ExchangeRecord]:
@@ -99,11 +99,11 @@ async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listi
     counters = SampleRange(request, "msg_rates")
 
     async def prepare(rows: Sequence[ExchangeRecord]) -> None:
-        await counters.load(map(_key, rows), rows=len(rows))
+        await counters.load(map(_series_key, rows), rows=len(rows))
 
     def show(record: ExchangeRecord) -> dict[str, Any]:
         shown = show_exchange(record, traffic)
-        counters.add_to(shown["message_stats"], [_key(record)])
+        counters.add_to(shown["message_stats"], [_series_key(record)])
         return shown
 
     return Listing(
@@ -111,11 +111,11 @@ async def _list(request: ApiRequest, records: Iterable[ExchangeRecord]) -> Listi
         show,
         lambda record: (record.vhost, record.name),
         prepare=prepare,
-        names=lambda record: () if record.name else DEFAULT_NAMES,
+        names=lambda record: () if record.name else DEFAULT_EXCHANGE_ALIASES,
     )
 
 
-def _key(record: ExchangeRecord) -> Key:
+def _series_key(record: ExchangeRecord) -> Key:
     return "exchange", (record.vhost, record.name)
 
 

@@ -13,7 +13,7 @@ from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.version import Behaviour
-from node.control.name_eviction import NOUNS
+from node.control.name_eviction import STATE_LABELS
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import LongCount, Model, takes
@@ -26,7 +26,7 @@ QUEUES_AT_ONCE: Final = 200
 STREAMS_AT_ONCE: Final = 4
 """Clients wait while their commands are applied, and each looks at many names."""
 
-_NOUNS: Final = {RememberedState.DEDUP_IDS: "deduplication ids", **NOUNS}
+_STATE_LABELS: Final = {RememberedState.DEDUP_IDS: "deduplication ids", **STATE_LABELS}
 
 
 class UnusedParams(Model):
@@ -89,12 +89,14 @@ class PublisherNamesOfStream(
 
 async def _forget(request: ApiRequest, what: RememberedState, before_ms: int = 0) -> dict[str, Any]:
     is_of_streams = what is not RememberedState.DEDUP_IDS
-    records = await _records(request, is_of_streams=is_of_streams)
+    records = await _selected_queues(request, is_of_streams=is_of_streams)
     await request.require(Behaviour.RELEASE_1_1)
     vhost, name = request.path.get("vhost", ""), request.path.get("queue", "")
     kind = "stream" if is_of_streams else "queue"
     place = (f"{kind} {name!r}" if name else f"all {kind}s") + (f" in vhost {vhost!r}" if vhost else "")
-    text = f"{place}: forget the {_NOUNS[what]}" + f" last used before time {before_ms}" * is_of_streams
+    text = (
+        f"{place}: forget the {_STATE_LABELS[what]}" + f" last used before time {before_ms}" * is_of_streams
+    )
     replies = await request.node.changes.submit_to_queues(
         request.caller,
         Detail("queue", f"{what.name.lower()}_forgotten", vhost, name, text),
@@ -105,7 +107,7 @@ async def _forget(request: ApiRequest, what: RememberedState, before_ms: int = 0
     return {"forgotten": sum([reply for reply in replies if isinstance(reply, int)])}
 
 
-async def _records(request: ApiRequest, *, is_of_streams: bool) -> Sequence[QueueRecord]:
+async def _selected_queues(request: ApiRequest, *, is_of_streams: bool) -> Sequence[QueueRecord]:
     """The queues that the path names. The ids of an exclusive one end with its connection."""
 
     def is_meant(record: QueueRecord) -> bool:

@@ -7,7 +7,7 @@ from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.topology.queues import find_queue, find_settled
+from node.management.api.resources.topology.queues import find_queue, find_queue_after_cutover
 
 
 class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.ADMINISTRATOR):
@@ -15,20 +15,20 @@ class QueuePause(Resource, path="queues/{vhost}/{queue}/pause", write_tag=Tag.AD
 
     async def put(self, request: ApiRequest) -> None:
         """Pause deliveries, cluster-wide, until a `DELETE`."""
-        await _set(request, is_paused=True)
+        await _set_paused(request, is_paused=True)
 
     async def delete(self, request: ApiRequest) -> None:
         """Resume deliveries."""
-        await _set(request, is_paused=False)
+        await _set_paused(request, is_paused=False)
 
 
-async def _set(request: ApiRequest, *, is_paused: bool) -> None:
+async def _set_paused(request: ApiRequest, *, is_paused: bool) -> None:
     vhost = request.vhost
     record = find_queue(request)
     if record.exclusive:
         raise ResourceLocked(f"queue '{record.name}' is exclusive: only its own connection can use it")
     await request.require(Behaviour.RELEASE_0_3)
-    record = await find_settled(request)
+    record = await find_queue_after_cutover(request)
     text = f"queue {record.name!r} in vhost {vhost!r}: deliveries {'paused' if is_paused else 'resumed'}"
     reply = await request.node.changes.submit_to_queue(
         request.caller,

@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.books_summary import BooksSummary
-from node.broker.queues.state.books import FROM_OUTBOX, FROM_QUEUE, LOSSES, TO_OUTBOX
+from node.broker.queues.state.books import EXITS_FROM_OUTBOX, EXITS_FROM_QUEUE, EXITS_TO_OUTBOX, LOSS_EXITS
 from node.management.queries import read_row
 from node.management.stats.replicas import QueueStats
 
@@ -30,14 +30,14 @@ def show_books(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str,
         "received": books.received,
         "replayed": books.replayed,
         "waiting": books.waiting,
-        "left": books.by_reason(FROM_QUEUE),
-        "dead_lettered": books.by_reason(TO_OUTBOX),
+        "left": books.by_reason(EXITS_FROM_QUEUE),
+        "dead_lettered": books.by_reason(EXITS_TO_OUTBOX),
         "outbox": {
             "opening": books.opening_outbox,
             "waiting": books.in_outbox,
-            "left": books.by_reason(FROM_OUTBOX),
+            "left": books.by_reason(EXITS_FROM_OUTBOX),
         },
-        "lost": books.by_reason(LOSSES),
+        "lost": books.by_reason(LOSS_EXITS),
         "last_lost_at_ms": books.last_lost_ms or None,
         "is_complete": not record.exclusive,
     }

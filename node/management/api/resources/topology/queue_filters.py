@@ -11,13 +11,13 @@ from node.broker.queue_arguments import Settings
 from node.management.api import errors
 from node.management.api.parsing.models import Model
 from node.management.api.request import ApiRequest
-from node.management.consequences import has_limit
+from node.management.consequences import has_length_limit
 from node.management.partial_results import check_shards_reachable
-from node.management.stats.queue_reader import QueueReader, read_queues
+from node.management.stats.queue_reader import QueueStatsReader, read_queues
 from node.system.cooperative import CHEAP_BATCH_SIZE, filter_cooperatively
 
 FILTERS: Final = ("mqtt", "not_mqtt", "no_consumer", "growing", "stream", "losing", "dormant")
-FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
+FEATURE_PREDICATES: Final[dict[str, Callable[[Settings], object]]] = {
     "stream": lambda settings: settings.is_stream,
     "retains": lambda settings: settings.retain_acked,
     "ordered": lambda settings: settings.order_by,
@@ -26,7 +26,7 @@ FEATURES: Final[dict[str, Callable[[Settings], object]]] = {
     "unique": lambda settings: settings.is_unique,
     "ttl": lambda settings: settings.ttl_ms >= 0,
     "expires": lambda settings: settings.expires_ms,
-    "limit": has_limit,
+    "limit": has_length_limit,
     "dead_letters": lambda settings: settings.dead_letters,
     "priority": lambda settings: settings.priority_max or settings.has_quorum_priorities,
     "single_active": lambda settings: settings.single_active,
@@ -38,10 +38,10 @@ class QueueFilterParams(Model):
     only: str = Field("", description=f"Conditions that must all hold, with commas: {', '.join(FILTERS)}.")
 
 
-def show_badges(request: ApiRequest, record: QueueRecord, reader: QueueReader) -> dict[str, Any]:
+def show_badges(request: ApiRequest, record: QueueRecord, reader: QueueStatsReader) -> dict[str, Any]:
     settings = record.settings
-    features = [name for name, has in FEATURES.items() if has(settings)]
-    if _has_dormant(record):
+    features = [name for name, has in FEATURE_PREDICATES.items() if has(settings)]
+    if _has_dormant_argument(record):
         features.append("dormant")
     return {
         "features": ["mqtt", *features] if is_mqtt(request, record) else features,
@@ -60,7 +60,7 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
     if "not_mqtt" in wanted:
         records = await filter_cooperatively(lambda record: not is_mqtt(request, record), records)
     if "dormant" in wanted:
-        records = await filter_cooperatively(_has_dormant, records)
+        records = await filter_cooperatively(_has_dormant_argument, records)
     if "stream" in wanted:
         records = await filter_cooperatively(lambda record: record.settings.is_stream, records)
     if {"no_consumer", "growing", "losing"}.isdisjoint(wanted):
@@ -68,9 +68,11 @@ async def filter_queues(request: ApiRequest, records: list[QueueRecord]) -> list
     reader = await read_queues(request.node.stats, records, await request.node.stats.traffic([]))
     check_shards_reachable(reader.unreachable, request.headers)
     if "growing" in wanted or "losing" in wanted:
-        records = await filter_cooperatively(await reader.find_notable(), records, at_once=CHEAP_BATCH_SIZE)
+        records = await filter_cooperatively(
+            await reader.backlog_or_loss_filter(), records, at_once=CHEAP_BATCH_SIZE
+        )
     if "no_consumer" in wanted:
-        records = await filter_cooperatively(lambda record: _is_unused(record, reader), records)
+        records = await filter_cooperatively(lambda record: _lacks_consumers(record, reader), records)
     if "growing" in wanted:
         records = await filter_cooperatively(lambda record: reader.growth(record) > 0, records)
     if "losing" in wanted:
@@ -91,7 +93,7 @@ def is_mqtt(request: ApiRequest, record: QueueRecord) -> bool:
     return request.metadata.subscribers.queue(record.uid) is not None
 
 
-def _has_dormant(record: QueueRecord) -> bool:
+def _has_dormant_argument(record: QueueRecord) -> bool:
     """Whether a declared argument is dormant, and neither a change nor a policy sets it."""
     return (
         record.is_before_1_1
@@ -99,6 +101,6 @@ def _has_dormant(record: QueueRecord) -> bool:
     )
 
 
-def _is_unused(record: QueueRecord, reader: QueueReader) -> bool:
+def _lacks_consumers(record: QueueRecord, reader: QueueStatsReader) -> bool:
     counts = reader.counts(record) if reader.is_known(record) else None
     return counts is not None and not counts[2] and not record.settings.is_stream

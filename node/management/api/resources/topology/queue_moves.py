@@ -10,7 +10,7 @@ from cluster.roster import node_name_of
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.audit.commands import Detail
-from node.broker.metadata.records import PLANS_MAX, MoveReason, QueueRecord
+from node.broker.metadata.records import MOVE_PLANS_MAX, MoveReason, QueueRecord
 from node.broker.queues.moves.weights import OVERHEAD_BYTES
 from node.broker.version import Behaviour
 from node.errors import ResourceLocked
@@ -18,7 +18,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
-from node.management.api.resources.topology.queues import find_queue, find_settled
+from node.management.api.resources.topology.queues import find_queue, find_queue_after_cutover
 from node.management.interfaces import Command
 from node.management.queue_moves import GivenUpMove, describe_moves
 from node.management.stats.queue_reader import read_queues
@@ -44,18 +44,18 @@ class QueueMove(Resource, path="queues/{vhost}/{queue}/move", write_tag=Tag.ADMI
         _check_movable(request, find_queue(request))
         destination = request.body(Destination)
         await request.require(Behaviour.RELEASE_1_1)
-        record = await find_settled(request)
+        record = await find_queue_after_cutover(request)
         target = _choose_target(request, record, destination)
         if target == record.group:
             await _cancel(request, record)
         else:
-            await _check_room(request, record, target)
-            await _plan(request, record, target)
+            await _check_disk_room(request, record, target)
+            await _submit_move_plan(request, record, target)
         return await _describe(request)
 
     async def delete(self, request: ApiRequest) -> None:
         """Cancel it. The queue stays where it is. 404 if it is not moving."""
-        record = await find_settled(request)
+        record = await find_queue_after_cutover(request)
         if record.uid not in request.metadata.moves.plans:
             reason = f"queue '{record.name}' is not moving: it is in shard {record.group}"
             raise errors.ApiError(404, "not_found", reason)
@@ -103,7 +103,7 @@ def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destin
     return target
 
 
-async def _check_room(request: ApiRequest, record: QueueRecord, target: int) -> None:
+async def _check_disk_room(request: ApiRequest, record: QueueRecord, target: int) -> None:
     """A node that has both shards needs the room too, because the source keeps the queue until the end.
 
     Other moves count in full, as the reports of free space lag behind their copies.
@@ -118,36 +118,39 @@ async def _check_room(request: ApiRequest, record: QueueRecord, target: int) -> 
     size_bytes, reserved = 0, Counter[str]()  # by node
     for each in records:
         weight = (
-            _weight(reader.queue_stats(each) or IDLE_QUEUE_STATS) if each.group != targets[each.uid] else 0
+            _estimate_copy_bytes(reader.queue_stats(each) or IDLE_QUEUE_STATS)
+            if each.group != targets[each.uid]
+            else 0
         )
         if each.uid in own:
             size_bytes += weight
         else:
             reserved.update(
-                dict.fromkeys(roster.nodes_of(roster.placements[targets[each.uid]].voters), weight)
+                dict.fromkeys(roster.node_names_of(roster.placements[targets[each.uid]].voters), weight)
             )
         await yield_if_due()
     for node in roster.placements[target].voters:
         name, free = node_name_of(request.node.names[node]), host.membership.lifecycle.usage.free.get(node)
         if free is not None and free <= size_bytes + reserved[name]:
-            others = f", and other moves need up to {_mib(reserved[name])}" if reserved[name] else ""
+            others = f", and other moves need up to {_format_mib(reserved[name])}" if reserved[name] else ""
             raise errors.bad_request(
-                f"shard {target} has no room for {_mib(size_bytes)}: its node {name} has {_mib(free)} left "
+                f"shard {target} has no room for {_format_mib(size_bytes)}: its node {name} has "
+                f"{_format_mib(free)} left "
                 f"before its disk alarm{others}. Choose another shard, or add nodes"
             )
 
 
-def _weight(stats: QueueStats) -> int:
+def _estimate_copy_bytes(stats: QueueStats) -> int:
     """About the bytes that a copy takes."""
     count = stats.ready + stats.unacked + stats.delayed + stats.dead_letters
     return (stats.size_bytes or 0) + OVERHEAD_BYTES * (count + (stats.retained[0] if stats.retained else 0))
 
 
-def _mib(size_bytes: int) -> str:
+def _format_mib(size_bytes: int) -> str:
     return f"{size_bytes / (1 << 20):.1f} MiB"
 
 
-async def _plan(request: ApiRequest, record: QueueRecord, target: int) -> None:
+async def _submit_move_plan(request: ApiRequest, record: QueueRecord, target: int) -> None:
     command = partial(
         changes.plan_move, uid=record.uid, source=record.group, target=target, reason=MoveReason.OPERATOR
     )
@@ -156,7 +159,7 @@ async def _plan(request: ApiRequest, record: QueueRecord, target: int) -> None:
 
 async def _cancel(request: ApiRequest, record: QueueRecord) -> None:
     if (plan := request.metadata.moves.plans.get(record.uid)) is not None:
-        command = partial(changes.cancel_plan, uid=record.uid, plan=plan.id)
+        command = partial(changes.cancel_move_plan, uid=record.uid, plan=plan.id)
         await _commit(request, record, "move_cancelled", f"cancel the move to shard {plan.target}", command)
 
 
@@ -165,8 +168,10 @@ async def _commit(request: ApiRequest, record: QueueRecord, action: str, text: s
     subject = Detail("queue", action, record.vhost, record.name)
     if await request.node.changes.submit(request.caller, text, METADATA_GROUP, command, subject=subject):
         return
-    errors.found(request.metadata.topology.queue_by_uid(record.uid))
-    request.node.changes.check_place(record)
-    if len(request.metadata.moves.plans) >= PLANS_MAX:
-        raise errors.bad_request(f"{PLANS_MAX} queues are moving already: try again when some have arrived")
+    errors.found_or_404(request.metadata.topology.queue_by_uid(record.uid))
+    request.node.changes.check_not_moved(record)
+    if len(request.metadata.moves.plans) >= MOVE_PLANS_MAX:
+        raise errors.bad_request(
+            f"{MOVE_PLANS_MAX} queues are moving already: try again when some have arrived"
+        )
     raise errors.bad_request(f"queue '{record.name}' is just switching to another shard: try again")

@@ -10,7 +10,7 @@ from operator import itemgetter
 from typing import Any
 
 from cluster.roster import node_name_of
-from cluster.types import owner_of
+from cluster.types import transient_owner_of
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.dedup_summary import DedupSummary
@@ -26,11 +26,11 @@ from node.management.api.resources.topology.queue_filters import (
 )
 from node.management.api.responses.json_writer import EncodedRow, dump
 from node.management.queries import read_row
-from node.management.stats.deliveries import HALVES, show_latencies
+from node.management.stats.deliveries import LATENCY_PHASES, show_latencies
 from node.management.stats.message_stats import message_stats
 from node.management.stats.queue_reader import (
     Lengths,
-    QueueReader,
+    QueueStatsReader,
 )
 from node.management.stats.replicas import QueueStats
 from node.management.stats.sole_clients import SoleClients
@@ -39,19 +39,19 @@ from node.session.monitoring.counters import TotalsAndRates
 
 HEAD_TIMESTAMP_FIELD = "head_message_timestamp"
 NO_CLIENTS = SoleClients()
-PARTS_MAX = 1000
+CACHED_PARTS_MAX = 1000
 """So many parts are remembered."""
 DECLARED_FIELDS = frozenset(
     {"name", "vhost", "type", "durable", "auto_delete", "exclusive", "internal", "arguments"}
 )
-OF_TRAFFIC = frozenset({"message_stats", *HALVES})
-OF_BOOKS = frozenset({"books", *LOSS_FIELDS})
-OF_PRIORITIES = frozenset({"messages_by_priority", "messages_active_priorities"})
-OF_CLIENTS = frozenset({"exclusive_consumer_tag", "single_active_consumer_tag", "owner_pid_details"})
+TRAFFIC_FIELDS = frozenset({"message_stats", *LATENCY_PHASES})
+BOOKS_FIELDS = frozenset({"books", *LOSS_FIELDS})
+PRIORITY_FIELDS = frozenset({"messages_by_priority", "messages_active_priorities"})
+CLIENT_FIELDS = frozenset({"exclusive_consumer_tag", "single_active_consumer_tag", "owner_pid_details"})
 _EXITS_POSITION = BooksSummary._fields.index("left")
 
 
-class _Part:
+class _RowPart:
     """Some fields of a row. Nobody may change them."""
 
     __slots__ = ("encoded", "fields")
@@ -70,19 +70,19 @@ class QueueRows:
     """Renders the queues that `reader` and `clients` have. With `fields`, it may leave out all others."""
 
     def __init__(
-        self, request: ApiRequest, reader: QueueReader, fields: frozenset[str] | None = None
+        self, request: ApiRequest, reader: QueueStatsReader, fields: frozenset[str] | None = None
     ) -> None:
         self.reader = reader
         self.clients: dict[int, SoleClients] = {}
         self.placement = cache(partial(_placement, request.node))
-        self.has_traffic, self.has_books, self.has_clients = [
+        self.needs_traffic, self.has_books, self.has_clients = [
             fields is None or not fields.isdisjoint(each)
-            for each in (OF_TRAFFIC, OF_BOOKS | OF_PRIORITIES, OF_CLIENTS)
+            for each in (TRAFFIC_FIELDS, BOOKS_FIELDS | PRIORITY_FIELDS, CLIENT_FIELDS)
         ]
-        self._has_stats = fields is None or not fields <= DECLARED_FIELDS
+        self._needs_stats = fields is None or not fields <= DECLARED_FIELDS
         self._fields = fields and fields - {"name", "vhost"}
         self._request = request
-        self._parts: dict[Hashable, _Part] = {}
+        self._parts: dict[Hashable, _RowPart] = {}
 
     def show(self, record: QueueRecord) -> dict[str, Any]:
         shown: dict[str, Any] = {"name": record.name, "vhost": record.vhost}
@@ -97,17 +97,17 @@ class QueueRows:
             f'{{"name":{quoted(record.name)},"vhost":{quoted(record.vhost)}'.encode() + parts + b"}"
         )
 
-    def _parts_of(self, record: QueueRecord) -> list[_Part]:
+    def _parts_of(self, record: QueueRecord) -> list[_RowPart]:
         """New fields go to the end: scripts count the columns of CSV.
 
         The key of a part has all that the part depends on. Without one, the part is not shared.
         """
-        reader, uid, share = self.reader, record.uid, self._share
-        stats = reader.queue_stats(record) if self._has_stats else None
-        counted = reader.traffic.queue(uid) if self.has_traffic else {}
-        latencies = reader.traffic.latencies(uid) if self.has_traffic else None
+        reader, uid, share = self.reader, record.uid, self._cached_part
+        stats = reader.queue_stats(record) if self._needs_stats else None
+        counted = reader.traffic.queue(uid) if self.needs_traffic else {}
+        latencies = reader.traffic.latencies(uid) if self.needs_traffic else None
         clients = self.clients.get(uid, NO_CLIENTS)
-        numbers = _key_of(stats) if record.owner is None else None
+        numbers = _stats_cache_key(stats) if record.owner is None else None
         policy, operator = record.policy, record.operator_policy
         policies = (policy and (policy.name, policy.table), operator and (operator.name, operator.table))
         state = numbers and (
@@ -138,13 +138,15 @@ class QueueRows:
             *([share(stats.held_by, _show_held_by, stats.held_by)] if stats and stats.held_by else ()),
         ]
 
-    def _share(self, key: Hashable, show: Callable[..., dict[str, Any]], *arguments: object) -> _Part:
+    def _cached_part(
+        self, key: Hashable, show: Callable[..., dict[str, Any]], *arguments: object
+    ) -> _RowPart:
         if key is None:
-            return _Part(show(*arguments))
+            return _RowPart(show(*arguments))
         if (part := self._parts.get((show, key))) is None:
-            if len(self._parts) >= PARTS_MAX:
+            if len(self._parts) >= CACHED_PARTS_MAX:
                 self._parts.clear()
-            part = self._parts[show, key] = _Part(show(*arguments))
+            part = self._parts[show, key] = _RowPart(show(*arguments))
         return part
 
     def _show_details(
@@ -153,21 +155,21 @@ class QueueRows:
         return {
             **queue_policy_fields(record),
             **self.placement(record.group),
-            **({} if queue_stats is None else _show_derived(record, queue_stats)),
+            **({} if queue_stats is None else _show_capacity_and_ram(record, queue_stats)),
             **_show_clients(record, clients),
-            **({} if queue_stats is None else _show_waiting(queue_stats)),
+            **({} if queue_stats is None else _show_delayed_and_dlx(queue_stats)),
             **show_badges(self._request, record, self.reader),
             **_show_stream(record, queue_stats),
             **_show_retention(record, queue_stats),
             **({"unique_ids": queue_stats.unique_ids} if queue_stats and record.settings.is_unique else {}),
-            **(_show_ids(queue_stats) if queue_stats is not None and queue_stats.dedup else {}),
+            **(_show_dedup(queue_stats) if queue_stats is not None and queue_stats.dedup else {}),
             **(
                 _show_priorities(queue_stats) if queue_stats and record.settings.has_quorum_priorities else {}
             ),
         }
 
 
-_numbers = itemgetter(
+_cache_key_fields = itemgetter(
     *[
         at
         for at, name in enumerate(QueueStats._fields)
@@ -176,14 +178,14 @@ _numbers = itemgetter(
 )
 
 
-def _key_of(stats: QueueStats | None) -> tuple[object, ...] | None:
+def _stats_cache_key(stats: QueueStats | None) -> tuple[object, ...] | None:
     """None: few queues are like it."""
     if stats is None:
         return ("down",)
     return (
         None
         if stats.pause or stats.dedup or stats.stream or stats.retained or stats.priorities
-        else (*_numbers(stats), *(stats.losses or ()))
+        else (*_cache_key_fields(stats), *(stats.losses or ()))
     )
 
 
@@ -207,7 +209,7 @@ def _show_held_by(reason: str) -> dict[str, str]:
     return {"held_by": reason}
 
 
-def _show_waiting(queue_stats: QueueStats) -> dict[str, int]:
+def _show_delayed_and_dlx(queue_stats: QueueStats) -> dict[str, int]:
     """Those that `messages` leaves out."""
     return {"messages_delayed": queue_stats.delayed, "messages_dlx": queue_stats.dead_letters}
 
@@ -217,7 +219,7 @@ def _show_priorities(queue_stats: QueueStats) -> dict[str, Any]:
     return {"messages_by_priority": counts, "messages_active_priorities": len(counts)}
 
 
-def _show_ids(queue_stats: QueueStats) -> dict[str, Any]:
+def _show_dedup(queue_stats: QueueStats) -> dict[str, Any]:
     return {"deduplication": read_row(DedupSummary, queue_stats.dedup)._asdict()}
 
 
@@ -252,7 +254,7 @@ def show_retained(queue_stats: QueueStats) -> dict[str, Any]:
     }
 
 
-def show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
+def show_order_and_fairness(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str, Any]:
     settings, shown = record.settings, {}
     if queue_stats is not None and settings.order_by:
         shown["order"] = {"by": settings.order_by, **read_row(OrderSummary, queue_stats.order)._asdict()}
@@ -261,7 +263,7 @@ def show_order(record: QueueRecord, queue_stats: QueueStats | None) -> dict[str,
     return shown
 
 
-def _show_derived(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
+def _show_capacity_and_ram(record: QueueRecord, queue_stats: QueueStats) -> dict[str, Any]:
     """Only an exclusive queue keeps its messages in memory. A replica of an older release measures no capacity."""
     ready, unacked = queue_stats[:2]
     has_backlog = ready and not record.settings.is_stream
@@ -303,7 +305,7 @@ def show_stats(queue_stats: QueueStats | None) -> dict[str, Any]:
 def _placement(node: ManagedNode, group: int) -> dict[str, Any]:
     """The shard, the leader and the replicas of a group."""
     leader, names = node.core.placement_of(group)
-    if owner_of(group):
+    if transient_owner_of(group):
         return {"node": leader, "leader": leader, "shard": None, "members": names, "online": names}
     handle = node.core.host.handles[group]
     peers = node.core.host.peers

@@ -11,9 +11,14 @@ from typing import Any, NamedTuple
 
 from pydantic import Field
 
-from cluster.types import owner_of, transient_group_of
-from node.broker.argument_tables import check_unframed, encode_table
-from node.broker.metadata.declare_checks import changed_online, check_key_limits, describe_queue, locked_error
+from cluster.types import transient_group_of, transient_owner_of
+from node.broker.argument_tables import check_fits_frame, encode_table
+from node.broker.metadata.declare_checks import (
+    check_limits_have_key,
+    describe_queue,
+    locked_error,
+    merge_online_arguments,
+)
 from node.broker.metadata.records import QueueRecord
 from node.broker.version import NEWEST
 from node.errors import AmqpError, NotFound
@@ -29,7 +34,7 @@ from node.management.api.resources.topology.queue_filters import QueueFilterPara
 from node.management.api.resources.topology.queue_rows import (
     HEAD_TIMESTAMP_FIELD,
     QueueRows,
-    show_order,
+    show_order_and_fairness,
     show_stats,
 )
 from node.management.api.responses.pagination import (
@@ -40,20 +45,20 @@ from node.management.api.responses.pagination import (
     rows_needed,
     search_text,
 )
-from node.management.api.warnings import preview, warning_of
-from node.management.consequences import Proposal
+from node.management.api.warnings import preview, warn_of_consequences
+from node.management.consequences import ProposedChanges
 from node.management.partial_results import check_shards_reachable
 from node.management.queue_order import first_queues
 from node.management.stats.cluster import ClusterTraffic
-from node.management.stats.deliveries import HALVES
-from node.management.stats.message_stats import counter
+from node.management.stats.deliveries import LATENCY_PHASES
+from node.management.stats.message_stats import counter_getter
 from node.management.stats.queue_reader import (
     Lengths,
-    QueueReader,
+    QueueStatsReader,
     add_lengths,
-    count_shards,
-    lengths_key,
+    length_series_key,
     read_queues,
+    read_shard_totals,
 )
 from node.management.stats.replicas import length_rates
 from node.management.stats.sole_clients import find_sole_clients
@@ -61,16 +66,16 @@ from node.management.stats.time_series import Key
 from node.session.topology import declare
 from node.system.cooperative import filter_cooperatively, map_cooperatively
 
-STATS = "message_stats."
-COUNTS: dict[str, Callable[[tuple[int, int, int]], int]] = {
+STATS_COLUMN_PREFIX = "message_stats."
+COUNT_GETTERS: dict[str, Callable[[tuple[int, int, int]], int]] = {
     "messages": lambda counts: counts[0] + counts[1],
     "messages_ready": itemgetter(0),
     "messages_unacknowledged": itemgetter(1),
     "consumers": itemgetter(2),
 }
-"""Reads a column from the result of `QueueReader.counts`."""
-RATES = [f"{name}_details.rate" for name in COUNTS if name != "consumers"]
-RANGES = ("lengths", "msg_rates")
+"""Reads a column from the result of `QueueStatsReader.counts`."""
+RATE_COLUMNS = [f"{name}_details.rate" for name in COUNT_GETTERS if name != "consumers"]
+SAMPLE_RANGES = ("lengths", "msg_rates")
 PLACEMENT_COLUMNS = ("node", "leader", "shard")
 """The sortable columns of a queue's placement."""
 METADATA_COLUMNS = ("", "name", "vhost", "type", "durable", "policy", *PLACEMENT_COLUMNS)
@@ -101,10 +106,10 @@ class DeleteParams(Model):
 class AllQueues(Resource, path="queues"):
     """Queues."""
 
-    @takes(query=ListParams, ranges=RANGES)
+    @takes(query=ListParams, ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those of all virtual hosts that the caller can access."""
-        return await _list(request, request.open_vhosts())
+        return await _list(request, request.accessible_vhosts())
 
 
 class DetailedQueues(AllQueues, path="queues/detailed"):
@@ -114,7 +119,7 @@ class DetailedQueues(AllQueues, path="queues/detailed"):
 class QueuesOfVhost(Resource, path="queues/{vhost}"):
     """The queues of a virtual host."""
 
-    @takes(query=ListParams, ranges=RANGES)
+    @takes(query=ListParams, ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List them."""
         return await _list(request, [request.vhost])
@@ -123,16 +128,16 @@ class QueuesOfVhost(Resource, path="queues/{vhost}"):
 class QueuesOfUser(Resource, path="users/{user}/queues"):
     """The queues that a user has declared, since release 1.1."""
 
-    @takes(query=ListParams, ranges=RANGES)
+    @takes(query=ListParams, ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List those in the virtual hosts that the caller can access."""
-        return await _list(request, request.open_vhosts(), maker=request["user"])
+        return await _list(request, request.accessible_vhosts(), maker=request["user"])
 
 
 class OneQueue(Resource, path="queues/{vhost}/{queue}"):
     """One queue."""
 
-    @takes(ranges=RANGES)
+    @takes(ranges=SAMPLE_RANGES)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get its counts, rates and consumers. `settings` gives the source of each effective setting."""
         record = find_queue(request)
@@ -143,8 +148,8 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         check_shards_reachable(reader.unreachable, request.headers)
         rows = QueueRows(request, reader)
         rows.clients = await find_sole_clients(request.node.queries, reader, [record])
-        shown = rows.show(record) | show_order(record, reader.queue_stats(record))
-        await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [lengths_key(record)])
+        shown = rows.show(record) | show_order_and_fairness(record, reader.queue_stats(record))
+        await SampleRange(request, "lengths", ends_ahead=True).fill(shown, [length_series_key(record)])
         await SampleRange(request, "msg_rates").fill(shown["message_stats"], [("queue", record.uid)])
         consumers = await (await consumers_of(request, record)).answer({})
         return {**shown, "consumer_details": consumers, "settings": effective_settings(record)}
@@ -172,11 +177,11 @@ class OneQueue(Resource, path="queues/{vhost}/{queue}"):
         """Change arguments of the live queue; the others keep their values. Requires the `administrator` tag."""
         request.require_tag(Tag.ADMINISTRATOR)
         arguments = request.body(QueuePatchBody).arguments
-        proposal = Proposal()
+        proposal = ProposedChanges()
         with suppress(AmqpError):  # the change has the last word: this node may not know the queue yet
-            proposal = _propose(request, arguments)
+            proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
-        async with warning_of(request, proposal):
+        async with warn_of_consequences(request, proposal):
             await request.node.changes.change_queue(
                 request.caller, request["vhost"], request["queue"], arguments
             )
@@ -191,25 +196,25 @@ class QueueDryRun(
     async def patch(self, request: ApiRequest) -> dict[str, Any]:
         """Preview the change."""
         arguments = request.body(QueuePatchBody).arguments
-        proposal = _propose(request, arguments)
+        proposal = _build_proposal(request, arguments)
         _check_key_limits(proposal, arguments)
         return await preview(request, proposal)
 
 
-def _check_key_limits(proposal: Proposal, arguments: dict[str, Any]) -> None:
+def _check_key_limits(proposal: ProposedChanges, arguments: dict[str, Any]) -> None:
     for record, online in proposal.online.items():
-        check_key_limits(replace(record, online=encode_table(online)), arguments)
+        check_limits_have_key(replace(record, online=encode_table(online)), arguments)
 
 
-def _propose(request: ApiRequest, arguments: dict[str, Any]) -> Proposal:
+def _build_proposal(request: ApiRequest, arguments: dict[str, Any]) -> ProposedChanges:
     """Raises AmqpError as the change would."""
     record = request.metadata.topology.queue(request["vhost"], request["queue"])
     if record is None:
         raise NotFound(f"no {describe_queue(request['vhost'], request['queue'])}")
     if record.exclusive:
         raise locked_error(record)
-    check_unframed(arguments)
-    return Proposal(online={record: changed_online(record, arguments, NEWEST)})
+    check_fits_frame(arguments)
+    return ProposedChanges(online={record: merge_online_arguments(record, arguments, NEWEST)})
 
 
 class ConsumersOfQueue(Resource, path="queues/{vhost}/{queue}/consumers"):
@@ -231,12 +236,12 @@ class QueueContents(Resource, path="queues/{vhost}/{queue}/contents"):
 
 def find_queue(request: ApiRequest) -> QueueRecord:
     """The queue of the path. Raises 404 if there is none."""
-    return errors.found(request.metadata.topology.queue(request.vhost, request["queue"]))
+    return errors.found_or_404(request.metadata.topology.queue(request.vhost, request["queue"]))
 
 
-async def find_settled(request: ApiRequest) -> QueueRecord:
+async def find_queue_after_cutover(request: ApiRequest) -> QueueRecord:
     """`find_queue`, once the queue is in no cutover."""
-    return errors.found(await request.node.changes.settled_queue(find_queue(request).uid))
+    return errors.found_or_404(await request.node.changes.queue_after_cutover(find_queue(request).uid))
 
 
 def refuse_stream(record: QueueRecord, reason: str) -> None:
@@ -273,79 +278,91 @@ class _ListDetails:
 
     def __init__(self, request: ApiRequest) -> None:
         self._request, self._stats = request, request.node.stats
-        self._lengths = SampleRange(request, "lengths", ends_ahead=True)
-        self._counters = SampleRange(request, "msg_rates")
-        self._has_settings = request.params(ListParams).settings
+        self._length_samples = SampleRange(request, "lengths", ends_ahead=True)
+        self._rate_samples = SampleRange(request, "msg_rates")
+        self._shows_settings = request.params(ListParams).settings
         self._is_notable: Callable[[QueueRecord], bool] = bool
-        self._count = 0
+        self._row_count = 0
         fields = fields_needed(request.query)
-        self.rows = QueueRows(request, QueueReader(self._stats), fields)
+        self.rows = QueueRows(request, QueueStatsReader(self._stats), fields)
         self.is_plain = fields is None and not (
-            self._has_settings or self._lengths.is_wanted or self._counters.is_wanted
+            self._shows_settings or self._length_samples.is_wanted or self._rate_samples.is_wanted
         )
 
     async def prepare_sort(self, records: Sequence[QueueRecord], column: str) -> None:
         reader = self.rows.reader
         if column in METADATA_COLUMNS:
             return
-        reader.traffic = await self._stats.traffic(None if column.startswith((STATS, *HALVES)) else [])
-        if not column.startswith(STATS):
+        reader.traffic = await self._stats.traffic(
+            None if column.startswith((STATS_COLUMN_PREFIX, *LATENCY_PHASES)) else []
+        )
+        if not column.startswith(STATS_COLUMN_PREFIX):
             await reader.load(records, has_books=column.startswith("books"))
         if (
-            column in (HEAD_TIMESTAMP_FIELD, *LOSS_FIELDS, *COUNTS)
+            column in (HEAD_TIMESTAMP_FIELD, *LOSS_FIELDS, *COUNT_GETTERS)
             and column != "consumers"
             and len(records) > PAGE_SIZE_MAX
         ):
-            self._is_notable = await reader.find_notable()
+            self._is_notable = await reader.backlog_or_loss_filter()
 
     def value_in(self, column: str) -> Callable[[QueueRecord], Any] | None:
         reader, is_notable = self.rows.reader, self._is_notable
         if column == HEAD_TIMESTAMP_FIELD:  # empty queues come last in both directions
             never_s = -math.inf if self._request.query.get("sort_reverse") == "true" else math.inf
             return lambda record: (is_notable(record) and reader.oldest_s(record)) or never_s
-        if column in COUNTS:
+        if column in COUNT_GETTERS:
             return lambda record: (
-                ((counts := reader.counts(record)) and COUNTS[column](counts)) if is_notable(record) else 0
+                ((counts := reader.counts(record)) and COUNT_GETTERS[column](counts))
+                if is_notable(record)
+                else 0
             )
         if column in LOSS_FIELDS:
             return lambda record: (
                 reader.losses(record)[LOSS_FIELDS.index(column)] if is_notable(record) else 0
             )
-        if column in RATES:
+        if column in RATE_COLUMNS:
             return lambda record: column_value(show_stats(reader.queue_stats(record)), column)
         if column in PLACEMENT_COLUMNS:
             return lambda record: self.rows.placement(record.group).get(column)
-        count = counter(column.removeprefix(STATS)) if column.startswith(STATS) else None
+        count = (
+            counter_getter(column.removeprefix(STATS_COLUMN_PREFIX))
+            if column.startswith(STATS_COLUMN_PREFIX)
+            else None
+        )
         return count and (lambda record: count(reader.traffic.queue(record.uid)))
 
     async def prepare(self, records: Sequence[QueueRecord]) -> None:
         """A long list tries each shard first, while it can still answer with 503."""
-        self._count = len(records)
+        self._row_count = len(records)
         if len(records) > PAGE_SIZE_MAX:
             await self.rows.reader.load({record.group: record for record in records}.values())
 
     async def load(self, records: Sequence[QueueRecord]) -> None:
-        rows, reader = self.rows, QueueReader(self._stats)
+        rows, reader = self.rows, QueueStatsReader(self._stats)
         reader.unreachable, rows.reader = rows.reader.unreachable, reader
         await reader.load(records, has_books=rows.has_books)
         check_shards_reachable(reader.unreachable, self._request.headers)
         if rows.has_clients:
             rows.clients = await find_sole_clients(self._request.node.queries, reader, records)
-        if uids := [record.uid for record in records if rows.has_traffic or record.owner is not None]:
+        if uids := [record.uid for record in records if rows.needs_traffic or record.owner is not None]:
             reader.traffic = await self._stats.traffic(uids)
-        await self._lengths.load(map(lengths_key, records), rows=self._count)
-        await self._counters.load((("queue", record.uid) for record in records), rows=self._count)
+        await self._length_samples.load(map(length_series_key, records), rows=self._row_count)
+        await self._rate_samples.load((("queue", record.uid) for record in records), rows=self._row_count)
 
     def show(self, record: QueueRecord) -> dict[str, Any]:
         shown = self.rows.show(record)
-        if self._has_settings:
+        if self._shows_settings:
             shown["settings"] = effective_settings(record)
-        if self._counters.is_wanted:
-            self._counters.add_to(shown["message_stats"], [("queue", record.uid)])
-        return self._lengths.add_to(shown, [lengths_key(record)]) if self._lengths.is_wanted else shown
+        if self._rate_samples.is_wanted:
+            self._rate_samples.add_to(shown["message_stats"], [("queue", record.uid)])
+        return (
+            self._length_samples.add_to(shown, [length_series_key(record)])
+            if self._length_samples.is_wanted
+            else shown
+        )
 
 
-def lengths_keys(vhosts: Iterable[str]) -> list[Key]:
+def length_series_keys(vhosts: Iterable[str]) -> list[Key]:
     """The series that add up to the numbers of messages in these virtual hosts."""
     return [(kind, vhost) for vhost in vhosts for kind in ("replicated vhost", "exclusive vhost")]
 
@@ -358,17 +375,17 @@ class VhostTotals(NamedTuple):
     unreachable_shards: set[int]
 
 
-async def count_vhosts(
+async def totals_per_vhost(
     node: ManagedNode, vhosts: Sequence[str], traffic: ClusterTraffic
 ) -> list[VhostTotals]:
     """It looks only at exclusive queues, and at those that are out of reach."""
-    shards, topology = await count_shards(node.stats), node.core.metadata.topology
-    reader = QueueReader(node.stats, traffic)
+    shards, topology = await read_shard_totals(node.stats), node.core.metadata.topology
+    reader = QueueStatsReader(node.stats, traffic)
     exclusive: dict[str, list[Lengths]] = {}
     unreachable: dict[str, set[int]] = {}
 
     def note(uid: int) -> None:
-        if (record := topology.queue_by_uid(uid)) is not None and owner_of(record.group):
+        if (record := topology.queue_by_uid(uid)) is not None and transient_owner_of(record.group):
             held = Lengths(*reader.counts(record) or (0, 0, 0), lost_recently=reader.losses(record)[1])
             exclusive.setdefault(record.vhost, []).append(held)
         elif record is not None:
@@ -384,7 +401,7 @@ async def count_vhosts(
     return await map_cooperatively(count, vhosts)
 
 
-def show_unreachable(request: ApiRequest, gids: Collection[int]) -> dict[str, list[int]]:
+def show_unreachable_shards(request: ApiRequest, gids: Collection[int]) -> dict[str, list[int]]:
     """Raises UnansweredError if the caller needs whole totals."""
     check_shards_reachable(gids, request.headers)
     return {"unreachable_shards": sorted(gids)} if gids else {}

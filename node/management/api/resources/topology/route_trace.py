@@ -83,7 +83,7 @@ class VhostTopology(Resource, path="vhosts/{vhost}/topology"):
         """
         vhost, metadata = request.vhost, request.metadata
         count = min(request.params(TopologyParams).count, BINDINGS_MAX)
-        matches = await _first_bindings(_search(request, count + 1), count + 1)
+        matches = await _first_bindings(_matching_bindings(request, count + 1), count + 1)
         shown = matches[:count]
         names = {each.source: None for each in shown} | {
             each.destination: None for each in shown if each.to_exchange
@@ -108,7 +108,7 @@ class TopologyBindings(Resource, path="vhosts/{vhost}/topology/bindings"):
     @takes(query=BindingSearch)
     async def get(self, request: ApiRequest) -> Listing[Any]:
         """List all bindings that `/api/vhosts/{vhost}/topology` finds for the same search."""
-        matches = await map_cooperatively(lambda each: each, _search(request))
+        matches = await map_cooperatively(lambda each: each, _matching_bindings(request))
         return list_bindings(request, (each for each in matches if each is not None))
 
 
@@ -134,10 +134,10 @@ def trace_route(
     trace = request.metadata.topology.trace(
         request.vhost, exchange_name(request), keys, message, bindings_max=BINDINGS_MAX
     )
-    return trace, message.is_drawn
+    return trace, message.is_route_random
 
 
-def _search(request: ApiRequest, limit: int | None = None) -> Iterator[BindingRecord | None]:
+def _matching_bindings(request: ApiRequest, limit: int | None = None) -> Iterator[BindingRecord | None]:
     """The matching bindings, with None for each that does not match. `limit` is a hint that so many suffice."""
     vhost, metadata = request.vhost, request.metadata
     search = request.params(BindingSearch)

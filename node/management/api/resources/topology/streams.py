@@ -15,8 +15,8 @@ from node.management.api import errors
 from node.management.api.parsing.models import LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
-from node.management.api.resources.messages.browse import open_queue
-from node.management.api.resources.topology.queues import find_settled
+from node.management.api.resources.messages.browse import authorized_queue
+from node.management.api.resources.topology.queues import find_queue_after_cutover
 from node.management.api.responses.pagination import Listing, rows_needed, search_text
 from node.management.interfaces import Command
 from node.management.partial_results import require_shards
@@ -27,37 +27,37 @@ from node.management.stats.streams import ReaderStats, StreamStats
 from node.message.field_types import shown_text
 from node.system.cooperative import yield_if_due
 
-LISTED_MIN = 10_000
-"""So many names can always be listed, and more if the node has `ROW_BYTES` free for each."""
-ROW_BYTES: Final = 1_024
-PLACES: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
+LISTABLE_NAMES_MIN = 10_000
+"""So many names can always be listed, and more if the node has `ROW_MEMORY_BYTES` free for each."""
+ROW_MEMORY_BYTES: Final = 1_024
+WHENCE_BY_NAME: Final = {"first": Whence.FIRST, "last": Whence.LAST, "next": Whence.NEXT}
 
 
 def _parse_seek(value: Any) -> Seek:
-    if isinstance(value, str) and value in PLACES:
-        return Seek(PLACES[value])
+    if isinstance(value, str) and value in WHENCE_BY_NAME:
+        return Seek(WHENCE_BY_NAME[value])
     if type(value) is not int or not 0 <= value <= SEEK_VALUE_MAX:
         raise ValueError("an offset, first, last or next")
     return Seek(Whence.OFFSET, value)
 
 
-Place = Annotated[
+SeekField = Annotated[
     Any,
     PlainValidator(_parse_seek),
-    WithJsonSchema({"oneOf": [{"type": "integer", "minimum": 0}, {"enum": list(PLACES)}]}),
+    WithJsonSchema({"oneOf": [{"type": "integer", "minimum": 0}, {"enum": list(WHENCE_BY_NAME)}]}),
 ]
 """Parsed into a `Seek`."""
 
 
 class ReaderBody(Model):
     may_be_empty = False
-    offset: Place = None
+    offset: SeekField = None
     since_ms: LongCount | None = Field(None, description="In milliseconds since the epoch.")
 
 
 class TruncateBody(Model):
     may_be_empty = False
-    before_offset: Place = None
+    before_offset: SeekField = None
     before_ms: LongCount | None = Field(None, description="In milliseconds since the epoch.")
 
 
@@ -74,7 +74,7 @@ class StreamReaders(Resource, path="queues/{vhost}/{queue}/readers"):
         first = None if query.get("name") or search_text(query) else rows_needed(query)
         rows = await _readers(request, first=first)
         omitted = rows.pop() if rows and isinstance(rows[-1], int) else 0
-        return Listing(rows, _show, lambda row: ("", row[0]), omitted=(omitted, 0))
+        return Listing(rows, _show_reader, lambda row: ("", row[0]), omitted=(omitted, 0))
 
 
 class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
@@ -84,33 +84,33 @@ class StreamReader(Resource, path="queues/{vhost}/{queue}/readers/{name}"):
         """Get its stored offset and its lag."""
         rows = await _readers(request, request["name"])
         if not rows:
-            raise _unknown(request)
-        return _show(rows[0])
+            raise _unknown_reader_error(request)
+        return _show_reader(rows[0])
 
     @takes(ReaderBody)
     async def put(self, request: ApiRequest) -> dict[str, Any]:
         """Store where it goes on: at an `offset`, or at the first message `since_ms`. Returns the offset."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         name, body = _name(request), request.body(ReaderBody)
-        place = _either(body.offset, body.since_ms, "offset or since_ms")
-        await _check_reached(request, _stream(record), place)
+        place = _offset_or_time_seek(body.offset, body.since_ms, "offset or since_ms")
+        await _check_not_past_end(request, _require_stream(record), place)
         await request.node.changes.run(request.node.core.frontend.context.stream_names.admit, record, name)
         offset = await _submit(
             request,
             record,
-            f"set reader {request['name']!r} to {_describe(place)}",
+            f"set reader {request['name']!r} to {_describe_seek(place)}",
             lambda request_id: streams.store_offset(request_id, record.uid, name, place),
         )
         return {"offset": offset}
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete its stored offset."""
-        record = _stream(await open_queue(request))
+        record = _require_stream(await authorized_queue(request))
         name, text = _name(request), f"delete the offset of reader {request['name']!r}"
         if not await _submit(
             request, record, text, lambda request_id: streams.delete_offset(request_id, record.uid, name)
         ):
-            raise _unknown(request)
+            raise _unknown_reader_error(request)
 
 
 class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
@@ -119,21 +119,24 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
     @takes(query=TrackingParams)
     async def get(self, request: ApiRequest) -> dict[str, Any]:
         """Get, by name, the last offset that readers have stored (`offsets`), and the highest id of `writers`."""
-        record, kind = _stream(await find_settled(request)), request.params(TrackingParams).type
+        record, kind = (
+            _require_stream(await find_queue_after_cutover(request)),
+            request.params(TrackingParams).type,
+        )
         await request.node.changes.queue_barrier(record)
         shown = {}
         if kind != "writer":
-            rows = await _names(request, partial(ShardReaders, [record.group], record.uid, None))
-            shown["offsets"] = await _by_name(rows, shift=-1)
+            rows = await _query_name_rows(request, partial(ShardReaders, [record.group], record.uid, None))
+            shown["offsets"] = await _numbers_by_name(rows, shift=-1)
         if kind != "offset":
             is_known = request.node.core.has_version(record.group, Behaviour.RELEASE_1_0)
             rows = (
-                await _names(request, partial(ShardPublishers, [record.group], record.uid))
+                await _query_name_rows(request, partial(ShardPublishers, [record.group], record.uid))
                 if is_known
                 else []
             )
-            shown["writers"] = await _by_name(rows)
-        request.node.changes.check_place(record)
+            shown["writers"] = await _numbers_by_name(rows)
+        request.node.changes.check_not_moved(record)
         return shown
 
 
@@ -143,14 +146,14 @@ class TruncateStream(Resource, path="queues/{vhost}/{queue}/truncate"):
     @takes(TruncateBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
         """Delete those `before_offset`, or those stored `before_ms`. Returns how many they were."""
-        record = await open_queue(request)
+        record = await authorized_queue(request)
         body = request.body(TruncateBody)
-        place = _either(body.before_offset, body.before_ms, "before_offset or before_ms")
-        await _check_reached(request, _stream(record), place)
+        place = _offset_or_time_seek(body.before_offset, body.before_ms, "before_offset or before_ms")
+        await _check_not_past_end(request, _require_stream(record), place)
         deleted = await _submit(
             request,
             record,
-            f"truncate before {_describe(place)}",
+            f"truncate before {_describe_seek(place)}",
             lambda request_id: streams.truncate(request_id, record.uid, place),
             action="truncated",
             count=int,
@@ -158,25 +161,27 @@ class TruncateStream(Resource, path="queues/{vhost}/{queue}/truncate"):
         return {"deleted": deleted}
 
 
-def _stream(record: QueueRecord) -> QueueRecord:
+def _require_stream(record: QueueRecord) -> QueueRecord:
     if not record.settings.is_stream:
         raise errors.bad_request(f"queue '{record.name}' is not a stream")
     return record
 
 
 async def _readers(request: ApiRequest, name: str | None = None, first: int | None = None) -> list[Any]:
-    record = _stream(await find_settled(request))
+    record = _require_stream(await find_queue_after_cutover(request))
     await request.node.changes.queue_barrier(record)
-    rows = await _names(request, partial(ShardReaders, [record.group], record.uid, name), first)
-    request.node.changes.check_place(record)
+    rows = await _query_name_rows(request, partial(ShardReaders, [record.group], record.uid, name), first)
+    request.node.changes.check_not_moved(record)
     return rows
 
 
-async def _names(
+async def _query_name_rows(
     request: ApiRequest, query: Callable[[int], ShardReaders | ShardPublishers], first: int | None = None
 ) -> list[Any]:
     """The rows of the `first` names, or of all. They take more memory than the names, which may have filled it."""
-    count_max = max(request.node.core.frontend.context.memory.own_room.free_bytes // ROW_BYTES, LISTED_MIN)
+    count_max = max(
+        request.node.core.frontend.context.memory.own_room.free_bytes // ROW_MEMORY_BYTES, LISTABLE_NAMES_MIN
+    )
     if first and first <= count_max:
         return await request.node.stats.query_shard(query(first))
     rows = await request.node.stats.query_shard(query(count_max + 1))
@@ -188,7 +193,7 @@ async def _names(
     return rows
 
 
-async def _by_name(rows: list[Any], shift: int = 0) -> dict[str, int]:
+async def _numbers_by_name(rows: list[Any], shift: int = 0) -> dict[str, int]:
     """Each row begins with a name and a number. A name that has stored nothing yet is left out."""
     numbers = {}
     for name, number, *_ in rows:
@@ -198,12 +203,12 @@ async def _by_name(rows: list[Any], shift: int = 0) -> dict[str, int]:
     return numbers
 
 
-def _show(row: Any) -> dict[str, Any]:
+def _show_reader(row: Any) -> dict[str, Any]:
     reader = read_row(ReaderStats, row)
     return reader._asdict() | {"name": shown_text(reader.name), "attached": reader.consumers > 0}
 
 
-def _unknown(request: ApiRequest) -> errors.ApiError:
+def _unknown_reader_error(request: ApiRequest) -> errors.ApiError:
     return errors.ApiError(404, "not_found", f"stream '{request['queue']}' has no reader '{request['name']}'")
 
 
@@ -214,26 +219,26 @@ def _name(request: ApiRequest) -> bytes:
     return name
 
 
-def _either(place: Seek | None, at_ms: int | None, fields: str) -> Seek:
+def _offset_or_time_seek(place: Seek | None, at_ms: int | None, fields: str) -> Seek:
     if (place is None) == (at_ms is None):
         raise errors.bad_request(f"give either {fields}")
     return place or Seek(Whence.TIME, at_ms or 0)
 
 
-async def _check_reached(request: ApiRequest, record: QueueRecord, place: Seek) -> None:
+async def _check_not_past_end(request: ApiRequest, record: QueueRecord, place: Seek) -> None:
     """A mistyped offset would delete all messages, or make a reader skip those to come."""
     if place.whence == Whence.OFFSET:
         reader = await read_queues(request.node.stats, [record])
-        request.node.changes.check_place(record)
+        request.node.changes.check_not_moved(record)
         require_shards(reader.unreachable)
         end = read_row(StreamStats, (reader.queue_stats(record) or IDLE_QUEUE_STATS).stream).end
         if place.value > end:
             raise errors.bad_request(f"offset {place.value} is beyond the stream, whose next offset is {end}")
 
 
-def _describe(place: Seek) -> str:
+def _describe_seek(place: Seek) -> str:
     word = place.whence.name.lower()
-    return word if word in PLACES else f"{word} {place.value}"
+    return word if word in WHENCE_BY_NAME else f"{word} {place.value}"
 
 
 async def _submit(

@@ -31,7 +31,7 @@ class SuperStream(Resource, path="stream/super-streams/{vhost}/{exchange}"):
     async def put(self, request: ApiRequest) -> None:
         """Create it with a number of `partitions`, or with `binding-keys`. One that exists is refused."""
         body, name = request.body(SuperStreamBody), request["exchange"]
-        keys, arguments = _keys(body), {key: str(value) for key, value in body.arguments.items()}
+        keys, arguments = _binding_keys(body), {key: str(value) for key, value in body.arguments.items()}
         if any(len(check_unicode("a name", f"{name}-{key}")) > NAME_BYTES_MAX for key in keys):
             raise errors.bad_request(f"the name of a partition, NAME-KEY, has at most {NAME_BYTES_MAX} bytes")
         for value in arguments.values():
@@ -42,7 +42,7 @@ class SuperStream(Resource, path="stream/super-streams/{vhost}/{exchange}"):
             raise errors.bad_request(f"exchange '{name}' exists already: delete it, or choose another name")
 
 
-def _keys(body: SuperStreamBody) -> list[str]:
+def _binding_keys(body: SuperStreamBody) -> list[str]:
     if (body.partitions is None) == (body.binding_keys is None):
         raise errors.bad_request("give either partitions or binding-keys")
     if (body.partitions or (body.binding_keys or "").count(",") + 1) > PARTITIONS_MAX:

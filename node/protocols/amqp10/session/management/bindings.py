@@ -29,15 +29,15 @@ def post(script: Sequencer[Any], body: Any) -> HandlerScript:
 
 def get(script: Sequencer[Any], _body: Any, query: str) -> HandlerScript:
     named, _ = _parse(script.session.vhost, query.replace("+", " ").split("&"))
-    yield from declare.check_binding(script, named)
-    found = yield from _with_any_arguments(script, named)
+    yield from declare.check_binding_access(script, named)
+    found = yield from _find_ignoring_arguments(script, named)
     return HTTPStatus.OK, [_describe(binding) for binding in found]
 
 
 def delete(script: Sequencer[Any], _body: Any, segment: str) -> HandlerScript:
     named, digest = _parse(script.session.vhost, segment.split(";"))
-    yield from declare.check_binding(script, named)
-    for binding in (yield from _with_any_arguments(script, named)) if digest else [named]:
+    yield from declare.check_binding_access(script, named)
+    for binding in (yield from _find_ignoring_arguments(script, named)) if digest else [named]:
         if _digest(binding) == digest:
             yield from declare.unbind(script, binding)
     return HTTPStatus.NO_CONTENT, None
@@ -53,7 +53,7 @@ def _parse(vhost: str, parameters: list[str]) -> tuple[BindingRecord, str]:
     return BindingRecord(vhost, *ends, kind == "dste", decode_name(given["key"]), {}), digest
 
 
-def _with_any_arguments(
+def _find_ignoring_arguments(
     script: Sequencer[Any], named: BindingRecord
 ) -> Generator[None, Any, list[BindingRecord]]:
     yield from script.barrier()

@@ -28,7 +28,7 @@ REQUEST_BYTES_MAX: Final = ARGUMENTS_BYTES_MAX
 _NULL_BODY: Final = encode_message(Message(body=value_body(None)))
 """RabbitMQ's Python client puts it before the properties."""
 
-_PATHS: Final[dict[re.Pattern[str], dict[str, Callable[..., HandlerScript]]]] = {
+_HANDLERS_BY_PATH: Final[dict[re.Pattern[str], dict[str, Callable[..., HandlerScript]]]] = {
     re.compile("/queues/([^/?]*)"): {"GET": queues.get, "PUT": queues.put, "DELETE": queues.delete},
     re.compile("/queues/([^/?]*)/messages"): {"DELETE": queues.purge},
     re.compile("/exchanges/([^/?]*)"): {"PUT": exchanges.put, "DELETE": exchanges.delete},
@@ -64,7 +64,7 @@ def _handle(script: Sequencer[Any], request: Message) -> HandlerScript:
     verb, path = request.properties.subject, request.properties.to
     if not isinstance(verb, str) or not isinstance(path, str) or request.properties.reply_to != "$me":
         raise invalid_field("a request needs a verb in 'subject', a path in 'to', and '$me' in 'reply-to'")
-    for pattern, handlers in _PATHS.items():
+    for pattern, handlers in _HANDLERS_BY_PATH.items():
         if match := pattern.fullmatch(path):
             if verb not in handlers:
                 return HTTPStatus.METHOD_NOT_ALLOWED, f"this path takes {', '.join(handlers)}"

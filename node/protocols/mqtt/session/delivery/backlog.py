@@ -19,11 +19,11 @@ from node.protocols.mqtt.session.retained import RetainedScan
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.pending_requests import Script, Task
 
-CROWDED_BYTES_MAX: Final = 256 << 10
+OVER_BUDGET_BYTES_MAX: Final = 256 << 10
 """The limit of one backlog while all of them together exceed the node's budget."""
 
 
-class _Waiting(NamedTuple):
+class _WaitingRun(NamedTuple):
     header: Header
     payloads: list[bytes]
     size_bytes: int
@@ -38,7 +38,7 @@ class Backlog:
     def __init__(self, outbound: Outbound) -> None:
         self._outbound = outbound
         self.session = outbound.session
-        self._items: deque[_Waiting | RetainedScan] | None = None
+        self._items: deque[_WaitingRun | RetainedScan] | None = None
         self.size_bytes = self.message_count = 0
 
     def send(
@@ -50,19 +50,21 @@ class Backlog:
             return
         has_ids = header.qos and options.qos
         if not self._items and self._may_write() and not (has_ids and len(payloads) > outbound.credit):
-            outbound.write(header, payloads, outbound.new_ids(len(payloads)) if has_ids else (), options)
+            outbound.write(
+                header, payloads, outbound.new_packet_ids(len(payloads)) if has_ids else (), options
+            )
         elif not self._is_full():
-            self._append(_Waiting(header, payloads, size_bytes, options))
+            self._append(_WaitingRun(header, payloads, size_bytes, options))
             self.flush()
         elif has_ids:
-            self._give_up()
+            self._disconnect_slow_client()
         else:
             session.service.counters.dropped += len(payloads)
 
     def reserve(self, scan: RetainedScan) -> None:
         """Keep the place for retained messages. Call `flush` when the scan may begin."""
         if self._is_full():
-            self._give_up()
+            self._disconnect_slow_client()
         else:
             self._append(scan)
 
@@ -79,7 +81,7 @@ class Backlog:
                     session.stall(self)
                     return False
                 if not item.is_waiting:
-                    session.requests.run(self._read_page, item, session=session)
+                    session.requests.run(self._read_retained_page, item, session=session)
                 break
             is_expired = item.header.is_expired(session.node.cluster_ms())
             if is_expired or not self._outbound.readable.allows(item.header.topic):
@@ -97,7 +99,7 @@ class Backlog:
         return False
 
     def clear(self) -> None:
-        self._account(-self.size_bytes, -self.message_count)
+        self._adjust_totals(-self.size_bytes, -self.message_count)
         self._items = None
 
     def _may_write(self) -> bool:
@@ -106,7 +108,7 @@ class Backlog:
             session.writable and session.budget_bytes > 0 and session.context.output_budget.may_send(session)
         )
 
-    def _allowance_over_budget(self, item: _Waiting) -> int:
+    def _allowance_over_budget(self, item: _WaitingRun) -> int:
         """How many of its messages may go out while the output budget is used up."""
         session, head_bytes = self.session, len(item.header.topic) + len(item.header.properties)
         if session.budget_bytes <= 0:
@@ -115,7 +117,7 @@ class Backlog:
             session, (head_bytes + len(each) for each in item.payloads)
         )
 
-    def _write_some(self, item: _Waiting, count_max: int) -> bool:
+    def _write_some(self, item: _WaitingRun, count_max: int) -> bool:
         header, payloads, _, options = item
         outbound, has_ids = self._outbound, header.qos and options.qos
         count = min(count_max, outbound.credit) if has_ids else count_max
@@ -124,64 +126,64 @@ class Backlog:
         self._pop()
         if rest := payloads[count:]:
             payloads = payloads[:count]
-            self._prepend([_Waiting(header, rest, item.size_bytes - size_of(header, payloads), options)])
-        outbound.write(header, payloads, outbound.new_ids(count) if has_ids else (), options)
+            self._prepend([_WaitingRun(header, rest, item.size_bytes - size_of(header, payloads), options)])
+        outbound.write(header, payloads, outbound.new_packet_ids(count) if has_ids else (), options)
         return True
 
-    def _read_page(self, task: Task, scan: RetainedScan) -> Script:
+    def _read_retained_page(self, task: Task, scan: RetainedScan) -> Script:
         scan.is_waiting = True
         page = yield from scan.read_page(task, live_group=transient_group_of(self.session.node.node_id))
         scan.is_waiting = False
         if not self.session.ended:
-            self._prepend(list(self._retained_in(page)))
+            self._prepend(list(self._retained_runs_in(page)))
             self.flush()
-            if self._is_crowded() and self._is_full():
-                self._give_up()
+            if self._is_node_over_budget() and self._is_full():
+                self._disconnect_slow_client()
 
-    def _retained_in(self, page: Iterable[tuple[Header, list[bytes], Options]]) -> Iterator[_Waiting]:
+    def _retained_runs_in(self, page: Iterable[tuple[Header, list[bytes], Options]]) -> Iterator[_WaitingRun]:
         oldest = {
             item.header.topic: (item.header, item.payloads[:1])
             for item in reversed(self._items or ())
-            if isinstance(item, _Waiting) and item.header.retain
+            if isinstance(item, _WaitingRun) and item.header.retain
         }
         for stored, values, options in page:
             header, payloads = oldest.get(stored.topic, (stored, values))
             if payloads[0]:  # an empty one has deleted the value
-                yield _Waiting(header, payloads, size_of(header, payloads), options)
+                yield _WaitingRun(header, payloads, size_of(header, payloads), options)
 
-    def _is_crowded(self) -> bool:
+    def _is_node_over_budget(self) -> bool:
         service = self.session.service
         return service.counters.backlog_bytes > service.context.options.budget_bytes_max
 
     def _is_full(self) -> bool:
         bytes_max = self.session.service.options.backlog_bytes_max
-        return self.size_bytes >= (CROWDED_BYTES_MAX if self._is_crowded() else bytes_max)
+        return self.size_bytes >= (OVER_BUDGET_BYTES_MAX if self._is_node_over_budget() else bytes_max)
 
-    def _give_up(self) -> None:
+    def _disconnect_slow_client(self) -> None:
         text = f"{self.size_bytes} bytes of messages wait for the client: take them faster, or use a kept session"
         self.session.leave(Refusal(Reason.QUOTA_EXCEEDED, text))
 
-    def _append(self, item: _Waiting | RetainedScan) -> None:
+    def _append(self, item: _WaitingRun | RetainedScan) -> None:
         if self._items is None:
             self._items = deque()
         self._items.append(item)
-        self._account(item.size_bytes, _count(item))
+        self._adjust_totals(item.size_bytes, _message_count_of(item))
 
-    def _prepend(self, items: list[_Waiting]) -> None:
+    def _prepend(self, items: list[_WaitingRun]) -> None:
         assert self._items is not None, "they take the place of another item"
         self._items.extendleft(reversed(items))
-        self._account(sum([item.size_bytes for item in items]), sum(map(_count, items)))
+        self._adjust_totals(sum([item.size_bytes for item in items]), sum(map(_message_count_of, items)))
 
     def _pop(self) -> None:
         assert self._items is not None, "the caller has seen an item"
         item = self._items.popleft()
-        self._account(-item.size_bytes, -_count(item))
+        self._adjust_totals(-item.size_bytes, -_message_count_of(item))
 
-    def _account(self, size_bytes: int, count: int) -> None:
+    def _adjust_totals(self, size_bytes: int, count: int) -> None:
         self.size_bytes += size_bytes
         self.message_count += count
         self.session.service.counters.backlog_bytes += size_bytes
 
 
-def _count(item: _Waiting | RetainedScan) -> int:
-    return len(item.payloads) if isinstance(item, _Waiting) else 0
+def _message_count_of(item: _WaitingRun | RetainedScan) -> int:
+    return len(item.payloads) if isinstance(item, _WaitingRun) else 0

@@ -32,7 +32,7 @@ class QueueConsumer(ClientConsumer, ABC):
         is_held: it sends nothing, because a SUBACK must go first, or its filters are about to change.
     """
 
-    __slots__ = ("_on_cancel", "_outbound", "_usual_window", "is_held", "queue", "session", "stale_ids")
+    __slots__ = ("_on_cancel", "_outbound", "_unscheduled_window", "is_held", "queue", "session", "stale_ids")
     reads_ahead = False
 
     def __init__(
@@ -45,14 +45,14 @@ class QueueConsumer(ClientConsumer, ABC):
         self.session = session = outbound.session
         consumers = session.context.consumers
         number = session.node.next_consumer_id()
-        self._usual_window = window
-        if queue.settings.is_scheduled:
+        self._unscheduled_window = window
+        if queue.settings.has_keys_or_throttles:
             window = min(window, outbound.window)
         super().__init__(
             consumers, number, queue.group, self, CONSUMER_TAG, b"", no_ack=False, window=window, prefetch=0
         )
         self.uid, self.queue = queue.uid, queue.name
-        self.may_be_scheduled = queue.settings.is_scheduled
+        self.may_be_scheduled = queue.settings.has_keys_or_throttles
         self._outbound = outbound
         self._on_cancel = on_cancel
         self.is_held = True
@@ -65,10 +65,10 @@ class QueueConsumer(ClientConsumer, ABC):
 
     @property
     def in_flight_max(self) -> int:
-        return min(self._usual_window, self._outbound.window)
+        return min(self._unscheduled_window, self._outbound.window)
 
     def deliver(self, slices: list[Slice], *, is_late: bool) -> None:  # noqa: ARG002 - it never reads ahead
-        if self._rewinds:
+        if self._pending_rewinds:
             return  # the group is about to take these messages back, too
         self.read_ahead.add(slices)
         self.flush()
@@ -76,7 +76,7 @@ class QueueConsumer(ClientConsumer, ABC):
             self._consumers.blocked.setdefault(self)
 
     def full_window(self, *, is_scheduled: bool) -> int | None:
-        return self.in_flight_max if is_scheduled else self._usual_window
+        return self.in_flight_max if is_scheduled else self._unscheduled_window
 
     def flush(self, count_max: int = UNLIMITED) -> bool:
         """Messages at QoS 0 give their credit back at once, so one pass may not be enough."""
@@ -208,4 +208,4 @@ class QueueConsumer(ClientConsumer, ABC):
         """Raises RepairPending, and flushes later, if it must first read the retained values of these topics."""
 
     def _packet_ids(self, _first: int, count: int) -> list[int]:
-        return self._outbound.new_ids(count)
+        return self._outbound.new_packet_ids(count)

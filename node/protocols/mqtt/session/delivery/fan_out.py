@@ -47,7 +47,7 @@ class Subscriber(Protocol):
 Subscribers = Iterable[tuple[Subscriber, "Subscription | Options"]]
 
 
-class _Pending(NamedTuple):
+class _PendingRun(NamedTuple):
     vhost: str
     header: Header
     payloads: list[bytes]
@@ -74,7 +74,7 @@ class FanOut:
         self._context = context
         self._counters = counters
         self._lease = context.node.lease
-        self.pending: deque[_Pending] = deque()
+        self.pending: deque[_PendingRun] = deque()
         self._budget: Budget[str] = Budget(PENDING_BYTES_MAX, ())  # by vhost
         self.sent = self._finished_count = 0
         self._finished_signals: dict[int, Signal] = {}  # by the count at which each fires
@@ -100,10 +100,14 @@ class FanOut:
             return False
         of_one_filter = matched[0].items() if len(matched) == 1 else None
         count = sum(map(len, matched)) if of_one_filter is None else len(of_one_filter)
-        if not self.pending and count <= STEP_SUBSCRIBERS and self._has_time():
+        if not self.pending and count <= STEP_SUBSCRIBERS and self._may_send_this_turn():
             self.sent += count
             _send(
-                of_one_filter or _one_copy_each(matched, sender).items(), header, payloads, size_bytes, sender
+                of_one_filter or _merge_subscribers(matched, sender).items(),
+                header,
+                payloads,
+                size_bytes,
+                sender,
             )
         elif sender is None and not header.qos and self._is_full(vhost, size_bytes):
             self._counters.dropped += len(payloads) * count
@@ -112,11 +116,11 @@ class FanOut:
                 self._budget.add(vhost, Tenant(vhost), size_bytes)
             else:
                 sender.charge(size_bytes)
-            steps = self._steps(vhost, header.topic, sender)
-            self._append(_Pending(vhost, header, payloads, size_bytes, sender, steps))
+            steps = self._subscriber_chunks(vhost, header.topic, sender)
+            self._append(_PendingRun(vhost, header, payloads, size_bytes, sender, steps))
         return True
 
-    def _append(self, new: _Pending) -> None:
+    def _append(self, new: _PendingRun) -> None:
         """The first one may have begun, and so takes no more. Nor does one whose end somebody awaits."""
         pending = self.pending
         if len(pending) > 1 and not self._finished_signals:
@@ -129,10 +133,12 @@ class FanOut:
         budget = self._budget
         return budget.size_bytes > budget.bytes_max and not budget.is_within_share(Tenant(vhost), size_bytes)
 
-    def _steps(self, vhost: str, topic: str, sender: ClientSession | None) -> Iterator[Subscribers]:
+    def _subscriber_chunks(
+        self, vhost: str, topic: str, sender: ClientSession | None
+    ) -> Iterator[Subscribers]:
         """Lists the subscribers only in the message's turn: the list may be far larger than the message."""
         matched = self._context.topics.local_matches(vhost, topic)
-        subscribers = list((matched[0] if len(matched) == 1 else _one_copy_each(matched, sender)).items())
+        subscribers = list((matched[0] if len(matched) == 1 else _merge_subscribers(matched, sender)).items())
         for at in range(0, len(subscribers), STEP_SUBSCRIBERS):
             yield subscribers[at : at + STEP_SUBSCRIBERS]
 
@@ -145,7 +151,7 @@ class FanOut:
 
     def step(self) -> None:
         """Go on as far as this turn allows, and begin the next turn."""
-        while self.pending and self._has_time():
+        while self.pending and self._may_send_this_turn():
             vhost, header, payloads, size_bytes, sender, steps = self.pending[0]
             if (subscribers := next(steps, None)) is not None:
                 self.sent += STEP_SUBSCRIBERS
@@ -161,13 +167,13 @@ class FanOut:
                 finished.fire()
         self.sent = 0
 
-    def _has_time(self) -> bool:
+    def _may_send_this_turn(self) -> bool:
         if not self._lease.is_valid:
             return False
         return not self.sent or (self.sent < TURN_RUNS_MAX and len(self._context.dirty) < TURN_SOCKETS_MAX)
 
 
-def _one_copy_each(
+def _merge_subscribers(
     matched: "Sequence[Mapping[Subscriber, Subscription]]", sender: ClientSession | None
 ) -> "Mapping[Subscriber, Subscription | Options]":
     subscribers: dict[Subscriber, Subscription | Options] = {}

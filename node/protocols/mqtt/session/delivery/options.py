@@ -5,7 +5,7 @@ from typing import Final, NamedTuple
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 
-MESSAGE_BYTES: Final = 64
+MESSAGE_OVERHEAD_BYTES: Final = 64
 """Each message counts for so many bytes more than its topic, properties and payload."""
 
 
@@ -41,4 +41,4 @@ def size_of(header: Header, payloads: list[bytes]) -> int:
     """The topic counts for each message: an alias makes it short only on its way in."""
     count = len(payloads)
     payload_bytes = len(payloads[0]) if count == 1 else sum(map(len, payloads))
-    return payload_bytes + count * (MESSAGE_BYTES + len(header.topic) + len(header.properties))
+    return payload_bytes + count * (MESSAGE_OVERHEAD_BYTES + len(header.topic) + len(header.properties))

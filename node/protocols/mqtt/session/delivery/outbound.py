@@ -11,7 +11,7 @@ from typing import Final
 
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
-from node.broker.queues.mqtt.commands import DERIVED_IDS
+from node.broker.queues.mqtt.commands import QUEUE_PACKET_ID_MAX
 from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.protocols.mqtt.connection.events import Acks
@@ -23,7 +23,7 @@ from node.protocols.mqtt.session.refusal import Refusal
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.access_control import ReadableTopics
-from node.session.clients.client_events import traced_client
+from node.session.clients.client_events import firehose_client
 from node.session.delivery.consumer import ClientConsumer
 from node.session.interfaces import LINK, ClientKind
 from node.session.pending_requests import Script, Task
@@ -31,7 +31,7 @@ from node.session.pending_requests import Script, Task
 WINDOW_MAX: Final = 2_048
 """Deliveries in flight, whatever the client offers. Telegraf holds 1,000 before it acknowledges any."""
 PACKET_ID_MAX: Final = 65_535
-FAILURE: Final = 0x80
+FAILURE_REASON_MIN: Final = 0x80
 """Reason codes from here on."""
 
 
@@ -48,8 +48,8 @@ class Stage(IntEnum):
 _PUBACK: Final = PacketType.PUBACK  # enum attribute access is slow
 
 
-def derived_ids(first_delivery_id: int, count: int, kind: ClientKind) -> list[int]:
-    id_max = MQTT_BRIDGE_PACKET_IDS if kind is LINK else DERIVED_IDS
+def derive_packet_ids(first_delivery_id: int, count: int, kind: ClientKind) -> list[int]:
+    id_max = MQTT_BRIDGE_PACKET_IDS if kind is LINK else QUEUE_PACKET_ID_MAX
     if count == 1:
         return [(first_delivery_id - 1) % id_max + 1]
     return [(each - 1) % id_max + 1 for each in range(first_delivery_id, first_delivery_id + count)]
@@ -92,12 +92,18 @@ class Outbound:
     def credit(self) -> int:
         return self.window - len(self.stages)
 
-    def new_ids(self, count: int) -> list[int]:
+    def new_packet_ids(self, count: int) -> list[int]:
         """Free packet ids. There must be as much credit."""
         last, stages = self._last_id, self.stages
         ids: list[int] = []
         while count > 0:
-            last = last + 1 if last < PACKET_ID_MAX else DERIVED_IDS + 1 if self.session.is_persistent else 1
+            last = (
+                last + 1
+                if last < PACKET_ID_MAX
+                else QUEUE_PACKET_ID_MAX + 1
+                if self.session.is_persistent
+                else 1
+            )
             if last not in stages:
                 ids.append(last)
                 count -= 1
@@ -129,7 +135,7 @@ class Outbound:
             now_ms=session.node.cluster_ms() if header.expiry_s >= 0 else 0,
         )
         session.budget_bytes -= size_bytes
-        context.output_budget.built_bytes += size_bytes
+        context.output_budget.turn_output_bytes += size_bytes
         context.dirty[session.conn] = session
         if qos:
             session.traffic.deliver += len(payloads)
@@ -142,7 +148,7 @@ class Outbound:
                 queue or session_queue_name(session.client_id or ""),
                 pack_records(header, payloads),
             )
-            context.firehose.delivered(traced_client(session), queue, packed, is_redelivered=is_dup)
+            context.firehose.delivered(firehose_client(session), queue, packed, is_redelivered=is_dup)
         if skipped:  # too large for the client, and so as good as delivered (MQTT 5, 3.1.2.11.4)
             session.service.counters.dropped += len(skipped)
             self._complete(skipped if qos else ())
@@ -173,12 +179,12 @@ class Outbound:
             self._on_pubcomp(due)
             return
         self.session.traffic.ack += len(due)
-        if kind is PacketType.PUBACK or acks.reason >= FAILURE:
+        if kind is PacketType.PUBACK or acks.reason >= FAILURE_REASON_MIN:
             self._complete(due)
         else:
             self._on_pubrec(due)
 
-    def complete_at_once(self, packet_id: int) -> bool:
+    def try_fast_puback(self, packet_id: int) -> bool:
         """Take a PUBACK for which no message can be waiting. False: nothing has happened; call `acknowledged`."""
         stages, held = self.stages, self.held
         if stages.get(packet_id) != 1 or len(stages) >= self.window or self.has_shares:
@@ -244,7 +250,7 @@ class Outbound:
         session = self.session
         packet_ids = list(dict.fromkeys(packet_ids))
         if not (session.is_persistent and packet_ids):
-            self._release(packet_ids)
+            self._send_pubrel(packet_ids)
             return
         self.stages.update(dict.fromkeys(packet_ids, Stage.RELEASE_COMMITTED))
         consumer = self.held[packet_ids[0]][0]  # only the session's own queue delivers at QoS 2
@@ -262,10 +268,10 @@ class Outbound:
         command = mqtt_commands.release_qos2(request_id, session.id, session.uid, consumer_id, deliveries)
         session.node.submit(session.home, command)
         if session.is_still_owner((yield)):
-            self._release(packet_ids)
+            self._send_pubrel(packet_ids)
             session.touch()
 
-    def _release(self, packet_ids: list[int]) -> None:
+    def _send_pubrel(self, packet_ids: list[int]) -> None:
         self.stages.update(dict.fromkeys(packet_ids, Stage.PUBCOMP))
         self.session.mqtt.send_acks(PacketType.PUBREL, packet_ids)
 
@@ -276,9 +282,9 @@ class Outbound:
             self._complete(packet_ids)
             return
         self.stages.update(dict.fromkeys(packet_ids, Stage.END_COMMITTED))
-        session.requests.run(self._commit_end, packet_ids, session=session)
+        session.requests.run(self._commit_pubcomp, packet_ids, session=session)
 
-    def _commit_end(self, task: Task, packet_ids: list[int]) -> Script:
+    def _commit_pubcomp(self, task: Task, packet_ids: list[int]) -> Script:
         session = self.session
         forget = mqtt_commands.forget_released(session.id, session.uid, packet_ids)
         session.node.submit(session.home, forget + commands.sync_point(task.request(session.home)))

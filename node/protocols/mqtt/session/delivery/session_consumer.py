@@ -19,7 +19,7 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options, identifiers
-from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derived_ids
+from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derive_packet_ids
 from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
@@ -41,21 +41,21 @@ class SessionConsumer(QueueConsumer):
         copies: of retained messages, that this connection has put into the queue.
         first_new_id: the deliveries below this id are inherited; 0: not known yet.
         pinned_qos, removed_qos: see `SessionOpened`.
-        qos0_after: what is in the queue up to this log index is dropped if it would go at QoS 0.
+        qos0_cutoff_index: what is in the queue up to this log index is dropped if it would go at QoS 0.
     """
 
     __slots__ = (
-        "_has_dropped",
-        "_is_reading",
-        "_live",
-        "_reads",
+        "_has_logged_drop",
+        "_is_reading_retained",
+        "_live_retained_by_topic",
         "_retained_checksums",
+        "_retained_read_indexes",
         "_shares",
         "copies",
         "filters",
         "first_new_id",
         "pinned_qos",
-        "qos0_after",
+        "qos0_cutoff_index",
         "removed_qos",
     )  # fmt: skip
     _repeats_ids = True
@@ -64,21 +64,21 @@ class SessionConsumer(QueueConsumer):
         self, outbound: Outbound, queue: QueueRecord, on_cancel: Callable[[QueueConsumer], None]
     ) -> None:
         super().__init__(outbound, queue, WINDOW_MAX, on_cancel)
-        self.first_new_id = self.qos0_after = 0
+        self.first_new_id = self.qos0_cutoff_index = 0
         self.pinned_qos: Mapping[int, int] = _EMPTY
         self.removed_qos = -1
         self.filters = SessionFilters()
         # As `filters`, they change only after the QoS is pinned.
         self._shares: dict[str, Subscription] | None = None
         self.copies = 0
-        self._has_dropped = False  # a forbidden message that one of its filters matches
+        self._has_logged_drop = False  # a forbidden message that one of its filters matches
         # While there are any: the log indexes after which they were read, and by topic the index and a checksum of the
         # last live retained value.
-        self._reads: tuple[int, ...] = ()
-        self._live: dict[str, tuple[int, int]] | None = None
+        self._retained_read_indexes: tuple[int, ...] = ()
+        self._live_retained_by_topic: dict[str, tuple[int, int]] | None = None
         # For the next inherited copies: a checksum of each retained value.
         self._retained_checksums: Mapping[str, int | None] = _EMPTY
-        self._is_reading = False
+        self._is_reading_retained = False
 
     @property
     def first_unsent(self) -> int:
@@ -94,7 +94,7 @@ class SessionConsumer(QueueConsumer):
         if self._shares:
             self._shares.pop(topic_filter, None)
 
-    def pin_in_flight(self) -> None:
+    def pin_in_flight_qos(self) -> None:
         """Make `pinned_qos` hold the deliveries that the client may have got and has not acknowledged.
 
         Raises:
@@ -122,13 +122,13 @@ class SessionConsumer(QueueConsumer):
                 self.session.node.fetch_records(self.group, inherited[position:])
                 raise
             for delivery_id, header in enumerate(headers, piece.first_id):
-                pinned[delivery_id] = self._present_options(header).qos
+                pinned[delivery_id] = self._current_options(header).qos
 
-    def expect_copies(self, count: int, read_after: int) -> None:
+    def expect_retained_copies(self, count: int, read_after: int) -> None:
         """What is in the queue up to the log index `read_after` is not newer than these copies."""
         self.copies += count
-        if self._reads[-1:] != (read_after,):
-            self._reads += (read_after,)
+        if self._retained_read_indexes[-1:] != (read_after,):
+            self._retained_read_indexes += (read_after,)
 
     def full_window(self, *, is_scheduled: bool) -> int | None:
         """Inherited deliveries must keep their packet ids, so they never go back."""
@@ -137,7 +137,7 @@ class SessionConsumer(QueueConsumer):
         return super().full_window(is_scheduled=is_scheduled)
 
     def takes_shared(self) -> bool:
-        return not self._rewinds
+        return not self._pending_rewinds
 
     def write_shared(self, _consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
         """Whatever may hold a message back or drop it is left to `write`."""
@@ -145,7 +145,7 @@ class SessionConsumer(QueueConsumer):
         messages = records.decoded(_live_messages)
         if not messages or self.credit < records.count or self.copies or self.stale_ids is not None:
             return False
-        if piece.index <= self.qos0_after or first < self.first_new_id:
+        if piece.index <= self.qos0_cutoff_index or first < self.first_new_id:
             return False
         for header, _ in messages:
             is_expired = header.expiry_s >= 0 and header.is_expired(session.node.cluster_ms())
@@ -155,7 +155,7 @@ class SessionConsumer(QueueConsumer):
             return False
         session.context.counters.queue(self.uid).deliver += records.count
         for header, payloads in messages:
-            options, count = self._present_options(header), len(payloads)
+            options, count = self._current_options(header), len(payloads)
             if header.qos and options.qos:
                 self._write_with_ids(header, payloads, options, first, is_dup=False)
             else:
@@ -174,47 +174,49 @@ class SessionConsumer(QueueConsumer):
         topics = [header.topic for header, _ in messages if header.scan_id >= 0 and header.retain]
         if (
             not topics
-            or bisect_left(self._reads, index)
+            or bisect_left(self._retained_read_indexes, index)
             or all(topic in self._retained_checksums for topic in topics)
         ):
             return
-        if not self._is_reading:
-            self._is_reading = True
-            self.session.requests.run(self._read_stored, topics, session=self.session)
+        if not self._is_reading_retained:
+            self._is_reading_retained = True
+            self.session.requests.run(self._read_retained_checksums, topics, session=self.session)
         raise RepairPending
 
-    def _read_stored(self, task: Task, topics: list[str]) -> Script:
+    def _read_retained_checksums(self, task: Task, topics: list[str]) -> Script:
         session, stored = self.session, dict[str, int | None].fromkeys(topics)
         scan = RetainedScan(session.service, session.vhost, [(topic, Subscription(0)) for topic in stored])
         while not scan.is_done:
             for header, payloads, _ in (yield from scan.read_page(task)):
                 stored[header.topic] = zlib.crc32(payloads[-1])
-        self._retained_checksums, self._is_reading = stored, False
+        self._retained_checksums, self._is_reading_retained = stored, False
         self.flush()
 
     def _options(
         self, header: Header, payloads: list[bytes], index: int, first_id: int
     ) -> Subscription | Options | None:
         if header.scan_id >= 0:
-            if self._is_overtaken(header.topic, payloads, index):
+            if self._is_retained_copy_stale(header.topic, payloads, index):
                 return None
-        elif self.copies and header.retain and not header.share_uid:
-            self._live = self._live or {}
-            self._live[header.topic] = (index, zlib.crc32(payloads[-1]))
-        options, qos = self._present_options(header), self.pinned_qos.get(first_id)
+        elif self.copies and header.retain and not header.share_queue_uid:
+            self._live_retained_by_topic = self._live_retained_by_topic or {}
+            self._live_retained_by_topic[header.topic] = (index, zlib.crc32(payloads[-1]))
+        options, qos = self._current_options(header), self.pinned_qos.get(first_id)
         if qos is not None:
             options = options._replace(qos=qos)
-        return None if index <= self.qos0_after and not (header.qos and options.qos) else options
+        return None if index <= self.qos0_cutoff_index and not (header.qos and options.qos) else options
 
-    def _present_options(self, header: Header) -> Subscription | Options:
+    def _current_options(self, header: Header) -> Subscription | Options:
         """An AMQP publisher can write `scan_id` and `share_uid` too. So they only choose among the subscriptions."""
-        if header.share_uid and (share := self._share_of(header.share_uid)) is not None:
+        if header.share_queue_uid and (share := self._share_of(header.share_queue_uid)) is not None:
             return share
         options = self.filters.options_for(header.topic)
         if options is None:
             # It has outlasted its filter, or come by a binding. A client may not implement more than it has asked for.
             # Only a delivery at QoS 2 is handed over from a shared subscription.
-            options = Options(2 if header.share_uid else 1 if self.removed_qos < 0 else self.removed_qos)
+            options = Options(
+                2 if header.share_queue_uid else 1 if self.removed_qos < 0 else self.removed_qos
+            )
         if header.scan_id < 0:
             return options
         identifier = header.scan_id if header.scan_id in identifiers(options.identifier) else 0
@@ -225,25 +227,27 @@ class SessionConsumer(QueueConsumer):
         shares = self._shares or {}
         return next((shares[name] for name in (queue.filters if queue else ()) if name in shares), None)
 
-    def _is_overtaken(self, topic: str, payloads: list[bytes], index: int) -> bool:
+    def _is_retained_copy_stale(self, topic: str, payloads: list[bytes], index: int) -> bool:
         """Of copies."""
-        position = bisect_left(self._reads, index)
+        position = bisect_left(self._retained_read_indexes, index)
         if not position:
             checksum = zlib.crc32(payloads[-1])
             return self._retained_checksums.get(topic, checksum) != checksum
-        live_index, checksum = (self._live or {}).get(topic, (0, 0))
-        is_overtaken = live_index > self._reads[position - 1] and checksum != zlib.crc32(payloads[-1])
+        live_index, checksum = (self._live_retained_by_topic or {}).get(topic, (0, 0))
+        is_overtaken = live_index > self._retained_read_indexes[position - 1] and checksum != zlib.crc32(
+            payloads[-1]
+        )
         self.copies = max(self.copies - len(payloads), 0)
         if not self.copies:
-            self._reads, self._live = (), None
-            self.session.note_change()
+            self._retained_read_indexes, self._live_retained_by_topic = (), None
+            self.session.fire_changed()
         return is_overtaken
 
     def _withhold(self, topic: str, first: int, last: int) -> None:
         """A wildcard may match forbidden topics all the time, so of those that a filter matches only one is logged."""
         is_matched = self.filters.options_for(topic) is not None
-        if not (is_matched and self._has_dropped):
-            self._has_dropped |= is_matched
+        if not (is_matched and self._has_logged_drop):
+            self._has_logged_drop |= is_matched
             self.session.log(f"its session drops a message of topic {topic[:100]!r}, which it may not read")
         self._drop(first, last, is_expired=False)
 
@@ -257,15 +261,15 @@ class SessionConsumer(QueueConsumer):
     ) -> None:
         """A client that gets nothing at QoS 2 may not implement PUBREL."""
         end_id = piece.first_id + piece.count
-        if stale.holds_back(end_id) and any(
-            header.qos == 2 and 2 in (self._present_options(header).qos, *self.pinned_qos.values())
+        if stale.has_stale_id_before(end_id) and any(
+            header.qos == 2 and 2 in (self._current_options(header).qos, *self.pinned_qos.values())
             for header, _ in messages
         ):
             stale.advance(end_id + self.read_ahead.count, self._packet_ids)
             raise RepairPending
 
     def _packet_ids(self, first: int, count: int) -> list[int]:
-        return derived_ids(first, count, self.session.kind)
+        return derive_packet_ids(first, count, self.session.kind)
 
 
 def _live_messages(data: bytes, count: int) -> list[tuple[Header, list[bytes]]]:

@@ -7,27 +7,27 @@ from node.broker.topics.names import matches
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.session.delivery.options import Options, merged
 
-LISTED_MAX: Final = 4
+LINEAR_SCAN_FILTERS_MAX: Final = 4
 """So many filters are compared one by one. A trie takes four times their memory."""
-REMEMBERED_SIZE_MAX: Final = 128
+CACHED_TOPIC_SIZE_MAX: Final = 128
 """The options of the latest topic are remembered if it has at most so many characters."""
 
 
 class SessionFilters:
     """Valid filters without a `$share` prefix."""
 
-    __slots__ = ("_filters", "_options", "_subscriptions", "_topic", "_trie")
+    __slots__ = ("_cached_topic", "_filters", "_options", "_subscriptions", "_trie")
 
     def __init__(self) -> None:
         self._filters: tuple[str, ...] = ()
         self._subscriptions: tuple[Subscription, ...] = ()
         self._trie: FilterTrie[int, Subscription] | None = None  # has them all instead, each under the key 0
-        self._topic = ""
+        self._cached_topic = ""
         self._options: Subscription | Options | None = None
 
     def options_for(self, topic: str) -> Subscription | Options | None:
         """None: no filter matches."""
-        if topic == self._topic:
+        if topic == self._cached_topic:
             return self._options
         if self._trie is not None:
             found = [each[0] for each in self._trie.matching(topic)]
@@ -40,8 +40,8 @@ class SessionFilters:
         options: Subscription | Options | None = None
         for subscription in found:
             options = subscription if options is None else merged(options, subscription)
-        if len(topic) <= REMEMBERED_SIZE_MAX:
-            self._topic, self._options = topic, options
+        if len(topic) <= CACHED_TOPIC_SIZE_MAX:
+            self._cached_topic, self._options = topic, options
         return options
 
     def get(self, topic_filter: str) -> Subscription | None:
@@ -54,7 +54,7 @@ class SessionFilters:
         self.remove(topic_filter)
         self._filters += (topic_filter,)
         self._subscriptions += (subscription,)
-        if len(self._filters) > LISTED_MAX:
+        if len(self._filters) > LINEAR_SCAN_FILTERS_MAX:
             self._trie = FilterTrie()
         if self._trie is not None:
             for each, options in zip(self._filters, self._subscriptions, strict=True):
@@ -63,7 +63,7 @@ class SessionFilters:
 
     def remove(self, topic_filter: str) -> None:
         """An unknown one is ignored."""
-        self._topic, self._options = "", None
+        self._cached_topic, self._options = "", None
         if self._trie is not None:
             self._trie.remove(topic_filter, 0)
         elif topic_filter in self._filters:

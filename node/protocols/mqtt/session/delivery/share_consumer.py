@@ -5,7 +5,7 @@ from typing import Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
-from node.broker.queues.mqtt.commands import hand_over
+from node.broker.queues.mqtt.commands import move_to_member_queue
 from node.broker.topics.names import is_reserved
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
@@ -70,7 +70,7 @@ class ShareConsumer(QueueConsumer):
             return
         if not self._withheld_ranges:
             pause_ms = min(WITHHOLD_MS_MIN + self._returned_count, WITHHOLD_MS_MAX)
-            self.session.requests.run(self._return_after, pause_ms, session=self.session)
+            self.session.requests.run(self._return_withheld_after, pause_ms, session=self.session)
         self._withheld_ranges.append((first, last))
         self._withheld_count += last - first + 1
 
@@ -82,18 +82,18 @@ class ShareConsumer(QueueConsumer):
         has_sent = super().flush(count_max)
         if self._extra_window < min(self._withheld_count, WITHHELD_MAX):
             self._extra_window = min(2 * self._withheld_count, WITHHELD_MAX)
-            self._submit(commands.resize(self.id, self.window + self._extra_window))
+            self._submit(commands.resize_window(self.id, self.window + self._extra_window))
         return has_sent
 
-    def _return_after(self, task: Task, pause_ms: int) -> Script:
+    def _return_withheld_after(self, task: Task, pause_ms: int) -> Script:
         yield from task.sleep(pause_ms)
         self._return_withheld()
 
     def _return_withheld(self) -> None:
         if self._withheld_ranges:
             # The wider window may have brought more than the client takes.
-            narrowing = commands.resize(self.id, self.window) + self._rewind(0)
-            self._submit(narrowing + commands.unsent(self.id, self._withheld_ranges))
+            narrowing = commands.resize_window(self.id, self.window) + self._rewind(0)
+            self._submit(narrowing + commands.requeue_unsent(self.id, self._withheld_ranges))
             self.settled(self._withheld_count, is_returned=False)
             for first, last in self._withheld_ranges:
                 self.progress.settled(first, last, is_returned=True)
@@ -123,7 +123,7 @@ class ShareConsumer(QueueConsumer):
             return
         self.settled(len(payloads), is_returned=False)
         if session.is_persistent:
-            session.node.submit(self.group, hand_over(self.id, ranges, session.queue_uid))
+            session.node.submit(self.group, move_to_member_queue(self.id, ranges, session.queue_uid))
         else:
             session.requests.run(self._settle_and_send, header, payloads, options, ranges, session=session)
 

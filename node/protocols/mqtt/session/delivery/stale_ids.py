@@ -11,7 +11,7 @@ from typing import Final
 
 from node.broker.effects import StaleIds
 from node.broker.queues.mqtt import commands as mqtt_commands
-from node.broker.queues.mqtt.commands import DERIVED_IDS
+from node.broker.queues.mqtt.commands import QUEUE_PACKET_ID_MAX
 from node.limits import REQUEST_TIMEOUT_MS
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.refusal import Refusal
@@ -23,53 +23,63 @@ IN_FLIGHT_MAX: Final = 256
 ATTEMPTS_MAX: Final = 5
 """Some clients ignore a PUBREL of an unknown id, or hang up. After so many connections without an answer, they get
 their messages all the same."""
-UNANSWERED: Final = "the client does not answer PUBREL"
-GIVEN_UP: Final = (
-    f"{UNANSWERED}, so it may drop new messages at QoS 2 as repeats of lost ones: start a clean session"
+UNANSWERED_TEXT: Final = "the client does not answer PUBREL"
+GIVEN_UP_TEXT: Final = (
+    f"{UNANSWERED_TEXT}, so it may drop new messages at QoS 2 as repeats of lost ones: start a clean session"
 )
 
 
 class StaleIdRelease:
     """Of one connection."""
 
-    __slots__ = ("_answered", "_attempts", "_awaited_ids", "_end", "_first", "_is_busy", "_outbound")
+    __slots__ = (
+        "_answered_signal",
+        "_attempts",
+        "_awaited_ids",
+        "_end",
+        "_first_delivery_id",
+        "_is_busy",
+        "_outbound",
+    )
 
     def __init__(self, outbound: Outbound, stale: StaleIds) -> None:
         self._outbound = outbound
-        self._first, self._end, self._attempts = stale
+        self._first_delivery_id, self._end, self._attempts = stale
         self._awaited_ids: set[int] = set()
-        self._answered = Signal()
+        self._answered_signal = Signal()
         self._is_busy = False
 
-    def holds_back(self, end_id: int) -> bool:
+    def has_stale_id_before(self, end_id: int) -> bool:
         """Whether a delivery before `end_id` has a packet id that the client may hold."""
-        return self._first < min(end_id, self._end)
+        return self._first_delivery_id < min(end_id, self._end)
 
     def advance(self, end_id: int, packet_ids_of: Callable[[int, int], list[int]]) -> None:
         """Free the next packet ids, of deliveries before `end_id`. The session is flushed when that is done."""
         if self._is_busy:
             return
         session = self._outbound.session
-        packet_ids = packet_ids_of(self._first, min(min(end_id, self._end) - self._first, IN_FLIGHT_MAX))
+        packet_ids = packet_ids_of(
+            self._first_delivery_id, min(min(end_id, self._end) - self._first_delivery_id, IN_FLIGHT_MAX)
+        )
         if self._outbound.stages.keys().isdisjoint(packet_ids):  # else their acks flush the session
             self._is_busy = True
             session.requests.run(self._release, packet_ids, session=session)
 
     def _release(self, task: Task, packet_ids: list[int]) -> Script:
-        session, first = self._outbound.session, self._first + len(packet_ids)
+        session, first = self._outbound.session, self._first_delivery_id + len(packet_ids)
         if self._attempts >= ATTEMPTS_MAX:
-            session.log(GIVEN_UP)
+            session.log(GIVEN_UP_TEXT)
             first = self._end
         else:
             yield from self._exchange(task, packet_ids)
         if self._awaited_ids:
-            session.leave(Refusal(Reason.PROTOCOL_ERROR, UNANSWERED))
+            session.leave(Refusal(Reason.PROTOCOL_ERROR, UNANSWERED_TEXT))
             return
         reply = yield from task.ask(
             session.home, mqtt_commands.free_stale_ids, session.id, session.uid, first
         )
         if session.is_still_owner(reply):
-            self._first, self._is_busy = first, False
+            self._first_delivery_id, self._is_busy = first, False
             session.flush()
             session.touch()
 
@@ -84,19 +94,22 @@ class StaleIdRelease:
         session.touch()
         try:
             if session.is_internal:
-                yield from task.wait(self._answered)
+                yield from task.wait(self._answered_signal)
             else:
                 session.node.submit(
-                    session.home, mqtt_commands.free_stale_ids(0, session.id, session.uid, self._first)
+                    session.home,
+                    mqtt_commands.free_stale_ids(0, session.id, session.uid, self._first_delivery_id),
                 )
                 is_excused = True
                 while self._awaited_ids and is_excused and not session.ended:
-                    is_excused = bool(outbound.stages) and self._end - self._first < DERIVED_IDS
-                    yield from task.wait(self._answered, REQUEST_TIMEOUT_MS)
+                    is_excused = (
+                        bool(outbound.stages) and self._end - self._first_delivery_id < QUEUE_PACKET_ID_MAX
+                    )
+                    yield from task.wait(self._answered_signal, REQUEST_TIMEOUT_MS)
         finally:
             outbound.on_unknown_pubcomp = None
 
     def _on_pubcomp(self, packet_ids: list[int]) -> None:
         self._awaited_ids.difference_update(packet_ids)
         if not self._awaited_ids:
-            self._answered.fire()
+            self._answered_signal.fire()

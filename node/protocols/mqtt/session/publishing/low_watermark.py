@@ -15,9 +15,9 @@ from typing import Final
 
 from node.protocols.mqtt.session.publishing.batch import ALREADY_ROUTED, EXACTLY_ONCE, Run
 
-_NONE: Final = 1 << 63
+_NO_NUMBER: Final = 1 << 63
 
-Routes = tuple[int, int]
+RouteVersions = tuple[int, int]
 """The versions of the bindings and of the subscriptions."""
 
 
@@ -29,20 +29,20 @@ class LowWatermark:
         repeatable: by packet id, the hash of the topic of each message of this connection that a repeat would route.
     """
 
-    __slots__ = ("_lowest_sent", "_refused_low", "_routes", "inherited", "repeatable")
+    __slots__ = ("_lowest_refused", "_lowest_sent", "_route_versions", "inherited", "repeatable")
 
     def __init__(self, inherited: dict[int, int]) -> None:
         self.inherited = OrderedDict(
             sorted([each for each in inherited.items() if each[1] != ALREADY_ROUTED], key=itemgetter(1))
         )
         self.repeatable: dict[int, int] = {}
-        self._lowest_sent = _NONE  # since nothing was last in flight
-        self._refused_low = _NONE
-        self._routes: Routes = (0, 0)
+        self._lowest_sent = _NO_NUMBER  # since nothing was last in flight
+        self._lowest_refused = _NO_NUMBER
+        self._route_versions: RouteVersions = (0, 0)
 
     @property
     def has_refusal(self) -> bool:
-        return self._refused_low != _NONE
+        return self._lowest_refused != _NO_NUMBER
 
     def stages(self, runs: list[Run]) -> Iterator[list[Run]]:
         """Cut before each retained message whose topic has a repeatable one. The first stage may be empty."""
@@ -61,18 +61,18 @@ class LowWatermark:
                 stage.append(part)
         yield stage
 
-    def must_wait(self, routes: Routes) -> bool:
-        return self._lowest_sent != _NONE and routes != self._routes
+    def must_wait(self, routes: RouteVersions) -> bool:
+        return self._lowest_sent != _NO_NUMBER and routes != self._route_versions
 
-    def route(self, run: Run, routes: Routes, *, is_sent: bool) -> int:
+    def route(self, run: Run, routes: RouteVersions, *, is_sent: bool) -> int:
         """Returns the lowest open number. `is_sent`: the run goes to some group."""
-        self._routes = routes
+        self._route_versions = routes
         self.repeatable.update(dict.fromkeys(run.packet_ids, hash(run.header.topic)))
         if is_sent:
             self._lowest_sent = min(self._lowest_sent, run.number)
         if not self.inherited:
-            return min(self._lowest_sent, self._refused_low)
-        low = min(self._lowest_sent, self._refused_low, next(iter(self.inherited.values())))
+            return min(self._lowest_sent, self._lowest_refused)
+        low = min(self._lowest_sent, self._lowest_refused, next(iter(self.inherited.values())))
         if is_sent:  # a run without a route may be routed again, after a barrier
             for packet_id in run.packet_ids:
                 self.inherited.pop(packet_id, None)
@@ -85,7 +85,7 @@ class LowWatermark:
 
     def refused(self) -> None:
         """Some message in flight must come again, on the next connection."""
-        self._refused_low = min(self._refused_low, self._lowest_sent)
+        self._lowest_refused = min(self._lowest_refused, self._lowest_sent)
 
     def all_answered(self) -> None:
-        self._lowest_sent = _NONE
+        self._lowest_sent = _NO_NUMBER

@@ -26,18 +26,18 @@ from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import EXCHANGE, amqp_properties_of, pack_records
 from node.protocols.mqtt.session.client import MqttClient
 from node.protocols.mqtt.session.delivery.options import size_of
-from node.protocols.mqtt.session.delivery.outbound import FAILURE
+from node.protocols.mqtt.session.delivery.outbound import FAILURE_REASON_MIN
 from node.protocols.mqtt.session.permissions import publish_error, refusal_of
 from node.protocols.mqtt.session.publishing.batch import ALREADY_ROUTED, EXACTLY_ONCE, UNNUMBERED, Batch, Run
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
-from node.protocols.mqtt.session.publishing.tapping import show_to
+from node.protocols.mqtt.session.publishing.tapping import show_to_taps
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.subscribing.persistent import PersistentSubscriptions
 from node.protocols.mqtt.wire.packets import PacketType
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.access.remote_grant import RemoteGrant
-from node.session.clients.client_events import traced_client
+from node.session.clients.client_events import firehose_client
 from node.session.pending_requests import Script, Signal, Task
 from node.session.publishing.bundler import Bundler
 from node.session.publishing.route_cache import RoutePlan
@@ -52,8 +52,10 @@ _SUCCESS, _PUBACK, _PUBREC = (
     PacketType.PUBACK,
     PacketType.PUBREC,
 )  # enum attribute access is slow
-QUEUE_FULL: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
-RETAINED_FULL: Final = "the vhost has as many retained messages as it may: delete some, or raise the limit"
+QUEUE_FULL_TEXT: Final = "a queue is full and refuses messages, or the node of a subscriber is out of reach"
+RETAINED_FULL_TEXT: Final = (
+    "the vhost has as many retained messages as it may: delete some, or raise the limit"
+)
 
 
 class Publishing:
@@ -61,7 +63,7 @@ class Publishing:
 
     Attributes:
         is_superseded: the client has resumed its session by a newer connection, and repeats its QoS 2 messages there.
-        unnoted_count: messages at QoS 2 that have arrived, and whose packet ids `publish` has not seen yet.
+        queued_qos2_count: messages at QoS 2 that have arrived, and whose packet ids `publish` has not seen yet.
     """
 
     __slots__ = (
@@ -69,19 +71,19 @@ class Publishing:
         "_all_confirmed",
         "_awaiting_pubrel",
         "_bundler",
-        "_groups",
-        "_is_storing",
+        "_in_flight_groups",
+        "_is_storing_retained",
         "_last_allowed_topic",
-        "_next_number",
-        "_persistent",
+        "_next_qos2_number",
+        "_persistent_subscriptions",
         "_plans",
         "_watermark",
         "free_rate",
         "in_flight",
         "is_superseded",
+        "queued_qos2_count",
         "session",
         "traffic",
-        "unnoted_count",
     )  # fmt: skip
 
     channel_number = 0
@@ -91,25 +93,25 @@ class Publishing:
     def __init__(self, session: MqttClient, persistent: PersistentSubscriptions | None) -> None:
         """`persistent`: the subscriptions of a persistent session. They have its queue."""
         self.session = session
-        self._persistent = persistent
+        self._persistent_subscriptions = persistent
         self.traffic = session.traffic
-        self.in_flight = self.unnoted_count = 0
+        self.in_flight = self.queued_qos2_count = 0
         self.free_rate: TokenBucket | None = None
         # Only an inbox deduplicates numbers, so a persistent session reaches this node's subscribers through it too.
         self._plans = TopicPlans(session.context.router, session.vhost, is_local=session.is_persistent)
         self._acks: AnswerOrder[int, Reason] | None = None  # from the first ack that waits for a group on
         self._bundler: Bundler | None = None
-        self._groups: Collection[int] = ()  # of all that is in flight, and perhaps more
-        self.is_superseded = self._is_storing = False
+        self._in_flight_groups: Collection[int] = ()  # of all that is in flight, and perhaps more
+        self.is_superseded = self._is_storing_retained = False
         # The last topic that was permitted, and the version of the routes then.
         self._last_allowed_topic = ("", 0)
         self._awaiting_pubrel: dict[int, int] = {}  # the numbers of the packet ids that wait for PUBREL
-        self._next_number = 1
+        self._next_qos2_number = 1
         self._watermark: LowWatermark | None = None  # from a persistent session's first message at QoS 2 on
         self._all_confirmed: Signal | None = None  # while the script waits until nothing is in flight
 
     def resume(self, next_number: int, received: dict[int, int]) -> None:
-        self._next_number, self._awaiting_pubrel = next_number, received
+        self._next_qos2_number, self._awaiting_pubrel = next_number, received
         self._watermark = LowWatermark(received) if received else None
 
     def close(self) -> None:
@@ -123,8 +125,8 @@ class Publishing:
     def awaited_groups(self) -> list[int]:
         """The groups that may not have applied all of the client's messages yet."""
         session = self.session
-        groups = set(self._groups if self.in_flight else ())
-        if self._is_storing:
+        groups = set(self._in_flight_groups if self.in_flight else ())
+        if self._is_storing_retained:
             groups.add(session.service.shard_of(session.vhost))
         return sorted(filter(session.node.has_group, groups))
 
@@ -156,14 +158,14 @@ class Publishing:
         count = len(payloads)
         session.context.pressure.charge(session, 0, published=count)  # nothing waits for a group
         entry.count += count
-        self._count(header, payloads, entry.plan, count, size_bytes)
+        self._count_and_trace(header, payloads, entry.plan, count, size_bytes)
         if header.qos:
             (self._acks.answer if self._acks else self._send_acks)(header.qos, packet_ids, _SUCCESS)
         return True
 
     def publish(self, batch: Batch) -> Script:
         if batch.has_qos2:
-            self.unnoted_count -= sum(
+            self.queued_qos2_count -= sum(
                 [len(run.packet_ids) for run in batch.runs if run.header.qos == EXACTLY_ONCE]
             )
         try:
@@ -173,15 +175,15 @@ class Publishing:
             if self.is_superseded:
                 batch.runs = [run for run in batch.runs if run.header.qos != EXACTLY_ONCE]
             if batch.has_qos2:
-                batch.runs = [part for run in batch.runs for part in self._by_repetition(run)]
+                batch.runs = [part for run in batch.runs for part in self._split_at_duplicates(run)]
                 if self.session.mqtt.has_reason_codes and len(self._awaiting_pubrel) > MQTT_RECEIVE_MAX:
                     text = f"more than {MQTT_RECEIVE_MAX} messages at QoS 2 wait for PUBREL"
                     raise Refusal(Reason.RECEIVE_MAXIMUM_EXCEEDED, text)
             if batch.has_retained:
                 yield from self._store_and_route(batch)
             else:
-                if batch.has_qos2 and self._persistent is not None:
-                    yield from self._commit_numbers(batch.runs, self._persistent)
+                if batch.has_qos2 and self._persistent_subscriptions is not None:
+                    yield from self._commit_qos2_numbers(batch.runs, self._persistent_subscriptions)
                 yield from self._route(batch)
         finally:
             self.session.release(batch.size_bytes)
@@ -233,7 +235,7 @@ class Publishing:
                 return refusal
         return None
 
-    def _by_repetition(self, run: Run) -> Iterator[Run]:
+    def _split_at_duplicates(self, run: Run) -> Iterator[Run]:
         """Note the packet ids of a run at QoS 2. A repeated one becomes a run of its own."""
         session, received, start = self.session, self._awaiting_pubrel, 0
         is_persistent = session.is_persistent
@@ -243,7 +245,7 @@ class Publishing:
                     received[packet_id] = UNNUMBERED if is_persistent else ALREADY_ROUTED
                 continue
             if is_persistent and run.reason is not None:  # a refusal frees the id for another message
-                self._forget(EXACTLY_ONCE, [packet_id])
+                self._forget_qos2_ids(EXACTLY_ONCE, [packet_id])
                 forget = mqtt_commands.forget_received(0, session.id, session.uid, [packet_id])
                 session.node.submit(session.home, forget)
             if start < position:
@@ -259,25 +261,25 @@ class Publishing:
 
     def _store_and_route(self, batch: Batch) -> Script:
         session = self.session
-        for number, stage in enumerate(self._stages(batch)):
+        for number, stage in enumerate(self._split_into_stages(batch)):
             batch.runs = stage
             if number:
-                yield from self._end_repeats(batch)
+                yield from self._commit_already_routed(batch)
             with session.service.routing_barrier.routing(session.vhost, repeats_topic=batch.repeats_topic):
                 yield from self._store_retained(batch.runs)
-                if batch.has_qos2 and self._persistent is not None:
-                    yield from self._commit_numbers(batch.runs, self._persistent)
+                if batch.has_qos2 and self._persistent_subscriptions is not None:
+                    yield from self._commit_qos2_numbers(batch.runs, self._persistent_subscriptions)
                 yield from self._route(batch)
 
-    def _stages(self, batch: Batch) -> Iterable[list[Run]]:
+    def _split_into_stages(self, batch: Batch) -> Iterable[list[Run]]:
         """A node of an older release would take `ALREADY_ROUTED` for a number, and route the repeat."""
-        is_numbered = batch.has_qos2 and self._persistent is not None
+        is_numbered = batch.has_qos2 and self._persistent_subscriptions is not None
         if not (is_numbered and self.session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)):
             return (batch.runs,)
         self._watermark = self._watermark or LowWatermark({})
         return self._watermark.stages(batch.runs)
 
-    def _end_repeats(self, batch: Batch) -> Script:
+    def _commit_already_routed(self, batch: Batch) -> Script:
         """Wait until all queues have the earlier messages, and commit that their repeats go nowhere."""
         session, watermark = self.session, self._watermark
         assert watermark is not None, "it has cut the stages"
@@ -308,28 +310,28 @@ class Publishing:
         session.node.submit(
             shard, store_command(service, session.script.request(shard), session.vhost, latest)
         )
-        self._is_storing = True
+        self._is_storing_retained = True
         reply = yield
-        self._is_storing = False
+        self._is_storing_retained = False
         if not session.node.lease.is_valid:  # like a confirm; see `Receipt`
             yield from session.context.metadata_sync.await_current(session.script)
         if not isinstance(reply, Overflowed):
             return
         refused = {header.topic for first, last in reply.ranges for header, _ in latest[first : last + 1]}
         service.counters.retained_refused += len(refused)
-        session.log(RETAINED_FULL)
+        session.log(RETAINED_FULL_TEXT)
         for run in wanted:
             if run.header.qos and run.header.topic in refused:
                 run.reason = Reason.QUOTA_EXCEEDED
-                self._forget(run.header.qos, run.packet_ids)
+                self._forget_qos2_ids(run.header.qos, run.packet_ids)
 
-    def _commit_numbers(self, runs: list[Run], persistent: PersistentSubscriptions) -> Script:
+    def _commit_qos2_numbers(self, runs: list[Run], persistent: PersistentSubscriptions) -> Script:
         session, received = self.session, self._awaiting_pubrel
         runs = [run for run in runs if run.header.qos == EXACTLY_ONCE and run.reason is None]
         if not runs:
             return
         yield from persistent.declare_queue()  # the numbers are remembered as long as it exists
-        first, packet_ids = self._next_number, list[int]()
+        first, packet_ids = self._next_qos2_number, list[int]()
         for run in runs:
             if run.is_repeated:
                 run.number = received.get(run.packet_ids[0], UNNUMBERED)
@@ -343,7 +345,7 @@ class Publishing:
                 )
                 packet_ids += run.packet_ids
         if packet_ids:
-            self._next_number += len(packet_ids)
+            self._next_qos2_number += len(packet_ids)
             request_id = session.script.request(session.home)
             command = mqtt_commands.receive_qos2(request_id, session.id, session.uid, first, packet_ids)
             session.node.submit(session.home, command)
@@ -377,7 +379,7 @@ class Publishing:
         if run.reason is not None:
             self._answer(run, run.reason)
             return None
-        sender = self._persistent.no_local_queue if self._persistent else 0
+        sender = self._persistent_subscriptions.no_local_queue_uid if self._persistent_subscriptions else 0
         try:
             plan = self._plans.plan(
                 header.topic, partial(amqp_properties_of, header), sender, is_current=batch.is_current
@@ -408,7 +410,7 @@ class Publishing:
             session.context.publish_tracer.dropped(session, EXCHANGE, len(run.payloads), read)
             self._answer(run, Reason.NO_MATCHING_SUBSCRIBERS)
         self._plans.count(header.topic, plan, len(run.payloads))
-        self._count(header, run.payloads, plan, len(run.payloads), run.size_bytes)
+        self._count_and_trace(header, run.payloads, plan, len(run.payloads), run.size_bytes)
         return None
 
     def _bundle(self, run: Run, plan: RoutePlan, low: int) -> None:
@@ -416,18 +418,20 @@ class Publishing:
         if self._bundler is not None and bool(self._bundler.next_seq) != bool(header.qos):
             self._submit()
         if self._bundler is None and not self.in_flight:
-            self._groups = plan.groups
-        elif plan.groups != self._groups:
-            self._groups = {*self._groups, *plan.groups}
+            self._in_flight_groups = plan.groups
+        elif plan.groups != self._in_flight_groups:
+            self._in_flight_groups = {*self._in_flight_groups, *plan.groups}
         bundler = self._bundler = self._bundler or Bundler(self, 0)
         if header.qos:
             bundler.next_seq = self._ack_order.expect(header.qos, run.packet_ids)
         elif not self.session.service.options.queues_qos0:
             plan = self._without_absent_sessions(plan)
         if run.number != UNNUMBERED:
-            low = min(max(low, self._next_number - NUMBERS_REMEMBERED_MAX), run.number)
-            assert self._persistent is not None, "only a persistent session numbers its messages"
-            source = commands.NUMBERED | self._persistent.queue_uid
+            low = min(max(low, self._next_qos2_number - NUMBERS_REMEMBERED_MAX), run.number)
+            assert self._persistent_subscriptions is not None, (
+                "only a persistent session numbers its messages"
+            )
+            source = commands.NUMBERED_SOURCE_BIT | self._persistent_subscriptions.queue_uid
             numbers = commands.MessageOptions(source_uid=source, source_low=low, source_seq=run.number)
             plan = plan.with_options(numbers)
         bundler.add(plan, len(run.payloads), pack_records(header, run.payloads), run.size_bytes)
@@ -444,7 +448,7 @@ class Publishing:
         if bundler is not None:
             bundler.submit()
 
-    def _count(
+    def _count_and_trace(
         self, header: Header, payloads: list[bytes], plan: RoutePlan, count: int, size_bytes: int
     ) -> None:
         session = self.session
@@ -453,9 +457,11 @@ class Publishing:
         if header.qos:
             self.traffic.publish_confirm += count
         if context.taps.open:
-            show_to(context.taps, session.vhost, header, payloads)
+            show_to_taps(context.taps, session.vhost, header, payloads)
         if session.vhost in context.firehose.vhosts:
-            context.firehose.published(traced_client(session), EXCHANGE, plan, pack_records(header, payloads))
+            context.firehose.published(
+                firehose_client(session), EXCHANGE, plan, pack_records(header, payloads)
+            )
 
     # Acknowledgements
 
@@ -480,17 +486,19 @@ class Publishing:
     def _send_acks(self, qos: int, packet_ids: list[int], reason: Reason) -> None:
         """3.1.1 cannot refuse a message. Nor can a persistent session give up a number that other queues may have."""
         session = self.session
-        if reason < FAILURE:
+        if reason < FAILURE_REASON_MIN:
             self.traffic.confirm += len(packet_ids)
         else:
             is_refused = reason is Reason.IMPLEMENTATION_SPECIFIC_ERROR
             if not session.mqtt.has_reason_codes or (
                 is_refused and qos == EXACTLY_ONCE and session.is_persistent
             ):
-                session.leave(Refusal(Reason.QUOTA_EXCEEDED, QUEUE_FULL if is_refused else RETAINED_FULL))
+                session.leave(
+                    Refusal(Reason.QUOTA_EXCEEDED, QUEUE_FULL_TEXT if is_refused else RETAINED_FULL_TEXT)
+                )
                 return
             if is_refused:
-                self._forget(qos, packet_ids)
+                self._forget_qos2_ids(qos, packet_ids)
                 if (
                     session.service.options.refuses_as_quota and not session.is_internal
                 ):  # HTTP words the code
@@ -498,13 +506,13 @@ class Publishing:
         session.mqtt.send_acks(_PUBREC if qos == EXACTLY_ONCE else _PUBACK, packet_ids, reason)
         session.context.dirty[session.conn] = session
 
-    def _forget(self, qos: int, packet_ids: list[int]) -> None:
+    def _forget_qos2_ids(self, qos: int, packet_ids: list[int]) -> None:
         for packet_id in packet_ids if qos == EXACTLY_ONCE else ():
             self._awaiting_pubrel.pop(packet_id, None)
         if qos == EXACTLY_ONCE and self._watermark is not None:
             self._watermark.release(packet_ids)
 
-    def return_unroutable(self, _count: int, _packed: bytes) -> None:
+    def return_unroutable(self, _count_and_trace: int, _packed: bytes) -> None:
         raise AssertionError  # no message is mandatory
 
     def answer_received(self) -> None:
@@ -515,10 +523,10 @@ class Publishing:
             confirmed, self._all_confirmed = self._all_confirmed, None
             confirmed.fire()
 
-    def release_at_once(self, packet_ids: list[int]) -> bool:
+    def try_fast_pubrel(self, packet_ids: list[int]) -> bool:
         """Take PUBREL ahead of the requests that wait, if none of those can concern these ids or exceed the limit."""
         if (
-            len(self._awaiting_pubrel) + self.unnoted_count > MQTT_RECEIVE_MAX
+            len(self._awaiting_pubrel) + self.queued_qos2_count > MQTT_RECEIVE_MAX
             and self.session.mqtt.has_reason_codes
         ):
             return False
@@ -539,11 +547,11 @@ class Publishing:
     def release(self, packet_ids: list[int]) -> None:
         """Take PUBREL. After PUBCOMP the id may name a new message, so the home shard forgets it first."""
         session = self.session
-        self._forget(EXACTLY_ONCE, packet_ids)
+        self._forget_qos2_ids(EXACTLY_ONCE, packet_ids)
         if session.is_persistent:
             session.requests.run(self._commit_release, packet_ids, session=session)
         else:
-            self._complete(packet_ids)
+            self._send_pubcomp(packet_ids)
 
     def _commit_release(self, task: Task, packet_ids: list[int]) -> Script:
         session = self.session
@@ -552,8 +560,8 @@ class Publishing:
         )
         session.node.submit(session.home, command)
         if session.is_still_owner((yield)):
-            self._complete(packet_ids)
+            self._send_pubcomp(packet_ids)
 
-    def _complete(self, packet_ids: list[int]) -> None:
+    def _send_pubcomp(self, packet_ids: list[int]) -> None:
         self.session.mqtt.send_acks(PacketType.PUBCOMP, packet_ids)
         self.session.touch()

@@ -10,7 +10,7 @@ from node.protocols.mqtt.records import EXCHANGE, pack_records
 from node.session.monitoring.taps import BODY_BYTES_MAX, Taps, TruncatedMessage
 
 
-def show_to(taps: Taps, vhost: str, header: Header, payloads: Sequence[bytes]) -> None:
+def show_to_taps(taps: Taps, vhost: str, header: Header, payloads: Sequence[bytes]) -> None:
     destination = (EXCHANGE, record_key_of(header.topic))
     taps.observe(vhost, destination, header.topic, len(payloads), partial(_read, header, payloads))
 

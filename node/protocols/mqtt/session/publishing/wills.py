@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 
 from node.broker.effects import Rejection
 from node.broker.queues import commands
-from node.broker.queues.commands.special_ids import SHARD_SOURCE
+from node.broker.queues.commands.special_ids import WILL_SOURCE_BITS
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.wills import DueWill
 from node.broker.topics.subscriptions import session_queue_name
@@ -22,10 +22,10 @@ from node.protocols.mqtt.records import (
     user_of_will,
 )
 from node.protocols.mqtt.session.pages import pages
-from node.protocols.mqtt.session.publishing.tapping import show_to
+from node.protocols.mqtt.session.publishing.tapping import show_to_taps
 from node.protocols.mqtt.session.retained import store_command
 from node.protocols.mqtt.session.service import MqttService
-from node.session.access.access_control import publish_error, reserved_error
+from node.session.access.access_control import publish_error, reserved_topic_error
 from node.session.access.token_scopes import Identity
 from node.session.forwarding.outbox_sender import enqueue
 from node.session.interfaces import RequestRefused
@@ -90,7 +90,7 @@ def _decoded(service: MqttService, due: list[DueWill]) -> Iterator[_Will]:
             error = (
                 publish_error(node, Identity(user), vhost, topic, client_id)
                 if user
-                else reserved_error(topic)
+                else reserved_topic_error(topic)
             )
             if error is not None:
                 text = f"MQTT client {client_id[:100]!r}: {error.text}"
@@ -112,13 +112,13 @@ def _route(task: Task, service: MqttService, shard: int, will: _Will, low: int) 
         return None
     plans.count(header.topic, plan, 1)
     if service.context.taps.open:
-        show_to(service.context.taps, will.vhost, header, [will.payload])
+        show_to_taps(service.context.taps, will.vhost, header, [will.payload])
     packed = pack_records(header, [will.payload])
     if will.vhost in service.context.firehose.vhosts:  # its connection is gone
         service.context.firehose.published(Client(will.vhost, "", 0, ""), EXCHANGE, plan, packed)
     options = commands.MessageOptions(
         ttl_ms=max(header.expiry_s * 1000, -1),
-        source_uid=SHARD_SOURCE | shard,
+        source_uid=WILL_SOURCE_BITS | shard,
         source_low=low,
         source_seq=will.number,
     )

@@ -13,12 +13,12 @@ from node.session.pending_requests import Script
 
 
 class CleanSubscriptions(Subscriptions):
-    __slots__ = ("_scan", "backlog")
+    __slots__ = ("_retained_scan", "backlog")
 
     def __init__(self, outbound: Outbound) -> None:
         super().__init__(outbound)
         self.backlog = Backlog(outbound)
-        self._scan: RetainedScan | None = None  # of the SUBSCRIBE that is not acknowledged yet
+        self._retained_scan: RetainedScan | None = None  # of the SUBSCRIBE that is not acknowledged yet
 
     def _charge_of(self, filters: Sequence[str]) -> charges.Charge:
         """A shared subscription is charged as a consumer, when the session joins it."""
@@ -29,8 +29,8 @@ class CleanSubscriptions(Subscriptions):
         session = self.session
         service, vhost, local = session.service, session.vhost, session.context.topics.local
         if retained:
-            self._scan = RetainedScan(service, vhost, retained)
-            self.backlog.reserve(self._scan)
+            self._retained_scan = RetainedScan(service, vhost, retained)
+            self.backlog.reserve(self._retained_scan)
         for topic_filter, subscription in added.items():
             if is_shared(topic_filter):
                 continue
@@ -43,11 +43,11 @@ class CleanSubscriptions(Subscriptions):
         yield from service.interest.await_peers(session.script)
 
     def _remove(self, removed: Sequence[str]) -> Script:
-        self._drop(removed)
+        self._drop_filters(removed)
         self.session.context.memory.release(self.session, self._charge_of(removed))
         yield from ()
 
-    def _drop(self, removed: Sequence[str]) -> None:
+    def _drop_filters(self, removed: Sequence[str]) -> None:
         session = self.session
         service, vhost, local = session.service, session.vhost, session.context.topics.local
         for topic_filter in removed:
@@ -61,8 +61,8 @@ class CleanSubscriptions(Subscriptions):
                 del local[vhost]
 
     def begin(self) -> None:
-        if self._scan is not None:
-            self._scan.is_waiting, self._scan = False, None
+        if self._retained_scan is not None:
+            self._retained_scan.is_waiting, self._retained_scan = False, None
         super().begin()
 
     def flush(self) -> None:
@@ -72,6 +72,6 @@ class CleanSubscriptions(Subscriptions):
             super().flush()
 
     def close(self) -> None:
-        self._drop(list(self.filters))
+        self._drop_filters(list(self.filters))
         self.backlog.clear()
         super().close()

@@ -83,22 +83,23 @@ class Interest:
         self._topics = context.topics
         self.join_uid = 0
         self.has_changes = False
-        self._round = _ChangeBatch()
+        self._unsent_batch = _ChangeBatch()
         self._in_flight: dict[_ChangeBatch, None] = {}
-        self._followers: dict[int, int] = {}  # the boot epochs of the peers that get the changes
-        self._pages: dict[int, Iterator[list[Change]]] = {}  # what each of them still lacks of the table
-        self._tables: dict[int, int] = {}  # by peer, the join to which its table here belongs
-        self._incomplete: dict[int, None] = {}
+        self._peer_boot_epochs: dict[int, int] = {}  # the boot epochs of the peers that get the changes
+        # What each of them still lacks of the table.
+        self._unsent_pages: dict[int, Iterator[list[Change]]] = {}
+        self._join_uid_by_peer: dict[int, int] = {}  # by peer, the join to which its table here belongs
+        self._partial_table_peers: dict[int, None] = {}
         self._outdated_peers: dict[int, int] = {}  # the boot epochs of those that have it, and miss changes
-        self._joining, self._paging = Worker(context.requests), Worker(context.requests)
-        self._joined = Signal()
+        self._join_worker, self._page_worker = Worker(context.requests), Worker(context.requests)
+        self._joined_signal = Signal()
 
     # Sending
 
     def join(self) -> Signal:
         """Have the metadata list this node, or list it anew, as one with MQTT clients. The signal fires then."""
-        self._joining.run(self._join)
-        return self._joined
+        self._join_worker.run(self._join)
+        return self._joined_signal
 
     def _join(self, task: Task) -> Script:
         uid = yield from task.ask(METADATA_GROUP, join_mqtt, self._node.shard_count)
@@ -107,17 +108,17 @@ class Interest:
 
     def begin(self, join_uid: int) -> None:
         """All earlier tables are void, so nobody waits for their changes."""
-        self.join_uid, self._followers, self._pages, self._outdated_peers = join_uid, {}, {}, {}
+        self.join_uid, self._peer_boot_epochs, self._unsent_pages, self._outdated_peers = join_uid, {}, {}, {}
         ended, self._in_flight = self._in_flight, {}
         self.follow_peers()
         for sent in ended:
             sent.arrived.fire()
-        self._joined.fire()
+        self._joined_signal.fire()
 
     def change(self, vhost: str, topic_filter: str, *, is_wanted: bool) -> None:
         """The first clean session of this node has subscribed to a filter, or the last has left it."""
         self._topics.changed(vhost, topic_filter)
-        self._round.changes[vhost, topic_filter] = is_wanted
+        self._unsent_batch.changes[vhost, topic_filter] = is_wanted
         self.has_changes = True
 
     def await_metadata(self, script: Task) -> Script:
@@ -127,13 +128,13 @@ class Interest:
             self._node.await_peers(script.request(METADATA_GROUP), revision)
             yield
         else:
-            self._round.revision = max(self._round.revision, revision)
+            self._unsent_batch.revision = max(self._unsent_batch.revision, revision)
             yield from self.await_peers(script)
 
     def await_peers(self, script: Task) -> Script:
         """Wait until the peers route by all changes so far."""
         self.has_changes = True
-        yield from script.wait(self._round.arrived)
+        yield from script.wait(self._unsent_batch.arrived)
         while self._outdated_peers and self._has_leases:
             yield from script.wait(self.join())
         self._node.await_peers(script.request(METADATA_GROUP), self.join_uid)
@@ -144,11 +145,11 @@ class Interest:
         return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
 
     def send(self) -> None:
-        sent, self._round, self.has_changes = self._round, _ChangeBatch(), False
+        sent, self._unsent_batch, self.has_changes = self._unsent_batch, _ChangeBatch(), False
         self.follow_peers()
         changes = [(*key, is_wanted) for key, is_wanted in sent.changes.items()]
         if changes or sent.revision or self._in_flight:  # a filter of an earlier round may be what is awaited
-            sent.awaited = dict.fromkeys(self._followers)
+            sent.awaited = dict.fromkeys(self._peer_boot_epochs)
         *earlier, last = list(_split_into_pages(changes)) or [[]]
         self._in_flight[sent] = None
         for peer in list(sent.awaited):
@@ -160,9 +161,9 @@ class Interest:
 
     def forget(self, peer: int) -> None:
         """Wait no longer for a peer. It gets the whole table when it is in reach again."""
-        if peer in self._followers:
-            self._outdated_peers[peer] = self._followers.pop(peer)
-        self._pages.pop(peer, None)
+        if peer in self._peer_boot_epochs:
+            self._outdated_peers[peer] = self._peer_boot_epochs.pop(peer)
+        self._unsent_pages.pop(peer, None)
         for sent in list(self._in_flight):
             self._on_peer_ack(sent, peer)
 
@@ -174,13 +175,13 @@ class Interest:
 
     def follow_peers(self) -> None:
         reachable = self._node.reachable_peers() if self.join_uid else {}
-        if reachable == self._followers:
+        if reachable == self._peer_boot_epochs:
             return
-        for peer in [peer for peer, boot in self._followers.items() if reachable.get(peer) != boot]:
+        for peer in [peer for peer, boot in self._peer_boot_epochs.items() if reachable.get(peer) != boot]:
             self.forget(peer)
         for peer, boot in reachable.items():
-            if peer not in self._followers:
-                self._followers[peer] = boot
+            if peer not in self._peer_boot_epochs:
+                self._peer_boot_epochs[peer] = boot
                 if self._outdated_peers.get(peer, boot) != boot:
                     del self._outdated_peers[peer]  # that process has ended
                 table = [
@@ -188,36 +189,36 @@ class Interest:
                     for vhost, trie in self._topics.local.items()
                     for each in trie.filters()
                 ]
-                self._pages[peer] = _split_into_pages(table)
-                with self._or_forget(peer):
+                self._unsent_pages[peer] = _split_into_pages(table)
+                with self._forget_peer_on_error(peer):
                     self._send_page(peer, is_first=True)
-        self._paging.run(self._send_pages)
+        self._page_worker.run(self._send_pages)
 
     def _send_pages(self, task: Task) -> Script:
-        while self._pages:
+        while self._unsent_pages:
             yield from task.next_tick()
-            for peer in list(self._pages):
-                with self._or_forget(peer):
+            for peer in list(self._unsent_pages):
+                with self._forget_peer_on_error(peer):
                     self._send_page(peer)
 
     def _send_page(self, peer: int, *, is_first: bool = False) -> None:
-        page, local = next(self._pages[peer], []), self._topics.local
+        page, local = next(self._unsent_pages[peer], []), self._topics.local
         is_last = len(page) < PAGE_FILTERS_MAX and sum(map(_size_of, page)) < PAGE_SIZE_MAX
         if is_last:
-            del self._pages[peer]
+            del self._unsent_pages[peer]
         changes = [
             (vhost, each, True) for vhost, each, _ in page if vhost in local and local[vhost].get(each)
         ]
         self._announce(peer, Announcement(self.join_uid, changes, is_first, is_last))
 
     def _await_arrival(self, task: Task, sent: _ChangeBatch, peer: int, announcement: Announcement) -> Script:
-        with self._or_forget(peer):
+        with self._forget_peer_on_error(peer):
             self._announce(peer, announcement, task.request(transient_group_of(peer)))
             yield
         self._on_peer_ack(sent, peer)
 
     @contextmanager
-    def _or_forget(self, peer: int) -> Iterator[None]:
+    def _forget_peer_on_error(self, peer: int) -> Iterator[None]:
         """A peer that may have missed an announcement must not trust its table."""
         try:
             yield
@@ -234,9 +235,13 @@ class Interest:
         peer, announcement, topics = effect.origin, Announcement(*json.loads(effect.payload)), self._topics
         topics.expect(announcement.revision)
         if announcement.is_first:
-            self._tables[peer], self._incomplete[peer], topics.remote[peer] = announcement.join_uid, None, {}
+            self._join_uid_by_peer[peer], self._partial_table_peers[peer], topics.remote[peer] = (
+                announcement.join_uid,
+                None,
+                {},
+            )
             topics.evict_all()
-        if self._tables.get(peer) != announcement.join_uid:
+        if self._join_uid_by_peer.get(peer) != announcement.join_uid:
             return  # it was meant for an earlier process of this node
         filters = topics.remote[peer]
         for vhost, topic_filter, is_wanted in announcement.changes:
@@ -250,17 +255,19 @@ class Interest:
                 del filters[vhost]
             topics.changed(vhost, topic_filter)
         if announcement.is_last:
-            self._incomplete.pop(peer, None)
+            self._partial_table_peers.pop(peer, None)
         self.follow_metadata()
 
     def follow_metadata(self) -> None:
         """Drop the tables of joins that have ended, and flood the nodes whose tables are missing."""
         metadata, topics = self._node.metadata, self._topics
         joined = metadata.subscribers.nodes
-        for peer, uid in list(self._tables.items()):
+        for peer, uid in list(self._join_uid_by_peer.items()):
             if uid <= metadata.revision and joined.get(peer) != uid:
-                del self._tables[peer], topics.remote[peer]
-                self._incomplete.pop(peer, None)
+                del self._join_uid_by_peer[peer], topics.remote[peer]
+                self._partial_table_peers.pop(peer, None)
                 topics.evict_all()
-        missing = {peer for peer in joined if peer not in self._tables and peer != self._node.node_id}
-        topics.flood(tuple(sorted(missing.union(self._incomplete))))
+        missing = {
+            peer for peer in joined if peer not in self._join_uid_by_peer and peer != self._node.node_id
+        }
+        topics.flood(tuple(sorted(missing.union(self._partial_table_peers))))

@@ -33,7 +33,7 @@ from node.protocols.mqtt.wire.reasons import Reason
 from node.session.flow_control import charges
 from node.session.pending_requests import Script, Signal, Task
 
-QUEUE_DELETED: Final = "the queue of the session is deleted"
+QUEUE_DELETED_TEXT: Final = "the queue of the session is deleted"
 
 
 class PersistentSubscriptions(Subscriptions):
@@ -41,18 +41,18 @@ class PersistentSubscriptions(Subscriptions):
 
     __slots__ = (
         "_consumer",
-        "_may_have_old_values",
+        "_may_hold_old_retained",
         "_qos_pinned_below_id",
         "_stale_ids",
-        "no_local_queue",
+        "no_local_queue_uid",
         "queue_uid",
     )
 
     def __init__(self, outbound: Outbound) -> None:
         super().__init__(outbound)
-        self.queue_uid = self.no_local_queue = 0
+        self.queue_uid = self.no_local_queue_uid = 0
         self._consumer: SessionConsumer | None = None
-        self._may_have_old_values = False  # in its queue, of filters that it has no more
+        self._may_hold_old_retained = False  # in its queue, of filters that it has no more
         self._qos_pinned_below_id = 1  # the delivery id up to which this connection has pinned the QoS
         self._stale_ids: StaleIds | None = None
 
@@ -68,7 +68,7 @@ class PersistentSubscriptions(Subscriptions):
         queue = metadata.subscribers.queue(record.uid) if record is not None else None
         if record is not None and queue is not None and queue.session == session.uid:
             # After a rollback, the shard may only have lost the attach.
-            if not (opened.queue_uid or opened.stale_ids) and (yield from self._delete_if_void(record)):
+            if not (opened.queue_uid or opened.stale_ids) and (yield from self._delete_stale_queue(record)):
                 return
             filters = dict(queue.filters)
             if error := (yield from session.decided(partial(queue_error, session, record.name, "read"))):
@@ -78,26 +78,26 @@ class PersistentSubscriptions(Subscriptions):
             )
             if errors and (refusal := refusal_of(session, next(iter(errors.values())))).is_temporary:
                 raise refusal  # the filters must stay
-            self.filters, self._may_have_old_values = filters, True
+            self.filters, self._may_hold_old_retained = filters, True
             for topic_filter in self.filters:
                 self._count(topic_filter, 1)
             yield from self._attach(session.script, record)
             assert self._consumer is not None, "it is attached"
             if not session.service.options.queues_qos0:
-                self._consumer.qos0_after = session.node.applied_index(session.home)
+                self._consumer.qos0_cutoff_index = session.node.applied_index(session.home)
             self._consumer.removed_qos = opened.removed_qos
             if opened.pinned_qos:
                 self._consumer.pinned_qos = dict(opened.pinned_qos)
             self._adopt_filters(self.filters)
-            yield from self._drop_forbidden(errors)
+            yield from self._drop_forbidden_filters(errors)
         elif opened.queue_uid:
             # The home shard ends the session with its queue, and the client's next attempt starts anew.
             session.node.submit(
                 session.home, commands.delete_queue(0, opened.queue_uid, if_unused=False, if_empty=False)
             )
-            raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+            raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED_TEXT)
 
-    def _drop_forbidden(self, errors: Mapping[str, str]) -> Script:
+    def _drop_forbidden_filters(self, errors: Mapping[str, str]) -> Script:
         """Unsubscribe from what the user may no longer read. Else a permission would last as long as the session."""
         for topic_filter in errors:
             del self.filters[topic_filter]
@@ -115,11 +115,11 @@ class PersistentSubscriptions(Subscriptions):
     def declare_queue(self) -> Script:
         if not self.queue_uid:
             record = yield from self._commit({}, ())
-            if (yield from self._delete_if_void(record)):
+            if (yield from self._delete_stale_queue(record)):
                 record = yield from self._commit({}, ())
             yield from self._attach(self.session.script, record)
 
-    def _delete_if_void(self, record: QueueRecord) -> Generator[None, Any, bool]:
+    def _delete_stale_queue(self, record: QueueRecord) -> Generator[None, Any, bool]:
         """For a queue that no earlier connection has attached. Returns whether it had filters, and so is deleted."""
         session = self.session
         queue = session.node.metadata.subscribers.queue(record.uid)
@@ -184,7 +184,7 @@ class PersistentSubscriptions(Subscriptions):
     def _remove(self, removed: Sequence[str]) -> Script:
         consumer = self._consumer
         assert consumer is not None, "there was a filter"
-        self._may_have_old_values = consumer.is_held = True
+        self._may_hold_old_retained = consumer.is_held = True
         levels = [found.qos for each in removed if (found := consumer.filters.get(each)) is not None]
         yield from self._pin_qos(consumer, max([consumer.removed_qos, *levels]))
         yield from self._commit({}, removed)
@@ -212,7 +212,7 @@ class PersistentSubscriptions(Subscriptions):
             yield from session.script.ask(session.home, commands.sync_point)
         while True:
             try:
-                consumer.pin_in_flight()
+                consumer.pin_in_flight_qos()
                 break
             except RepairPending:
                 if session.ended:
@@ -234,7 +234,7 @@ class PersistentSubscriptions(Subscriptions):
             else:
                 self._consumer.filters.add(topic_filter, subscription)
             if subscription.no_local:
-                self.no_local_queue = self.queue_uid
+                self.no_local_queue_uid = self.queue_uid
 
     def _commit(
         self, added: Mapping[str, Subscription], removed: Sequence[str]
@@ -267,7 +267,7 @@ class PersistentSubscriptions(Subscriptions):
             )
         assert isinstance(record, QueueRecord), record
         if self.queue_uid not in (0, record.uid):
-            raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+            raise Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED_TEXT)
         return record
 
     def _attach(self, script: Task, record: QueueRecord) -> Script:
@@ -287,18 +287,18 @@ class PersistentSubscriptions(Subscriptions):
             raise (
                 taken_over()
                 if reply is Rejection.TAKEN_OVER
-                else Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED)
+                else Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED_TEXT)
             )
         consumer.first_new_id = reply
 
     def _on_cancel(self, _consumer: QueueConsumer) -> None:
-        self.session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED))
+        self.session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, QUEUE_DELETED_TEXT))
 
     def _copy_retained(self, scan: RetainedScan) -> Script:
         """Put the retained messages into the queue, page by page. After SUBACK, no failover loses them."""
         session = self.session
         assert self._consumer is not None, "there is a filter"
-        if self._may_have_old_values:
+        if self._may_hold_old_retained:
             yield from session.context.batcher.ask(session.script, session.home, commands.sync_point)
         read_after = session.node.applied_index(session.home)
         while not scan.is_done:
@@ -306,7 +306,7 @@ class PersistentSubscriptions(Subscriptions):
             while self._consumer.copies and session.context.pressure.has_alarm(session):
                 if session.ended:
                     return
-                yield from self._await_copies(self._consumer)
+                yield from self._await_retained_copies(self._consumer)
             self._consumer.is_held = True  # a live value must not pass before its copy is expected
             packed, count = list[bytes](), 0
             page = yield from scan.read_page(session.script, live_group=session.home)
@@ -318,13 +318,13 @@ class PersistentSubscriptions(Subscriptions):
                 packed.append(pack_records(copy, payloads))
                 count += len(payloads)
             if count:
-                self._consumer.expect_copies(count, read_after)
-                targets = commands.targets([self.queue_uid])
+                self._consumer.expect_retained_copies(count, read_after)
+                targets = commands.pack_targets([self.queue_uid])
                 yield from session.context.batcher.ask(
                     session.script, session.home, commands.enqueue, targets, count, packed
                 )
 
-    def _await_copies(self, consumer: SessionConsumer) -> Script:
+    def _await_retained_copies(self, consumer: SessionConsumer) -> Script:
         session = self.session
         self.begin()
         if consumer.copies and not session.ended:

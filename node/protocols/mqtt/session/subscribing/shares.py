@@ -19,7 +19,7 @@ from node.session.delivery.consumer import ClientConsumer
 from node.session.flow_control import charges
 from node.session.pending_requests import Script
 
-DELETION_MS_MAX: Final = 500
+DELETION_WAIT_MS_MAX: Final = 500
 """For so long a member waits for the leader to delete a queue that its shard has ended."""
 
 
@@ -72,7 +72,7 @@ class Shares:
                 if rejection is not Rejection.NO_QUEUE:
                     raise Refusal(Reason.QUOTA_EXCEEDED, f"queue '{record.name}' has an exclusive consumer")
                 if session.node.metadata.topology.queue_by_uid(record.uid) is not None:
-                    yield from session.script.wait(session.service.metadata_changed, DELETION_MS_MAX)
+                    yield from session.script.wait(session.service.metadata_changed, DELETION_WAIT_MS_MAX)
         yield from session.service.interest.await_metadata(session.script)
 
     def _declare(self, share: str) -> Generator[None, Any, QueueRecord]:

@@ -9,7 +9,7 @@ from node.broker.topics.names import SHARE_PREFIX, SYSTEM_LEVEL, has_wildcards, 
 from node.broker.topics.subscriptions import Subscription
 from node.errors import AccessRefused
 from node.limits import MQTT_FILTER_SHAPES_MAX, MQTT_FILTERS_SIZE_MAX, MQTT_SHARES_MAX, MQTT_SUBSCRIPTIONS_MAX
-from node.protocols.mqtt.connection.events import Request, Subscribe, Unsubscribe
+from node.protocols.mqtt.connection.events import FilterRequest, Subscribe, Unsubscribe
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.permissions import queue_error, read_error, subscribe_error
@@ -22,11 +22,11 @@ from node.session.access.remote_grant import RemoteGrant
 from node.session.flow_control.charges import Charge
 from node.session.pending_requests import Script
 
-ALWAYS, IF_NEW = 0, 1
+SEND_RETAINED_ALWAYS, SEND_RETAINED_IF_NEW = 0, 1
 """The values of Retain Handling that ask for retained messages."""
 
 RequestedFilters = Sequence[tuple[str, Subscription]]
-Shape = tuple[int, ...]
+WildcardShape = tuple[int, ...]
 
 
 class Subscriptions(ABC):
@@ -35,23 +35,31 @@ class Subscriptions(ABC):
     Attributes:
         filters: all, the shared ones too.
         queue_uid: of the session's queue; 0: it has none.
-        no_local_queue: the same, if a filter has or had the option No Local.
+        no_local_queue_uid: the same, if a filter has or had the option No Local.
         first_unsent: see `SessionConsumer`.
     """
 
     __slots__ = (
-        "_filters_size", "_shapes", "_share_count", "_shares", "_system", "filters", "outbound", "session",
+        "_filters_size",
+        "_share_count",
+        "_shares",
+        "_system_topics",
+        "_wildcard_shape_counts",
+        "filters",
+        "outbound",
+        "session",
     )  # fmt: skip
-    queue_uid = no_local_queue = first_unsent = 0
+    queue_uid = no_local_queue_uid = first_unsent = 0
 
     def __init__(self, outbound: Outbound) -> None:
         self.session = outbound.session
         self.outbound = outbound
         self.filters: dict[str, Subscription] = {}
         self._filters_size = self._share_count = 0
-        self._shapes: Counter[Shape] | None = None  # only a session with many filters counts them
+        # Only a session with many filters counts them.
+        self._wildcard_shape_counts: Counter[WildcardShape] | None = None
         self._shares: Shares | None = None
-        self._system: SystemTopics | None = None
+        self._system_topics: SystemTopics | None = None
 
     def subscribe(self, packet: Subscribe) -> Script:
         if any(each.no_local and is_shared(each.filter) for each in packet.requests):
@@ -67,20 +75,21 @@ class Subscriptions(ABC):
         added: dict[str, Subscription] = {}
         retained: list[tuple[str, Subscription]] = []
         reasons = [
-            self._admit(request, packet.subscription_id, added, retained) for request in packet.requests
+            self._admit_filter(request, packet.subscription_id, added, retained)
+            for request in packet.requests
         ]
         yield from self._add(added, retained)
         for share in filter(is_shared, added):
             yield from self.shares.subscribe(share, added[share])
         self.session.mqtt.send_suback(packet.packet_id, reasons)
-        if self._system is not None:
-            self._system.send_retained(retained)
+        if self._system_topics is not None:
+            self._system_topics.send_retained(retained)
         self.session.touch()
         self.begin()
 
-    def _admit(
+    def _admit_filter(
         self,
-        request: Request,
+        request: FilterRequest,
         identifier: int,
         added: dict[str, Subscription],
         retained: list[tuple[str, Subscription]],
@@ -102,21 +111,24 @@ class Subscriptions(ABC):
         subscription = Subscription(request.qos, request.no_local, request.retain_as_published, identifier)
         self._count(topic_filter, is_new)
         self.filters[topic_filter] = added[topic_filter] = subscription
-        if not is_shared(topic_filter) and request.retain_handling in (ALWAYS, IF_NEW if is_new else ALWAYS):
+        if not is_shared(topic_filter) and request.retain_handling in (
+            SEND_RETAINED_ALWAYS,
+            SEND_RETAINED_IF_NEW if is_new else SEND_RETAINED_ALWAYS,
+        ):
             retained.append((topic_filter, subscription))
         return Reason(request.qos)
 
     def _count(self, topic_filter: str, change: int) -> None:
         self._filters_size += change * len(topic_filter)
         self._share_count += change * is_shared(topic_filter)
-        if self._shapes is not None:
+        if self._wildcard_shape_counts is not None:
             shape = shape_of(topic_filter)
-            self._shapes[shape] += change
-            if not self._shapes[shape]:
-                del self._shapes[shape]
+            self._wildcard_shape_counts[shape] += change
+            if not self._wildcard_shape_counts[shape]:
+                del self._wildcard_shape_counts[shape]
         if change and topic_filter.startswith(SYSTEM_LEVEL) and self.session.service.options.sys_interval_s:
-            self._system = self._system or SystemTopics(self.outbound)
-            (self._system.add if change > 0 else self._system.remove)(topic_filter)
+            self._system_topics = self._system_topics or SystemTopics(self.outbound)
+            (self._system_topics.add if change > 0 else self._system_topics.remove)(topic_filter)
 
     def _is_valid(self, topic_filter: str) -> bool:
         """Before version 5, an invalid filter ends the connection."""
@@ -133,9 +145,9 @@ class Subscriptions(ABC):
             return f"a session may have {MQTT_SUBSCRIPTIONS_MAX} filters of {MQTT_FILTERS_SIZE_MAX} characters in all"
         if is_shared(topic_filter) and self._share_count >= MQTT_SHARES_MAX:
             return f"a session may have {MQTT_SHARES_MAX} shared subscriptions"
-        if self._shapes is None and len(self.filters) >= MQTT_FILTER_SHAPES_MAX:
-            self._shapes = Counter(map(shape_of, self.filters))
-        shapes = self._shapes or ()
+        if self._wildcard_shape_counts is None and len(self.filters) >= MQTT_FILTER_SHAPES_MAX:
+            self._wildcard_shape_counts = Counter(map(shape_of, self.filters))
+        shapes = self._wildcard_shape_counts or ()
         if len(shapes) >= MQTT_FILTER_SHAPES_MAX and shape_of(topic_filter) not in shapes:
             return f"the filters of a session may place their wildcards in {MQTT_FILTER_SHAPES_MAX} ways"
         return ""
@@ -225,8 +237,8 @@ class Subscriptions(ABC):
         """The connection has ended."""
         if self._shares is not None:
             self._shares.close()
-        if self._system is not None:
-            self._system.close()
+        if self._system_topics is not None:
+            self._system_topics.close()
 
 
 def _as_error(why_not: Callable[..., str], *arguments: object) -> AccessRefused | None:
@@ -238,7 +250,7 @@ def is_shared(topic_filter: str) -> bool:
     return topic_filter.startswith(SHARE_PREFIX)
 
 
-def shape_of(topic_filter: str) -> Shape:
+def shape_of(topic_filter: str) -> WildcardShape:
     """The levels that are `+`, and negated the one that is `#`. Two filters of one shape never match the same topic."""
     levels = enumerate(topic_filter.split("/") if has_wildcards(topic_filter) else (), 1)
     return tuple([at if level == "+" else -at for at, level in levels if level in ("+", "#")])

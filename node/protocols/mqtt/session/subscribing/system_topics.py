@@ -19,22 +19,22 @@ from node.protocols.mqtt.session.system_metrics import TOPICS
 class SystemTopics:
     """To the client they look like retained messages that are published whenever they have changed."""
 
-    __slots__ = ("_last_payloads", "_outbound", "_topics", "timer_due_ms")
+    __slots__ = ("_last_payloads", "_outbound", "_topics_by_filter", "timer_due_ms")
 
     def __init__(self, outbound: Outbound) -> None:
         self._outbound = outbound
-        self._topics: dict[str, list[str]] = {}  # by filter; none is empty
+        self._topics_by_filter: dict[str, list[str]] = {}  # by filter; none is empty
         self._last_payloads: dict[str, bytes] = {}  # the last payload, by topic
         self.timer_due_ms = NEVER_MS
 
     def add(self, topic_filter: str) -> None:
         if topics := [topic for topic in TOPICS if matches(topic_filter, topic)]:
-            self._topics[topic_filter] = topics
+            self._topics_by_filter[topic_filter] = topics
             self._set_timer()
 
     def remove(self, topic_filter: str) -> None:
-        self._topics.pop(topic_filter, None)
-        if not self._topics:
+        self._topics_by_filter.pop(topic_filter, None)
+        if not self._topics_by_filter:
             self.close()
 
     def close(self) -> None:
@@ -42,7 +42,7 @@ class SystemTopics:
 
     def send_retained(self, wanted: Sequence[tuple[str, Subscription]]) -> None:
         """Send the present values for the filters of a SUBSCRIBE."""
-        found = [(topic, each) for name, each in wanted for topic in self._topics.get(name, ())]
+        found = [(topic, each) for name, each in wanted for topic in self._topics_by_filter.get(name, ())]
         if not (found and self._may_write()):
             return
         session = self._outbound.session
@@ -58,7 +58,7 @@ class SystemTopics:
         if not self._may_write():
             return
         by_topic: dict[str, list[Subscription]] = {}
-        for topic_filter, topics in self._topics.items():
+        for topic_filter, topics in self._topics_by_filter.items():
             for topic in topics:
                 by_topic.setdefault(topic, []).append(session.filters[topic_filter])
         payloads = session.service.system_metrics.payloads(session.vhost)
@@ -76,6 +76,6 @@ class SystemTopics:
         return session.mqtt.is_open and session.writable and session.budget_bytes > 0
 
     def _send(self, topic: str, payload: bytes, options: Subscription | Options) -> None:
-        if self._outbound.readable.allows_own(topic):
+        if self._outbound.readable.allows_system_topic(topic):
             self._last_payloads[topic] = payload
             self._outbound.write(Header(topic, retain=True), [payload], (), options)

@@ -6,9 +6,9 @@ from typing import Any
 import pytest
 
 from node.broker.argument_conflicts import find_conflicts
-from node.broker.queue_arguments import QUEUE_ARGUMENTS, UNIQUE, Settings, read_settings
+from node.broker.queue_arguments import DEDUPLICATION_ARGUMENT, QUEUE_ARGUMENTS, Settings, read_settings
 from node.cli.migrate.brokers import read_queue
-from node.cli.migrate.decisions import adjustments
+from node.cli.migrate.decisions import compensating_arguments
 from node.protocols.stomp.session.destinations import _arguments
 from tests.management.api.client import ApiDriver, Response
 from tests.management.api.resources.config.test_warnings import OPERATOR, POLICY, QUEUE, policy, reasons
@@ -17,7 +17,7 @@ from tests.protocols.amqp10.topology.application import Application
 FAIR, ORDERED, STREAM = {"x-fair-by": "group-id"}, {"x-order-by": "routing-key"}, {"x-queue-type": "stream"}
 ALL = FAIR | {
     "x-delivery-rate": "100/m", "x-max-unacked": 9, "x-key-delivery-rate": "1/2s", "x-key-max-unacked": 2,
-    "x-dedup-window": "10m", "x-dedup-max": 500, UNIQUE: True,
+    "x-dedup-window": "10m", "x-dedup-max": 500, DEDUPLICATION_ARGUMENT: True,
 }  # fmt: skip
 OF_1_0 = {"product_name": "Warren", "product_version": "1.0.0"}
 
@@ -80,7 +80,7 @@ def test_wrong_value_says_what_to_write(api: ApiDriver) -> None:
         ({"x-key-max-unacked": "5"}, "an integer"),
         ({"x-fair-by": "tenant", "x-key-max-unacked": 1}, "header:NAME"),
         ({"x-dedup-window": 600_000}, "with its unit"),
-        ({UNIQUE: "yes"}, "true or false"),
+        ({DEDUPLICATION_ARGUMENT: "yes"}, "true or false"),
         (FAIR | ORDERED, "the same value"),
     ]
     for arguments, advice in wrong:
@@ -95,7 +95,7 @@ def test_wrong_value_says_what_to_write(api: ApiDriver) -> None:
         (FAIR, ORDERED, "the same value"),
         (ORDERED, {"x-key-max-unacked": 2}, "x-fair-by alone"),
         ({}, {"x-key-delivery-rate": "1/s"}, "set x-fair-by"),
-        (STREAM, {UNIQUE: True}, "use a classic or quorum queue"),
+        (STREAM, {DEDUPLICATION_ARGUMENT: True}, "use a classic or quorum queue"),
     ],
 )
 def test_impossible_combination(api: ApiDriver, first: Any, second: Any, advice: str) -> None:
@@ -139,7 +139,7 @@ def test_key_of_a_limit_may_come_from_a_policy_and_go_again(api: ApiDriver) -> N
         ({"x-max-unacked": 1}, {"x-max-unacked": None}, ["ends_limit"]),
         ({}, {"x-dedup-max": 10}, ["admits_duplicates"]),
         ({"x-dedup-max": 10}, {"x-dedup-max": None}, []),
-        ({}, {UNIQUE: True}, ["drops_messages"]),
+        ({}, {DEDUPLICATION_ARGUMENT: True}, ["drops_messages"]),
         ({"x-dedup-window": "1h"}, {"x-dedup-window": "5m"}, ["admits_duplicates"]),
     ],
 )
@@ -151,23 +151,23 @@ def test_warnings(api: ApiDriver, before: Any, after: Any, effects: list[str]) -
 
 
 def test_spellings_of_the_deduplication_plugin(api: ApiDriver) -> None:
-    assert [read_settings({UNIQUE: each}).is_unique for each in ("true", 1, "False", 0)] == [
+    assert [read_settings({DEDUPLICATION_ARGUMENT: each}).is_unique for each in ("true", 1, "False", 0)] == [
         True,
         True,
         False,
         False,
     ]
     declare(api, {})
-    assert declare(api, {UNIQUE: "true"}).status == 204
-    imported = policy({UNIQUE: True}) | {"vhost": "/", "name": "p"}
+    assert declare(api, {DEDUPLICATION_ARGUMENT: "true"}).status == 204
+    imported = policy({DEDUPLICATION_ARGUMENT: True}) | {"vhost": "/", "name": "p"}
     assert api("POST", "definitions?remarks=true", {"policies": [imported]}).json["no_effect"] == []
     assert settings(api).is_unique
 
 
 @pytest.mark.parametrize(("kind", "live"), [("classic", {}), ("quorum", {"message-deduplication": False})])
 def test_migration_deduplicates_only_where_the_plugin_did(kind: str, live: dict[str, Any]) -> None:
-    row = {"name": "q", "type": kind, "effective_policy_definition": {UNIQUE: True}}
-    assert adjustments(*[read_queue(row, major, pytest.fail) for major in (3, None)]) == live
+    row = {"name": "q", "type": kind, "effective_policy_definition": {DEDUPLICATION_ARGUMENT: True}}
+    assert compensating_arguments(*[read_queue(row, major, pytest.fail) for major in (3, None)]) == live
 
 
 @pytest.mark.parametrize("more", [{}, STREAM, {"x-delivery-rate": 600, "x-max-priority": 3}])

@@ -7,7 +7,7 @@ import pytest
 
 from node.cli.main import main
 from node.cli.split_definitions import split_definitions
-from node.management.api.warnings import HEADER, NAMED_MAX
+from node.management.api.warnings import HEADER, LISTED_MAX
 from tests.management.api.client import ApiDriver, Response
 from tests.management.api.test_documented_commands import served  # noqa: F401 - a fixture
 
@@ -213,7 +213,7 @@ def test_dry_run_is_refused_as_the_change_is(method: str, path: str, body: Any) 
 
 def test_commands_preview_and_warn(served: ApiDriver, capsys: pytest.CaptureFixture[str]) -> None:  # noqa: F811
     """The header is short, and takes any name."""
-    names = [f"jobs\u00e9\u2028{number}{'x' * 200}" for number in range(NAMED_MAX + 3)]
+    names = [f"jobs\u00e9\u2028{number}{'x' * 200}" for number in range(LISTED_MAX + 3)]
     for name in names:
         assert main(["queues", "declare", name]) == 0
     assert main(["policies", "set", "keep", "^jobs", "retain-acked=1h"]) == 0
@@ -229,4 +229,4 @@ def test_commands_preview_and_warn(served: ApiDriver, capsys: pytest.CaptureFixt
     assert main(["policies", "delete", "keep"]) == 0
     output = capsys.readouterr()
     assert output.out == "policy keep deleted\n"
-    assert output.err.count("retain-acked ends") == NAMED_MAX and "warning: and 3 more" in output.err
+    assert output.err.count("retain-acked ends") == LISTED_MAX and "warning: and 3 more" in output.err

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from node.management.api.resources.messages.amqp10 import DECODED_BYTES_MAX, show_amqp10
-from node.message.properties import ORIGINAL_HEADER, BasicProperties
+from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.protocols.amqp10.wire import layout
 from node.protocols.amqp10.wire.sections import Message, Properties, data_body, encode_message, value_body
 from node.protocols.amqp10.wire.types import Described, Symbol, Ulong, Uuid
@@ -14,9 +14,9 @@ from node.protocols.amqp10.wire.types import Described, Symbol, Ulong, Uuid
 def show(message: Message, size_max: int | None = None, kind: str | None = "amqp-1.0") -> Any:
     data = encode_message(message)
     original, body = layout.cut_body(data, layout.find_sections(data))
-    return show_amqp10(BasicProperties(type=kind, headers={ORIGINAL_HEADER: original}), body[:size_max])[
-        "amqp10"
-    ]
+    return show_amqp10(
+        BasicProperties(type=kind, headers={AMQP10_ORIGINAL_HEADER: original}), body[:size_max]
+    )["amqp10"]
 
 
 def test_properties_are_as_published_but_for_the_user_id() -> None:
@@ -50,6 +50,6 @@ def test_only_a_string_is_shown_in_part() -> None:
 
 
 def test_header_that_an_older_release_let_in_does_no_harm() -> None:
-    assert show_amqp10(BasicProperties(headers={ORIGINAL_HEADER: 1}), b"") == {}
-    broken = BasicProperties(type="amqp-1.0", headers={ORIGINAL_HEADER: b"\x00\x53\x73\xc0"})
+    assert show_amqp10(BasicProperties(headers={AMQP10_ORIGINAL_HEADER: 1}), b"") == {}
+    broken = BasicProperties(type="amqp-1.0", headers={AMQP10_ORIGINAL_HEADER: b"\x00\x53\x73\xc0"})
     assert show_amqp10(broken, b"\xff") == {"amqp10": {"properties": {}}}

@@ -11,7 +11,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from node.broker.queues.ordering import selection
 from node.cli.api_client import ApiClient
 from node.cli.main import main
-from node.management.http.server import build_metrics
+from node.management.http.server import build_metrics_app
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring.counters import SAMPLE_MS
@@ -148,7 +148,7 @@ def test_keys_need_the_permission_to_read_in_the_metrics_too() -> None:
     assert api("GET", "../metrics/keys", user=None).status == 401
 
     async def ask_open_port() -> int:
-        async with TestClient[Any, Any](TestServer(build_metrics(api.node.status, api.node))) as client:
+        async with TestClient[Any, Any](TestServer(build_metrics_app(api.node.status, api.node))) as client:
             return (await client.get("/metrics/keys")).status
 
     assert asyncio.run(ask_open_port()) == 403

@@ -190,7 +190,7 @@ def test_answer_says_what_it_cannot_know(scene: Scene, monkeypatch: pytest.Monke
     scene.publish("noisy", *map(str, range(10)))
     scene.publish("quiet", "rare")
     scene.publish("long", "deep")
-    monkeypatch.setattr(queries, "SEARCH_S", 0)
+    monkeypatch.setattr(queries, "SEARCH_TIMEOUT_S", 0)
     assert scene.events("rare") == [("quiet", "maxlen")]
     answer = scene.trace("9")
     coverage = answer["coverage"]
@@ -356,7 +356,7 @@ def test_traceparent_chooses_only_for_an_exporter_and_within_the_bucket(scene: S
     scene.publish("q", *150 * ["on"], headers={"traceparent": PARENT})
     scene.publish("q", "asked", headers=MARKED)
     assert scene.events("off") == scene.events("unlucky") == []
-    assert scene.events("on").count(("q", "arrived")) == publishes.CHOSEN_PER_S_MAX
+    assert scene.events("on").count(("q", "arrived")) == publishes.TRACED_PER_S_MAX
     assert scene.events("asked") == [(None, "published"), ("q", "arrived")]
 
 

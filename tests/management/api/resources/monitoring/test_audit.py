@@ -8,17 +8,17 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
-from node.broker.metadata.audit.sections import BROKER, Tier, streams_of
+from node.broker.metadata.audit.sections import BROKER_OWNER, Tier, streams_of
 from node.broker.metadata.founding import FOUNDING_PARAMETER, Founding
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import NEWEST
 from node.control import audit_archiver
-from node.control.audit_archiver import AUDIT_SHARD, PAGE_MS
+from node.control.audit_archiver import AUDIT_SHARD, PAGE_FLUSH_AGE_MS
 from node.management import audit_search
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
 
-ROUTINE, LASTING = [streams_of(BROKER.user_class, tier)[1] for tier in (Tier.ROUTINE, Tier.LASTING)]
+ROUTINE, LASTING = [streams_of(BROKER_OWNER.user_class, tier)[1] for tier in (Tier.ROUTINE, Tier.LASTING)]
 """The sections of the broker, which is the first to make a change."""
 
 
@@ -176,7 +176,7 @@ def test_filters_and_pages_reach_across_the_outbox_and_the_stream(
 def test_streams_are_no_queues_for_anybody(api: ApiDriver) -> None:
     api.use_real_status()
     api("PUT", "policies/%2F/all", {"pattern": ".*", "definition": {"max-length-bytes": 1, "expires": 100}})
-    skip(api, PAGE_MS)
+    skip(api, PAGE_FLUSH_AGE_MS)
     assert not api.core.metadata.audit.outboxes.by_stream and found(api, field="kind") == ["policy"]
     assert api("GET", "queues").json == api("GET", "definitions").json["queues"] == []
     overview = api("GET", "overview").json
@@ -184,14 +184,14 @@ def test_streams_are_no_queues_for_anybody(api: ApiDriver) -> None:
     shard = api.core.shards[AUDIT_SHARD]
     assert not shard.queue_uids() and sum(shard.live_snapshot().uses()) == 0  # what a backup counts
     applied = [group.applied for group in api.core.host.groups.values()]
-    skip(api, PAGE_MS)
+    skip(api, PAGE_FLUSH_AGE_MS)
     assert [group.applied for group in api.core.host.groups.values()] == applied
     assert any(api.alone.wait(1) or api.core.host.is_resting for _ in range(400))
 
 
 def test_trail_survives_a_restart_and_ends_at_its_age(api: ApiDriver) -> None:
     api.add_vhost("archived")
-    skip(api, PAGE_MS)
+    skip(api, PAGE_FLUSH_AGE_MS)
     api.add_vhost("recent")
     api.alone.start(NEWEST)
     core = api.alone.core
@@ -201,7 +201,7 @@ def test_trail_survives_a_restart_and_ends_at_its_age(api: ApiDriver) -> None:
         == 1
     )
     for _ in range(3):
-        skip(api, core.frontend.context.options.audit_age_s_max * 500 + PAGE_MS)
+        skip(api, core.frontend.context.options.audit_age_s_max * 500 + PAGE_FLUSH_AGE_MS)
     assert not core.metadata.audit.outboxes.sections and not core.shards[AUDIT_SHARD].live()
 
 
@@ -227,7 +227,7 @@ def test_flood_under_many_names_leaves_room_for_others(api: ApiDriver) -> None:
     for number in range(15):
         make(api, f"token{number}", 12, is_stored=False)
     make(api, "anna", 4)
-    skip(api, PAGE_MS)
+    skip(api, PAGE_FLUSH_AGE_MS)
     assert len(found(api, "user=anna")) == 9 and 75_000 < stored_bytes(api) <= 100_000
     assert {user[:5] for user in displaced(api)} == {"token"}
     ids = found(api, "count=1000", "id")
@@ -252,7 +252,7 @@ def test_summary_is_shown_while_it_counts_and_logged_at_its_end(
     caplog.set_level("INFO")
     api.alone.declare(*[f"q{number}" for number in range(130)], auto_delete=True)
     assert found(api, "count=1000", "count") == [30] + [1] * 100
-    skip(api, PAGE_MS // 2)
+    skip(api, PAGE_FLUSH_AGE_MS // 2)
     assert found(api, "count=1000", "count") == [30] + [1] * 100
     assert "temporary queue: created 30 more times" in caplog.text
 

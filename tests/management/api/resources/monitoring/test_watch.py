@@ -22,9 +22,9 @@ def api(monkeypatch: pytest.MonkeyPatch) -> ApiDriver:
     """Each round checks the login, and only that moves the clock: a stream has three rounds on any machine."""
     api_client = ApiDriver()
     monkeypatch.setattr(asyncio.BaseEventLoop, "time", lambda _: len(api_client.node.status.asked) / 1000)
-    monkeypatch.setattr(server_sent_events, "EVERY_S", 0)
-    monkeypatch.setattr(server_sent_events, "SHARE_MAX", math.inf)
-    monkeypatch.setattr(server_sent_events, "STREAM_S", 0.0025)
+    monkeypatch.setattr(server_sent_events, "POLL_INTERVAL_S", 0)
+    monkeypatch.setattr(server_sent_events, "CPU_SHARE_MAX", math.inf)
+    monkeypatch.setattr(server_sent_events, "STREAM_LIFETIME_S", 0.0025)
     api_client.alone.declare("jobs")
     api_client.add_user("mia", "management", vhost="/")
     return api_client
@@ -56,8 +56,8 @@ def test_expensive_polls_wait_unless_the_cluster_changes(
     left = list(healths)
     monkeypatch.setattr(server.Api, "_health", lambda _: left.pop(0))
     monkeypatch.setattr(asyncio.BaseEventLoop, "time", lambda _: (len(healths) - len(left)) / 1000)
-    monkeypatch.setattr(server_sent_events, "SHARE_MAX", 1e-12)
-    monkeypatch.setattr(server_sent_events, "STREAM_S", 0.0115)
+    monkeypatch.setattr(server_sent_events, "CPU_SHARE_MAX", 1e-12)
+    monkeypatch.setattr(server_sent_events, "STREAM_LIFETIME_S", 0.0115)
     assert watch(api, "whoami").count(None) == rounds
 
 

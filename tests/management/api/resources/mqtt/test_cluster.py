@@ -38,7 +38,7 @@ def test_lists_are_empty_before_the_first_client(api: ApiDriver) -> None:
 
 
 def test_pages_merge_all_home_shards(fleet: Fleet, api: ApiDriver, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(sessions, "FIRST_ROWS", 1)
+    monkeypatch.setattr(sessions, "FIRST_QUERY_ROWS", 1)
     for module, name in ((sessions, "SHARD_ROWS_MAX"), (sessions, "FILTERS_MAX"), (queries, "FILTERS_MAX")):
         monkeypatch.setattr(module, name, 2)
     names = [f"d{number:02}" for number in range(14)]
@@ -180,7 +180,7 @@ def test_users_see_and_delete_their_own_sessions(fleet: Fleet, api: ApiDriver) -
 def test_retained_messages_by_filter_and_as_a_tree(
     fleet: Fleet, api: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(retained, "LEVELS_MAX", 1)
+    monkeypatch.setattr(retained, "LEVELS_PER_READ_MAX", 1)
     device = fleet.subscriber("a/b.c")
     for topic in ("/x", "$own", "a", "a/b.c", "a/d/e", "z"):
         device.publish(topic, topic.encode(), retain=True)

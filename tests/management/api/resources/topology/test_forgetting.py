@@ -88,10 +88,10 @@ def test_only_an_administrator_may_forget(api: ApiDriver, resource: str) -> None
 def test_many_offsets_are_listed_and_forgotten_in_parts(
     api: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("node.broker.queues.streams.forgetting.SCAN_NAMES", 2)
+    monkeypatch.setattr("node.broker.queues.streams.forgetting.NAMES_PER_SCAN", 2)
     for name in "ebdca":
         api("PUT", f"queues/%2F/log/readers/{name}", {"offset": 0})
-    monkeypatch.setattr("node.management.api.resources.topology.streams.LISTED_MIN", 4)
+    monkeypatch.setattr("node.management.api.resources.topology.streams.LISTABLE_NAMES_MIN", 4)
     api.core.frontend.set_headroom(Room(0, 1 << 20), [])
     for path in ("queues/%2F/log/readers", "stream/%2F/log/tracking"):
         assert "no memory to list more than 4 names" in api("GET", path).json["reason"]

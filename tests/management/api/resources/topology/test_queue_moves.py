@@ -8,7 +8,7 @@ from node.broker.metadata import changes
 from node.broker.queues.moves.states import MoveStates
 from node.broker.version import Behaviour
 from node.control.queue_moves import copy_sender, transfers
-from node.management.queue_moves import WAITS
+from node.management.queue_moves import WAIT_REASONS
 from node.message.properties import BasicProperties
 from node.session.interfaces import QueueMoved
 from node.session.topology.moving_queues import MovingQueues
@@ -81,7 +81,7 @@ def site(monkeypatch: pytest.MonkeyPatch) -> Site:
 
 
 def test_each_activity_has_its_words() -> None:
-    assert WAITS.keys() == set(transfers.Activity)
+    assert WAIT_REASONS.keys() == set(transfers.Activity)
 
 
 def test_each_node_shows_the_progress(site: Site) -> None:
@@ -212,7 +212,7 @@ def test_no_move_begins_during_an_upgrade() -> None:
 def test_move_that_is_given_up_says_why(site: Site, monkeypatch: pytest.MonkeyPatch) -> None:
     stop, late, logged = MovingQueues._stop_publishing, site.cluster.cores[2].frontend.moves, []
     monkeypatch.setattr(MovingQueues, "_stop_publishing", lambda own, *rest: own is late or stop(own, *rest))
-    monkeypatch.setattr(transfers, "CUTOVERS_MAX", 2)
+    monkeypatch.setattr(transfers, "CUTOVER_ATTEMPTS_MAX", 2)
     site.cluster.world.on_turn.append(lambda _, turn: logged.extend(turn.outputs))
     begun = site.begin()["move"]
     wait(site.cluster, 2_000)

@@ -115,7 +115,7 @@ def test_search_misses_nothing_when_a_merge_comes_between(monkeypatch: pytest.Mo
         return found
 
     found = asyncio.run(read())
-    offsets = [int(each.id_in(api.core)) for each in found]
+    offsets = [int(each.browse_id(api.core)) for each in found]
     assert offsets == [int(each.record.body) for each in found] == list(range(30))
     assert found[1].cursor.position[3] == found[2].cursor.position[3], "they were merged"
 

@@ -14,19 +14,19 @@ from node.broker.queues.browse import MessageState
 from node.core import NodeCore
 from node.management.api.resources.messages.history_search import local_search
 from node.management.api.resources.messages.search import Filters, FoundMessage
-from node.management.stats.keys import read_held_by, read_key
+from node.management.stats.keys import read_hold_reason, read_key
 from node.message.ids import ids_of
 from node.session.clients.client import Row
 from node.session.tracing.notes import TraceNote
 from node.session.tracing.ring import NoteRing, Source, SourceNotes
 from node.system.cooperative import filter_cooperatively, map_cooperatively, yield_if_due
 
-SEARCH_S: Final = 1.0
+SEARCH_TIMEOUT_S: Final = 1.0
 """A node searches its queues for so long, the shortest first. That is half the timeout of a query."""
 SEARCHED_MAX: Final = 1_000_000
 SEARCHED_BYTES_MAX: Final = 1 << 30
 """Of each state of a queue. Time mostly ends the search before."""
-RETAINED_MAX: Final = 100_000
+HISTORY_SEARCHED_MAX: Final = 100_000
 """Of a stream or a history, only the newest messages are searched."""
 FOUND_MAX: Final = 100
 NOTES_MAX: Final = 1_000
@@ -107,7 +107,7 @@ def _pack(core: NodeCore, note: TraceNote) -> Row:
 
 
 async def _search(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]]:
-    ends_s, found_count = time.monotonic() + SEARCH_S, 0
+    ends_s, found_count = time.monotonic() + SEARCH_TIMEOUT_S, 0
     led = {group: machine for group, machine in core.queues.items() if core.leads(group)}
 
     def weigh(uid: int) -> tuple[int, int, int]:
@@ -116,7 +116,7 @@ async def _search(core: NodeCore, query: FindMessage) -> AsyncIterator[list[Row]
         if record is None or (machine := led.get(record.group)) is None:
             return -1, 0, uid
         history = machine.history(uid)
-        kept = min(history.count, RETAINED_MAX) if history is not None else 0
+        kept = min(history.count, HISTORY_SEARCHED_MAX) if history is not None else 0
         return sum(machine.backlog(uid)[:2]) + sum(machine.waiting(uid)) + kept, record.group, uid
 
     queues = await map_cooperatively(weigh, query.uids)
@@ -147,9 +147,11 @@ async def _search_queue(
             return found, False
         history = core.queues[group].history(uid) if state == MessageState.RETAINED else None
         offset, stream = 0, core.queues[group].stream(uid)
-        if history is not None and history.count > RETAINED_MAX:
+        if history is not None and history.count > HISTORY_SEARCHED_MAX:
             offset = (
-                stream.offset_after(history.count - RETAINED_MAX) if stream else history.end - RETAINED_MAX
+                stream.offset_after(history.count - HISTORY_SEARCHED_MAX)
+                if stream
+                else history.end - HISTORY_SEARCHED_MAX
             )
             is_whole = False
         if state == MessageState.HELD and stream is not None:
@@ -159,7 +161,7 @@ async def _search_queue(
         async with aclosing(search.results()) as matches:
             async for each in matches:
                 place = _place_of(core, each)
-                if state == MessageState.READY and (reason := await _held_by(core, group, uid, each)):
+                if state == MessageState.READY and (reason := await _hold_reason(core, group, uid, each)):
                     place["held_by"] = reason
                 found.append((ids_of(each.record), place))
                 if len(found) == FOUND_MAX:
@@ -168,12 +170,14 @@ async def _search_queue(
     return found, is_whole
 
 
-async def _held_by(core: NodeCore, group: int, uid: int, found: FoundMessage) -> str | None:
+async def _hold_reason(core: NodeCore, group: int, uid: int, found: FoundMessage) -> str | None:
     record, key = core.metadata.topology.queue_by_uid(uid), None
     if record is not None and record.settings.key_by:
         key = (await read_key(core, group, record.settings.key_by, found.cursor.position[3:])).key
     machine = core.queues.get(group)
-    return None if machine is None else read_held_by(core, machine, uid, None if key is None else crc32(key))
+    return (
+        None if machine is None else read_hold_reason(core, machine, uid, None if key is None else crc32(key))
+    )
 
 
 def _place_of(core: NodeCore, found: FoundMessage) -> Row:
@@ -187,7 +191,7 @@ def _place_of(core: NodeCore, found: FoundMessage) -> Row:
         MessageState.RETAINED: {"state": "retained", "offset": position[2]},
     }
     return own[state] | {
-        "browse_id": found.id_in(core),
+        "browse_id": found.browse_id(core),
         "since_ms": found.ts or None,
         "redelivered": found.run.returns > 0,
     }

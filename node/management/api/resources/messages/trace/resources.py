@@ -16,7 +16,7 @@ from node.management.api.parsing.models import Count, Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.api.resources.messages.search import checked_id
-from node.management.api.resources.messages.tap import TopicReader
+from node.management.api.resources.messages.tap import TopicPrincipal
 from node.management.api.resources.messages.trace import wording
 from node.management.api.resources.messages.trace.queries import FOUND_MAX, FindMessage, RecentLosses
 from node.management.queries import read_row
@@ -97,10 +97,10 @@ class TraceLosses(Resource, path="trace/losses"):
         count = min(params.count, LOSSES_MAX)
         rows, silent = await _query_nodes(request, RecentLosses(sight.vhosts(params), params.queue, count))
         events = await sight.events(rows["note"][::-1])  # those of one millisecond keep their order
-        return {"events": _fair_share(events, count)[::-1], "silent_nodes": silent}
+        return {"events": _latest_of_all_sources(events, count)[::-1], "silent_nodes": silent}
 
 
-def _fair_share(events: list[Row], count: int) -> list[Row]:
+def _latest_of_all_sources(events: list[Row], count: int) -> list[Row]:
     """The last `count`, except that a noisy queue or exchange pushes out the last event of no other."""
     last_by_source = {
         (each["vhost"], each["queue"], None if each["queue"] else each["exchange"]): index
@@ -139,10 +139,10 @@ class _Visibility:
         request, vhost = self._request, params.vhost
         if vhost is None:
             grant = request.caller.grant  # the tag administrator opens no vhost of a server's user
-            return [each for each in request.open_vhosts() if grant is None or grant.may_enter(each)]
+            return [each for each in request.accessible_vhosts() if grant is None or grant.may_enter(each)]
         if not request.may_enter(vhost):
             raise errors.not_allowed("User not authorised to access virtual host")
-        errors.found(request.metadata.topology.exchange(vhost, ""))
+        errors.found_or_404(request.metadata.topology.exchange(vhost, ""))
         return [vhost] if request.caller.grant is None or request.caller.grant.may_enter(vhost) else []
 
     async def queues(self, vhosts: list[str], name: str | None) -> dict[int, QueueRecord]:
@@ -179,7 +179,7 @@ class _Visibility:
     async def events(self, rows: list[Any]) -> list[Row]:
         return [
             self._show(node, note) | await self._show_ids(note.vhost, note.ids)
-            for node, note in _in_order(await map_cooperatively(_unpack, rows))
+            for node, note in _dedupe_and_sort(await map_cooperatively(_unpack, rows))
             if await self._may_read(Source(note.vhost, note.queue, note.ids.exchange), note.ids.routing_key)
         ]
 
@@ -217,7 +217,7 @@ class _Visibility:
             return True
         if not exchange:
             return access_error(core, identity, vhost, "read", kind="queue", name=routing_key) is None
-        reader = TopicReader(core, identity.user, identity.grant, vhost)
+        reader = TopicPrincipal(core, identity.user, identity.grant, vhost)
         return not topic_error(reader, "read", exchange, [routing_key])
 
     async def _show_ids(self, vhost: str, ids: MessageIds) -> Row:
@@ -262,7 +262,7 @@ def _unpack(row: list[Any]) -> tuple[str, TraceNote]:
     )
 
 
-def _in_order(notes: list[tuple[str, TraceNote]]) -> list[tuple[str, TraceNote]]:
+def _dedupe_and_sort(notes: list[tuple[str, TraceNote]]) -> list[tuple[str, TraceNote]]:
     """Each fact once, by time. Clocks differ, so a step in a queue is never put before the step that it follows."""
     followed = {(note.name, note.event) for _, note in notes if note.order}
     facts: dict[object, tuple[str, TraceNote]] = {}

@@ -9,7 +9,7 @@ from pydantic import Field
 
 from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes
-from node.broker.metadata.policies.parameter import TRACE_RULE
+from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT
 from node.broker.version import Behaviour
 from node.errors import NotFound
 from node.limits import NAME_BYTES_MAX
@@ -17,13 +17,13 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, check_unicode, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Created, Resource
-from node.management.api.resources.messages.tap import WORDS_MAX
+from node.management.api.resources.messages.tap import PATTERN_WORDS_MAX
 from node.management.api.responses.pagination import Listing
 from node.session.tracing.rules import Rule, stored_rules
 
 RULES_MAX: Final = 16
 """In a vhost. Its publishers pay for matching them."""
-SECONDS_MAX: Final = 24 * 3600
+DURATION_S_MAX: Final = 24 * 3600
 
 
 class RuleBody(Model):
@@ -50,7 +50,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
         vhost, name, body = request.vhost, request["name"], request.body(RuleBody)
         _check(name, body)
         await request.require(Behaviour.RELEASE_1_0)
-        key, running = _key_of(vhost, name), _active_rules(request)
+        key, running = _parameter_name(vhost, name), _active_rules(request)
         if key not in running and sum([rule.vhost == vhost for rule in running.values()]) >= RULES_MAX:
             raise errors.bad_request(f"a vhost may have {RULES_MAX} trace rules: end one first")
         until_ms = request.node.core.cluster_ms() + 1000 * body.seconds
@@ -61,24 +61,30 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
                     await _clear(request, ended, old)
         await request.change(
             f"trace rule {name!r} in vhost {vhost!r}: set for {body.seconds} s",
-            partial(changes.set_parameter, vhost="", component=TRACE_RULE, name=key, value=rule._asdict()),
+            partial(
+                changes.set_parameter,
+                vhost="",
+                component=TRACE_RULE_COMPONENT,
+                name=key,
+                value=rule._asdict(),
+            ),
         )
         return None if key in running else Created()
 
     async def delete(self, request: ApiRequest) -> None:
         """End it now. The timelines that it has begun go on."""
-        key = _key_of(request.vhost, request["name"])
-        await _clear(request, key, errors.found(_active_rules(request).get(key)))
+        key = _parameter_name(request.vhost, request["name"])
+        await _clear(request, key, errors.found_or_404(_active_rules(request).get(key)))
 
 
 async def _clear(request: ApiRequest, key: str, rule: Rule) -> None:
     await request.change(
         f"trace rule {rule.name!r} in vhost {rule.vhost!r}: ended",
-        partial(changes.clear_parameter, vhost="", component=TRACE_RULE, name=key),
+        partial(changes.clear_parameter, vhost="", component=TRACE_RULE_COMPONENT, name=key),
     )
 
 
-def _key_of(vhost: str, name: str) -> str:
+def _parameter_name(vhost: str, name: str) -> str:
     """The name of its parameter, for which both names together may be too long."""
     return f"{name[:100]} {sha256(repr((vhost, name)).encode()).hexdigest()[:16]}"
 
@@ -88,10 +94,10 @@ def _check(name: str, body: RuleBody) -> None:
     for field, text in texts.items():
         if len(check_unicode(field, text)) > NAME_BYTES_MAX:
             raise errors.bad_request(f"{field} may have {NAME_BYTES_MAX} bytes")
-    if len(split_words(body.routing_key)) > WORDS_MAX:
-        raise errors.bad_request(f"routing_key may have {WORDS_MAX} words")
-    if not 0 < body.seconds <= SECONDS_MAX:
-        raise errors.bad_request(f"seconds must be 1 to {SECONDS_MAX}")
+    if len(split_words(body.routing_key)) > PATTERN_WORDS_MAX:
+        raise errors.bad_request(f"routing_key may have {PATTERN_WORDS_MAX} words")
+    if not 0 < body.seconds <= DURATION_S_MAX:
+        raise errors.bad_request(f"seconds must be 1 to {DURATION_S_MAX}")
 
 
 def _active_rules(request: ApiRequest) -> dict[str, Rule]:

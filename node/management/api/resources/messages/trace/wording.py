@@ -50,7 +50,7 @@ NOT_RECORDED: Final = (
     "Nothing is recorded of this id, and it was not found in a queue. "
     "That does not prove that it never arrived."
 )
-ORDINARY: Final = (
+UNTRACED_CAVEAT: Final = (
     "A message that was consumed and acked is not recorded, unless it has the header x-trace or a rule follows it. "
     "Nor is what MQTT's clean sessions get, or what the retention of a stream removes."
 )
@@ -94,7 +94,7 @@ def verdict_of(waiting: list[Row], events: list[Row]) -> tuple[str, str]:
 
 
 def caveats_of(coverage: Row, *, is_truncated: bool) -> list[str]:
-    caveats = [ORDINARY]
+    caveats = [UNTRACED_CAVEAT]
     if silent := coverage["silent_nodes"]:
         caveats.append(f"No answer came from {', '.join(silent)}. What only they have seen is missing.")
     if count := coverage["unsearched_count"]:
