@@ -5,7 +5,7 @@ sockets, its links and its disk brought in this pass: with one write to the disk
 quiet node never waits for more input. A busy node gathers more, because its turns take longer. It hears its peers
 first (pacer.py).
 
-A core at rest sleeps through its ticks (multiraft/rest.py), so its clock gets old. Each input sets the clock first.
+An idle core sleeps through its ticks (multiraft/idle_mode.py), so its clock gets old. Each input sets the clock first.
 """
 
 import asyncio
@@ -55,7 +55,7 @@ class Core(Protocol):
         """A peer has shown this committed roster."""
 
     def tick(self, now_ms: int) -> bool:
-        """Returns whether the core rests. If not, its next tick is due after `TICK_MS`."""
+        """Returns whether the core is idle. If not, its next tick is due after `TICK_MS`."""
 
     def set_clock(self, now_ms: int) -> None: ...
 
@@ -246,13 +246,13 @@ class Driver:
     def _tick_core(self) -> None:
         now_ms = self._clock.now_ms()
         self._tick_due_ms = now_ms + TICK_MS
-        is_resting = self._core.tick(now_ms)
+        is_idle_tick = self._core.tick(now_ms)
         self._on_tick()
         for chore in self._periodic_tasks:
             if now_ms >= chore.due_ms:
                 chore.due_ms = now_ms + chore.period_ms - TICK_MS // 2
                 self._loop.call_soon(self._run_periodic_task, chore)
-        self._is_asleep = is_resting  # until `_input` has asked the core
+        self._is_asleep = is_idle_tick  # until `_input` has asked the core
 
     def _run_periodic_task(self, chore: _PeriodicTask) -> None:
         if not self._stopped:

@@ -445,26 +445,26 @@ class NodeCore:
         host = self.host
         host.tick(now_ms)
         try:
-            if not host.is_resting:
+            if not host.is_idle_tick:
                 self._follow_health()
             self.frontend.tick()
             if self.observations.is_busy:
                 self.observations.tick()
         except Exception as error:  # noqa: BLE001 - the boundary
             self._faults.contain(None, error)
-        if not host.is_resting:
+        if not host.is_idle_tick:
             is_freeing = self.hollower.tick()  # it rewrites the storage, so it has no boundary
             try:
                 self._run_control_loops(host.clock.ticks, is_freeing=is_freeing)
             except Exception as error:  # noqa: BLE001 - the boundary
                 self._faults.contain(None, error)
-        return host.rest.is_on
+        return host.idle_mode.is_on
 
     def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
-        """When the next tick is due; see cluster/multiraft/rest.py."""
+        """When the next tick is due; see cluster/multiraft/idle_mode.py."""
         self.set_clock(now_ms)
         may_sleep = may_sleep and not self.observations.is_busy
-        return self.host.rest.plan_sleep(self.frontend.tick_due_ms() if may_sleep else 0)
+        return self.host.idle_mode.plan_sleep(self.frontend.tick_due_ms() if may_sleep else 0)
 
     def _follow_health(self) -> None:
         host, frontend = self.host, self.frontend
@@ -489,7 +489,7 @@ class NodeCore:
         self._changed_groups.clear()
         if ticks % QUOTA_CHECK_TICKS == 0:
             self.frontend.context.pressure.set_full_vhosts(self._quotas.check())
-        if ticks % RECONCILE_TICKS == 0 and not self.host.rest.skips_group_passes:
+        if ticks % RECONCILE_TICKS == 0 and not self.host.idle_mode.skips_group_passes:
             self._start_control_passes()
         has_tasks |= self._reconciler.sync_queues()
         if self.metadata.moves.active:
@@ -499,7 +499,7 @@ class NodeCore:
             has_tasks = True
         has_tasks |= self.copy_pacing.tick()
         if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
-            self.host.rest.note_activity()
+            self.host.idle_mode.note_activity()
 
     def _start_control_passes(self) -> None:
         passes: list[Callable[[], object]] = [

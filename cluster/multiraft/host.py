@@ -23,10 +23,10 @@ from cluster.multiraft.directory import GroupDirectory
 from cluster.multiraft.gateways import Gateways
 from cluster.multiraft.group_runner import GroupRunner, outbox_retention_ticks
 from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.idle_mode import ROUTINE_MESSAGES, IdleMode
 from cluster.multiraft.open_turn import OpenTurn
 from cluster.multiraft.quiescence import Quiescence
 from cluster.multiraft.replica_set import ReplicaSet
-from cluster.multiraft.rest import ROUTINE_MESSAGES, Rest
 from cluster.multiraft.send_windows import SendWindows
 from cluster.multiraft.transients import Transients
 from cluster.raft.core import Raft, RaftOptions
@@ -96,7 +96,7 @@ class HostOptions:
 class Host:
     """Builds the parts, and hands each input to them in the right order. Control loops get parts, not the host.
 
-    `groups` and `handles` are those of `replicas`. `is_resting`: the last tick only moved the clock (rest.py).
+    `groups` and `handles` are those of `replicas`. `is_idle_tick`: the last tick only moved the clock (idle_mode.py).
     """
 
     def __init__(
@@ -277,7 +277,7 @@ class Host:
             messenger=self.messenger,
             dispatch=self._runner.dispatch,
         )
-        self.rest = Rest(
+        self.idle_mode = IdleMode(
             self.replicas,
             self.health,
             transients=self.transients,
@@ -286,7 +286,7 @@ class Host:
             repair=self.repair,
             periods=(self.quiescence.period_ticks, TASK_PERIOD_TICKS),
         )
-        self.is_resting = False
+        self.is_idle_tick = False
 
     # -- the roster ------------------------------------------------------------------------------------
 
@@ -298,7 +298,7 @@ class Host:
         """Go by a committed roster from now on, unless this node has a newer one. `Turn.roster` reports it."""
         if roster.revision > self.roster.revision:
             self.membership.follow(roster)
-            self.rest.note_activity()
+            self.idle_mode.note_activity()
             self.health.healthy_until_ms = 0
             self.open.turn.roster = roster
             self._update_peers(roster)
@@ -338,7 +338,7 @@ class Host:
         self.open.delete(group, self.replicas.delete(group, self.open.turn.number))
         for part in (self._runner, self.senders, self.receivers, self.repair, self.consistency_check):
             part.drop_group(group.id)
-        self.rest.note_activity()
+        self.idle_mode.note_activity()
 
     # -- commands, time and the disk -------------------------------------------------------------------
 
@@ -348,8 +348,8 @@ class Host:
 
     def set_clock(self, now_ms: int) -> None:
         """Take the present time. A tick or a turn does so, too."""
-        if self.rest.ticks_to_sleep:
-            self.rest.add_slept_ticks(now_ms)
+        if self.idle_mode.ticks_to_sleep:
+            self.idle_mode.add_slept_ticks(now_ms)
         pause_ms = now_ms - self.clock.now_ms
         # Even if no time has passed: the clocks that others have reported must count before this node can lead.
         self.clock.advance(now_ms if pause_ms > 0 else self.clock.now_ms)
@@ -361,30 +361,32 @@ class Host:
     def tick(self, now_ms: int) -> None:
         """About 50 ms have passed since the last tick that was run or slept through. A pause is still one tick."""
         self.set_clock(now_ms)
-        health, rest = self.health, self.rest
+        health, idle_mode = self.health, self.idle_mode
         self.clock.ticks = ticks = self.clock.ticks + 1
         is_beat_due, are_tasks_due = ticks % self.quiescence.period_ticks == 0, ticks % TASK_PERIOD_TICKS == 0
         is_periodic = is_beat_due or are_tasks_due
         health.check_progress(is_periodic=is_periodic)
-        rest.tick()
-        self.is_resting = rest.is_on and not is_periodic and self.clock.now_ms < health.report_due_ms
-        if not self.is_resting:
+        idle_mode.tick()
+        self.is_idle_tick = idle_mode.is_on and not is_periodic and self.clock.now_ms < health.report_due_ms
+        if not self.is_idle_tick:
             self._tick_groups(is_beat_due=is_beat_due)
-            health.tick(is_pass=is_periodic and not rest.skips_group_passes, are_reports_due=are_tasks_due)
+            health.tick(
+                is_pass=is_periodic and not idle_mode.skips_group_passes, are_reports_due=are_tasks_due
+            )
             self._tick_control_loops()
-            if are_tasks_due and not rest.skips_group_passes:
+            if are_tasks_due and not idle_mode.skips_group_passes:
                 self._run_periodic_tasks()
         self.transients.tick(now_ms)
 
     def _tick_groups(self, *, is_beat_due: bool) -> None:
-        if not self.rest.skips_group_passes:
+        if not self.idle_mode.skips_group_passes:
             self._runner.tick()
         if self.replicas.gateways:
             self._runner.tick_gateways()
         if self.windows.waiting:
             self.windows.wake_next()
         if is_beat_due:
-            self.quiescence.beat(is_unchanged=self.rest.skips_group_passes)
+            self.quiescence.beat(is_unchanged=self.idle_mode.skips_group_passes)
         # Replies that wait leave together with the heartbeats. So in a quiet cluster one envelope has both.
         if self.clock.ticks % self.options.heartbeat_ticks == 0:
             self.open.send_deferred_replies()
@@ -392,8 +394,8 @@ class Host:
     def _tick_control_loops(self) -> None:
         if self.invalidations.is_busy:
             self.invalidations.tick()
-            self.rest.note_activity()
-        if not self.rest.skips_group_passes:
+            self.idle_mode.note_activity()
+        if not self.idle_mode.skips_group_passes:
             self.repair.tick(self.membership.roster)
             if self.health.has_news or self.backups.is_busy:
                 is_low_on_disk = Health.LOW_ON_DISK in self.health.shortage
@@ -454,7 +456,7 @@ class Host:
             self._receive_expect(node, expect)
         for each in envelope.peer_messages:
             if each.__class__ not in ROUTINE_MESSAGES:
-                self.rest.last_active_tick = self.clock.ticks
+                self.idle_mode.last_active_tick = self.clock.ticks
             if validator.admits(each):
                 self.messenger.receive(node, each)
         if self.windows.waiting:
@@ -554,7 +556,7 @@ class Host:
         turn, transients = self.open.turn, self.transients
         if self.replicas.touched:
             self._runner.collect()
-            self.rest.last_active_tick = self.clock.ticks
+            self.idle_mode.last_active_tick = self.clock.ticks
         if self.replicas.touched_gateways:
             self.gateways.collect(turn.number)
         if METADATA_GROUP in self.open.active:
@@ -571,12 +573,12 @@ class Host:
             self.backups.collect()
         if transients.own.dirty or transients.dirty_proxies:
             transients.collect()
-            self.rest.last_active_tick = self.clock.ticks
+            self.idle_mode.last_active_tick = self.clock.ticks
         if self.windows.waiting:
             self.windows.after_turn()
         if self.senders.transfers:
             self.senders.send()
-            self.rest.note_activity()
+            self.idle_mode.note_activity()
         if self.receivers.is_busy:
             self.receivers.send(open_turn=turn.number, durable_turn=self.open.durable)
         if self.open.waiting and self.open.waiting[0].turn <= self.open.durable:

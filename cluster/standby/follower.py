@@ -32,7 +32,7 @@ from cluster.types import METADATA_GROUP
 
 INTERVAL_MS = 2_000
 IDLE_INTERVALS_MAX = 3
-"""While no log moves, the pause grows to so many intervals. Each round keeps the primary from resting for a while."""
+"""While no log moves, the pause grows to so many intervals. Each round keeps the primary awake for a while."""
 PAUSE_TO_FREEZE_RATIO = 100
 PAUSE_TO_WORK_RATIO = 20
 """So freezes take 1 % of the primary's time, and the work of the node that serves the rounds 5 %, up to the bound."""

@@ -43,9 +43,7 @@ def _parse_time(text: str, now: dt.datetime) -> dt.datetime:
     time = dt.time.fromisoformat(f"{hour:0>2}{rest or ':00'}{zone.replace('UTC', 'Z')}")
     if day[:1].isdigit():
         return dt.datetime.combine(dt.date.fromisoformat(day), time)
-    return dt.datetime.combine(
-        now.astimezone(time.tzinfo).date() - dt.timedelta(day == "yesterday"), time
-    )
+    return dt.datetime.combine(now.astimezone(time.tzinfo).date() - dt.timedelta(day == "yesterday"), time)
 
 
 def format_local_time(ms: int) -> str:

@@ -118,7 +118,7 @@ class CopyPacing:
 
     def _on_publish_limit(self, _node: int, limit: PublishLimit) -> None:
         self._publish_limits.renew(limit.group, limit.uid, max(limit.bytes_per_s, 1), self._host.clock.now_ms)
-        self._host.rest.note_activity()
+        self._host.idle_mode.note_activity()
 
     def _report_throttling(self, copy: CopyKey) -> None:
         shard, uid, member = copy

@@ -5,8 +5,8 @@ One that returns while its work is still listed starts again, after the others, 
 backoff. It saves nothing: a new leader begins with what was applied.
 
 To add a kind of job, give `LeaderTaskRunner.add` a `JobKind`. Add a case to tests/control/test_leader_tasks.py, which
-checks that the leader rests again. Work that compares a shard with the metadata is no job, because no machine can list
-it.
+checks that the leader is idle again. Work that compares a shard with the metadata is no job, because no machine can
+list it.
 """
 
 from collections import OrderedDict, deque

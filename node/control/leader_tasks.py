@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 
 from cluster.multiraft.directory import GroupDirectory
-from cluster.multiraft.rest import IDLE_AFTER_MS
+from cluster.multiraft.idle_mode import IDLE_AFTER_MS
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from node.control.backfill import BACKFILL_JOB_KIND

@@ -17,7 +17,7 @@ from node.system.memory import CycleCollector, HeapTrimmer, trim
 INTERVAL_MS = 1_000
 GC_INTERVAL_MS = 600_000
 IDLE_INTERVALS_PER_CHECK = 5
-"""A node in deep rest looks for alarms only in one of so many intervals. Most of them would end its rest."""
+"""A deeply idle node looks for alarms only in one of so many intervals. Most of them would wake it."""
 
 
 @dataclass(slots=True)
@@ -42,7 +42,7 @@ class Housekeeping:
     def _run(self, driver: Driver) -> None:
         if self._is_stopped:
             return
-        tls, frontend, rest = self.resources.tls, self.core.frontend, self.core.host.rest
+        tls, frontend, idle_mode = self.resources.tls, self.core.frontend, self.core.host.idle_mode
         tls.reload()
         levels = self.core.metadata.parameters.get("", "", logs.LEVELS_PARAMETER)
         self.resources.levels.follow(levels.value if levels is not None else {})
@@ -51,13 +51,13 @@ class Housekeeping:
             frontend.partial_bytes + frontend.unread_bytes + frontend.pending_bytes + tls.held_bytes
         )
         self._skipped_intervals = (
-            (self._skipped_intervals + 1) % IDLE_INTERVALS_PER_CHECK if rest.is_deep else 0
+            (self._skipped_intervals + 1) % IDLE_INTERVALS_PER_CHECK if idle_mode.is_deep else 0
         )
         if not self._skipped_intervals:
             self.alarms.reclaim()
             self.resync_task.poll()
             self.monitor.poll(self.status.alarms())
-        if not rest.is_on:
+        if not idle_mode.is_on:
             driver.wake()
 
     def stop(self) -> None:

@@ -22,7 +22,7 @@ from node.system.memory import MemoryAlarm, usable_bytes
 POLL_MS = 250
 """At 200 MB/s, a fifth of the default minimum of free disk space is written between two polls."""
 IDLE_DISK_CHECK_MS, DEEP_IDLE_DISK_CHECK_MS = 1_000, 5_000
-"""A node at rest writes nothing, so it measures its disk only so often."""
+"""An idle node writes nothing, so it measures its disk only so often."""
 CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
 """The disk alarm ends when so much more than the minimum is free, or when the minimum has been free for so long."""
 
@@ -73,8 +73,10 @@ class ResourceAlarms:
     def _poll(self) -> None:
         if self._driver is None:
             return
-        rest, now_ms = self._host.rest, self._host.clock.now_ms
-        pause_ms = DEEP_IDLE_DISK_CHECK_MS if rest.is_deep else IDLE_DISK_CHECK_MS if rest.is_on else 0
+        idle_mode, now_ms = self._host.idle_mode, self._host.clock.now_ms
+        pause_ms = (
+            DEEP_IDLE_DISK_CHECK_MS if idle_mode.is_deep else IDLE_DISK_CHECK_MS if idle_mode.is_on else 0
+        )
         if now_ms - self._measured_ms > pause_ms - POLL_MS and self._disk_measurement is None:
             self._measured_ms = now_ms
             self._disk_measurement = asyncio.get_running_loop().run_in_executor(

@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from cluster.multiraft.rest import IDLE_AFTER_MS
+from cluster.multiraft.idle_mode import IDLE_AFTER_MS
 from node.broker.queues import commands
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.streams import merging
@@ -64,4 +64,4 @@ def test_leader_rests_again(work: Callable[..., None], monkeypatch: pytest.Monke
         work(fleet, monkeypatch)
         fleet.wait(3 * IDLE_AFTER_MS)
     core = fleet.cores[1]
-    assert (core.host.rest.is_possible(), core.frontend.open_requests) == (True, 0)
+    assert (core.host.idle_mode.is_possible(), core.frontend.open_requests) == (True, 0)

@@ -143,6 +143,6 @@ def test_node_rests_while_a_script_sleeps_and_still_wakes_it() -> None:
     start_ms = core.now_ms()
     core.frontend.context.requests.run(sleep)
     wait(cluster, 7_000)
-    assert core.host.rest.is_possible()
+    assert core.host.idle_mode.is_possible()
     wait(cluster, 2_000)
     assert 8_000 <= woken_ms[0] <= 8_000 + TICK_MS

@@ -322,14 +322,14 @@ class World:
             self.touched[sim.id] = sim
             sim.tick_due_ms, sim.is_asleep = 0, False
             try:
-                is_resting = sim.process.tick(now_ms)
+                is_idle_tick = sim.process.tick(now_ms)
             except DamagedRow:
                 self.note(f"n{sim.id}", "needs a row that no other has")
                 self.on_damage(sim)
                 return
             sim.process.broadcast_if_stalled(now_ms)
             self._plan_flush(sim)
-            if is_resting:
+            if is_idle_tick:
                 self._plan_tick(sim)
         self.after(TICK_MS, partial(self._tick, sim, boot))
 

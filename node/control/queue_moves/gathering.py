@@ -66,7 +66,7 @@ class Colocator:
         self._reported_splits = {key: each for key, each in self._reported_splits.items() if key in split}
         if not split or not handle.leader or handle.version < Behaviour.RELEASE_1_1:
             return
-        self._host.rest.note_activity()
+        self._host.idle_mode.note_activity()
         self._passes += 1
         start = self._passes % -(-len(split) // GROUPS_PER_PASS_MAX) * GROUPS_PER_PASS_MAX
         keys = list(islice(split, start, start + GROUPS_PER_PASS_MAX))

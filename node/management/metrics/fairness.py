@@ -99,9 +99,7 @@ async def per_key_series(core: NodeCore, uids: Iterable[int]) -> Parts:
 
 
 async def _held_back_series(name: str, what: str, held: Iterable[tuple[str, str]]) -> Parts:
-    column = Column[int](
-        f"{name}_held_back", f"1 for what holds back the ready messages of {what}.", int
-    )
+    column = Column[int](f"{name}_held_back", f"1 for what holds back the ready messages of {what}.", int)
     rows = await map_cooperatively(lambda each: (f"{each[0]},{label('reason', each[1])}", 1), held)
     async for part in series("warren_", [column], rows):
         yield part

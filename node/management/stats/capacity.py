@@ -18,7 +18,7 @@ SAMPLE_INTERVAL_S_MIN: Final = 0.25
 INTERVAL_S_PER_QUEUE: Final = 0.001
 """The mean time between two looks grows with the number of queues, so that their share of the processor does not."""
 IDLE_PAUSE_S: Final = 2.0
-"""While a node rests, its queues do not change."""
+"""While a node is idle, its queues do not change."""
 
 
 def read_capacity(samples: Samples, machine: QueueMachine, uid: int) -> float | None:
@@ -31,10 +31,10 @@ async def sample_capacity_forever(core: NodeCore, samples: Samples) -> None:
     queue_count = 0
     while True:
         pause_s = max(SAMPLE_INTERVAL_S_MIN, queue_count * INTERVAL_S_PER_QUEUE) * random.uniform(0.5, 1.5)  # noqa: S311 - no secret
-        rested_s = IDLE_PAUSE_S if core.host.rest.is_on else 0
-        await asyncio.sleep(pause_s + rested_s)
+        idle_s = IDLE_PAUSE_S if core.host.idle_mode.is_on else 0
+        await asyncio.sleep(pause_s + idle_s)
         queue_count = await sample_queues(
-            core, samples, pause_s + rested_s if core.host.rest.is_on else pause_s
+            core, samples, pause_s + idle_s if core.host.idle_mode.is_on else pause_s
         )
 
 

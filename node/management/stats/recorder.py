@@ -48,7 +48,9 @@ async def _record_totals(
             left = left - 1 if await _fetch_history(stats, history) else 0
         totals = (await stats.queries.ask_all(OwnTotals())).rows
         applied = [handle.applied for handle in core.host.handles.values()]
-        if (began_s := time.monotonic()) >= due_s and (applied != counted_at or not core.host.rest.is_deep):
+        if (began_s := time.monotonic()) >= due_s and (
+            applied != counted_at or not core.host.idle_mode.is_deep
+        ):
             counted = await read_shard_totals(stats)
             due_s = 0 if counted.unreachable else began_s + _extra_pause_s(began_s)
             shards |= counted.by_shard  # a shard that is out of reach still has its messages

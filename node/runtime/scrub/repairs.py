@@ -94,7 +94,7 @@ class NodeRepairs:
         strays = {}
         for damage in entries:
             self._wake()
-            self._host.rest.note_activity()
+            self._host.idle_mode.note_activity()
             if not self._host.repair.rewrite(*damage.entry):
                 strays[damage] = self._orphan_damage_since_s.get(damage, time.monotonic())
             await asyncio.sleep(ENTRY_PAUSE_S)
@@ -108,7 +108,7 @@ class NodeRepairs:
         ):
             return f"this node serves, but may fail or not start again, and {obstacle}"
         self._wake()
-        self._host.rest.note_activity()
+        self._host.idle_mode.note_activity()
         lock = self._host.consistency_check.resync_lock
         if not lock.reason:  # else a replica may have diverged, which no checksum of a row shows
             lock.reason = f"the scrub has found damage in {damage.text}"

@@ -21,10 +21,10 @@ MESSAGES_PER_WRITE: Final = 40
 BYTES_PER_WRITE: Final = 40 << 10
 """So many further consumers, messages or bytes of a connection count as a further write."""
 PAUSE_CONSUMERS_MIN = 256
-"""Consumers rest when so many have been served in one wave: within a tick, or while others waited for their turn."""
+"""Consumers pause when so many have been served in one wave: within a tick, or while others waited for their turn."""
 WRITES_PER_MS: Final = 10
 PAUSE_MS_MAX: Final = 250
-"""The rest counts from the end of the wave, and ends with a tick."""
+"""The pause counts from the end of the wave, and ends with a tick."""
 WAVE_MS_MAX: Final = 2_000
 """A wave ends then, even if ever new consumers become due."""
 WAITING_SLICES_MAX = 256
@@ -64,7 +64,7 @@ class Fanouts:
             consumers.due,
             self._extended_slices,
         )
-        resting = self._served_consumer_ids if self._is_pausing() else ()
+        paused = self._served_consumer_ids if self._is_pausing() else ()
         overdue = []
         for number, first_id in zip(effect.consumers, effect.first_ids, strict=True):
             consumer = by_id.get(number)
@@ -81,7 +81,7 @@ class Fanouts:
                     overdue.append(consumer)
             elif not buffer.count and consumer.takes_shared():
                 buffer.share(new, first_id, new)
-                (consumers.due_at_tick if number in resting else due)[consumer] = None
+                (consumers.due_at_tick if number in paused else due)[consumer] = None
             else:
                 try:
                     consumer.deliver(new.numbered(first_id), is_late=False)
@@ -91,7 +91,7 @@ class Fanouts:
             self._serve(overdue, writes_max=None)
 
     def tick(self) -> None:
-        """End a rest that is over."""
+        """End a pause that is over."""
         if self._served_consumer_ids and not (self._is_amid_wave() or self._is_pausing()):
             consumers = self._consumers
             consumers.due.update(consumers.due_at_tick)

@@ -89,7 +89,7 @@ def count_calls(monkeypatch: pytest.MonkeyPatch, *methods: tuple[type, str]) -> 
 def fall_asleep(cluster: SimCluster, node: int) -> None:
     """Until just after a beat."""
     host = cluster.cores[node].host
-    until(cluster, lambda: host.rest.ticks_to_sleep == host.quiescence.period_ticks - 1, 10_000)
+    until(cluster, lambda: host.idle_mode.ticks_to_sleep == host.quiescence.period_ticks - 1, 10_000)
 
 
 @pytest.mark.parametrize("nodes", [1, 3, 5])
@@ -98,7 +98,7 @@ def test_an_idle_node_has_two_ticks_a_second_and_a_pass_in_five_seconds(
 ) -> None:
     cluster = idle_cluster(nodes)
     client = client_of(cluster, 1)
-    until(cluster, lambda: all(core.host.rest.is_deep for core in cluster.cores.values()), 30_000)
+    until(cluster, lambda: all(core.host.idle_mode.is_deep for core in cluster.cores.values()), 30_000)
     calls = count_calls(monkeypatch, (NodeCore, "tick"), (Reconciler, "start_pass"), (Quiescence, "_sweep"))
     ticks = cluster.cores[1].clock.ticks
     wait(cluster, 10_000)
@@ -153,12 +153,20 @@ def test_a_sleeping_node_measures_each_pause_after_the_first_and_reports_a_short
     assert 250 <= hosts[0].health.detector.pause_ms <= 350
     fall_asleep(cluster, 1)
     hosts[0].health.set_shortage(Health.LOW_ON_MEMORY)
-    until(cluster, lambda: hosts[1].health.detector.shortages() and not hosts[1].rest.is_on, 2 * TICK_MS + 20)
+    until(
+        cluster,
+        lambda: hosts[1].health.detector.shortages() and not hosts[1].idle_mode.is_on,
+        2 * TICK_MS + 20,
+    )
 
 
 def test_a_node_in_deep_rest_replaces_a_silent_leader_in_time() -> None:
     cluster = idle_cluster()
-    until(cluster, lambda: all(core.host.rest.skips_group_passes for core in cluster.cores.values()), 30_000)
+    until(
+        cluster,
+        lambda: all(core.host.idle_mode.skips_group_passes for core in cluster.cores.values()),
+        30_000,
+    )
     cluster.world.isolate(1)
     wait(cluster, FAILOVER_MS_MAX)
     assert all(group.leader != 1 for group in replicas(cluster, without=1))

@@ -186,7 +186,7 @@ def test_streams_are_no_queues_for_anybody(api: ApiDriver) -> None:
     applied = [group.applied for group in api.core.host.groups.values()]
     skip(api, PAGE_FLUSH_AGE_MS)
     assert [group.applied for group in api.core.host.groups.values()] == applied
-    assert any(api.alone.wait(1) or api.core.host.is_resting for _ in range(400))
+    assert any(api.alone.wait(1) or api.core.host.is_idle_tick for _ in range(400))
 
 
 def test_trail_survives_a_restart_and_ends_at_its_age(api: ApiDriver) -> None:

@@ -1,10 +1,10 @@
-"""Rest: while a whole node has nothing to do, it sleeps from one beat (quiescence.py) to the next, twice a second.
+"""Idle mode: while a whole node has nothing to do, it sleeps from one beat (quiescence.py) to the next, twice a second.
 
 The ticks between two beats are counted when the clock is next set, and are not run. The detectors and the control loops
-run with the beats. After a while the rest is deep: most beats then only repeat the last one, and the passes over all
+run with the beats. After a while it is deeply idle: most beats then only repeat the last one, and the passes over all
 groups wait for the next review. So whatever this module fails to notice is late by a review at most, and never lost.
 
-A new control loop that needs every tick must call `Rest.note_activity`.
+A new control loop that needs every tick must call `IdleMode.note_activity`.
 
 Nodes do not align their beats with each other, although that would save wake-ups. Election timeouts are drawn in whole
 ticks, so two followers sometimes draw the same one. Only the different phases of their ticks then keep them from
@@ -39,10 +39,10 @@ IDLE_AFTER_MS = 2_000
 """After any work, all ticks are full ones for so long."""
 assert FREEZE_MS_MAX < IDLE_AFTER_MS, "a freeze ends on time"
 DEEP_AFTER_MS = 10_000
-"""A rest that has lasted so long is deep."""
+"""A node that has been idle for so long is deeply idle."""
 assert PEER_STABLE_MS < DEEP_AFTER_MS, "a node that returns gets its leaderships on time"
 FULL_PASS_TICKS = 500 // TICK_MS
-"""A deep rest has a review in each `BALANCE_CHECK_MS`: for so many ticks, all periodic work runs as usual."""
+"""A deeply idle node has a review in each `BALANCE_CHECK_MS`: for so many ticks, all periodic work runs as usual."""
 ROUTINE_MESSAGES = frozenset(
     (Beat, HealthReport, MemoryReport, UsageReport, DiskReport, StoredBytes, RelayStatus)
 )
@@ -51,13 +51,13 @@ ROUTINE_MESSAGES = frozenset(
 _is_quiescent = attrgetter("is_quiescent")
 
 
-class Rest:
+class IdleMode:
     """Args: periods: the host has periodic work in the ticks whose numbers are multiples of one of these.
 
     Attributes:
         last_active_tick: the tick of the last `note_activity`. On the path of messages, set it directly.
-        is_on, is_deep: the node rested at its last tick, and had done so for `DEEP_AFTER_MS`.
-        skips_group_passes: that tick was in a deep rest, and in no review.
+        is_on, is_deep: the node was idle at its last tick, and had been so for `DEEP_AFTER_MS`.
+        skips_group_passes: that tick was deeply idle, and in no review.
         ticks_to_sleep: so many of the next ticks are slept through.
     """
 
