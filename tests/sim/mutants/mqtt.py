@@ -236,17 +236,17 @@ def the_queue_of_a_share_outlives_its_members(patch: Patch) -> None:
 
 
 MUTANTS = [
-    (a_repeated_delivery_gets_a_new_packet_id, 9),
+    (a_repeated_delivery_gets_a_new_packet_id, 2),
     (pubrel_comes_before_the_commit, 2),
     (a_released_delivery_takes_no_credit, 7),
-    (a_takeover_ignores_the_delay_of_the_will, 3),
+    (a_takeover_ignores_the_delay_of_the_will, 5),
     (connack_does_not_wait_for_the_old_will, 1),
     (a_retained_message_is_routed_before_it_is_stored, 3),
     (an_old_connection_may_still_change_its_session, 3),
     (a_takeover_leaves_the_old_connection_open, 5),
-    (inherited_deliveries_count_as_unsent, 14),
+    (inherited_deliveries_count_as_unsent, 4),
     (the_queue_of_a_share_outlives_its_members, 1),
-    (a_takeover_does_not_wait_for_the_old_connection, 1),
+    (a_takeover_does_not_wait_for_the_old_connection, 8),
     (a_session_ends_with_its_socket_during_the_login, 84),
 ]
 """Each with a seed that notices it."""
