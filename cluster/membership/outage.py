@@ -79,7 +79,9 @@ class Outage:
         full = [node for node in running if self._reports_health(node, Health.LOW_ON_DISK)]
         blank = [node for node in running if node not in full]
         if any(self._is_stopped_by(gid, blank) for gid in self.stopped):
+            # A node does not report which groups it lacks. After rebuilds, each group may still have a majority.
             return (
+                "wait as long as the alarms `healing` count fewer and fewer groups; if they do not, "
                 f"put the lost data of {', '.join(self._names(blank))} back (docs/operations/recovery.md); "
                 f"only if it is lost for good, {self._recover_advice([*self.down, *blank])}"
             )

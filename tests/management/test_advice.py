@@ -237,6 +237,8 @@ def test_two_of_three_nodes_have_lost_their_data() -> None:
     lose_disk(watched, 3)
     with watched.advice_of("no_leader") as text:
         assert "start n" not in text
+        # They may lack different groups.
+        assert text.index("wait as long as") < text.index("put the lost data")
         give_up(watched, text)
 
 
