@@ -7,6 +7,7 @@ import socket
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from cluster.backup.restore import FOUNDER_NODE_ID
@@ -303,10 +304,11 @@ class Bootstrap:
 
     async def _open_when_there_is_space(self, set_reason: Callable[[str], None], stop: asyncio.Event) -> bool:
         """Open the store. A member waits for disk space, because another process would fare no better."""
+        report = partial(asyncio.get_running_loop().call_soon_threadsafe, set_reason)
         while not stop.is_set():
             try:
                 with ThreadPoolExecutor(1) as pool:  # it replays the journal, which can take seconds
-                    self._adopt_store(await asyncio.wrap_future(pool.submit(self._open)))
+                    self._adopt_store(await asyncio.wrap_future(pool.submit(self._open, report)))
             except DiskFull as error:
                 if self._directory_history.member_of is None:
                     raise
@@ -316,11 +318,11 @@ class Bootstrap:
                 return True
         return False
 
-    def _open(self) -> LmdbStore:
+    def _open(self, set_reason: Callable[[str], object] = lambda _: None) -> LmdbStore:
         for directory in quarantined(self._store_directory):
             with contextlib.suppress(OSError):
                 release_reserve(directory)
-        rebuild_store(self._store_directory, self._open_environment, self.local.roster)
+        rebuild_store(self._store_directory, self._open_environment, self.local.roster, set_reason)
         if self._directory_history.is_trusted:
             logger.warning(
                 "%s is used as it is, because it has the file %r", self._store_directory, TRUST_FILE

@@ -9,6 +9,7 @@ import logging
 import os
 import signal
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import islice
@@ -44,6 +45,7 @@ SAVE_MARKS_POLLS = 10
 """The peers' high-water marks are persisted once in so many polls."""
 SALVAGES_PER_POLL_MAX = 16
 """Damaged entries that one poll copies or reads: each may have megabytes."""
+PROGRESS_INTERVAL_S = 10
 TRUST_FILE = "trust"
 """An operator makes this file in a store to have it used, although it is older than what other nodes remember."""
 
@@ -188,12 +190,31 @@ def restart_after_bus_error(store: Path, offset: int, *, is_supervised: bool) ->
     logging.shutdown()
 
 
-def rebuild_store(store: Path, open_copy: Callable[[Path], Environment], roster: Roster) -> None:
-    """Begin a new store with the intact parts of the one that the last process has quarantined, if there is one."""
+def rebuild_store(
+    store: Path, open_copy: Callable[[Path], Environment], roster: Roster, set_reason: Callable[[str], object]
+) -> None:
+    """Begin a new store with the intact parts of the one that the last process has quarantined, if there is one.
+
+    Raises:
+        StartupError: the request stays. A later start would rebuild a store that lacks the promises of this one.
+    """
+    done_bytes, reported_s = Counter[str](), time.monotonic()
+
+    def progress(step: str, size_bytes: int) -> None:
+        nonlocal reported_s
+        done_bytes[step] += size_bytes
+        if time.monotonic() - reported_s >= PROGRESS_INTERVAL_S:
+            reported_s = time.monotonic()
+            set_reason(f"rebuilds its damaged store ({done_bytes[step] >> 20} MiB {step}): keep it running")
+
+    rebuild.remove_leftovers(store)
     for directory in quarantined(store):
         try:
-            rebuilt = rebuild.rebuild(directory, store, open_copy, partial(first_configuration_of, roster))
-        except Exception as error:  # noqa: BLE001 - damaged pages can cause any error, and the peers have the data
+            first = partial(first_configuration_of, roster)
+            rebuilt = rebuild.rebuild(directory, store, open_copy, first, progress=progress)
+        except Exception as error:  # damaged pages can cause any error, and the peers have the data
+            if os.path.lexists(request := directory / rebuild.REQUEST):
+                raise StartupError(f"{request} cannot be removed ({error}): check the disk") from error
             logger.info("nothing of %s is used again: %s", directory, error)
             continue
         if rebuilt is not None:

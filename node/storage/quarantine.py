@@ -66,6 +66,10 @@ def quarantined(store: Path) -> list[Path]:
     return [target for target in paths if target.exists()]
 
 
+def can_quarantine(store: Path) -> bool:
+    return not all(target.exists() for target in _quarantine_paths(store, DAMAGED_SUFFIX))
+
+
 def cluster_of(target: Path) -> str:
     """Identity of the cluster to which a quarantined store belongs; empty if that is not known."""
     try:

@@ -37,6 +37,7 @@ from node.storage.journal.blocks import BLOCK_BYTES
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
 from node.storage.lmdb import integrity, schema
 from node.storage.lmdb.pages import PageReader
+from node.storage.quarantine import can_quarantine
 from node.storage.scrub.direct_file import MEDIA_ERRORS
 from node.storage.scrub.state import Cursor, Damage, DamageKind
 from node.storage.scrub.tables import check_table, table_names
@@ -56,6 +57,9 @@ UNREADABLE_BLOCKS_MAX = 1024
 """In one file. A disk may take seconds for each of them."""
 TRANSACTION_ENTRIES_MAX = 16
 
+Progress = Callable[[str, int], None]
+"""Gets the name of a step, and the bytes that it has handled since the last call."""
+
 
 class Rebuilt(NamedTuple):
     emptied: list[int]
@@ -72,16 +76,28 @@ def request(quarantine: Path, damage: DamagedStore) -> None:
             write_file(quarantine / REQUEST, json.dumps([groups, 0]))
 
 
+def remove_leftovers(store: Path) -> None:
+    """Those of a killed rebuild, whose quarantine an operator may have deleted or put back since."""
+    shutil.rmtree(_copy_path(store), ignore_errors=True)
+    with suppress(OSError):  # opening the store reports the disk
+        fsync.remove(store / REQUEST)
+
+
+def _copy_path(store: Path) -> Path:
+    return store.with_name(f"{store.name}.rebuilding")
+
+
 def rebuild(
     quarantine: Path,
     store: Path,
     open_copy: Callable[[Path], Environment],
     first_configuration: Callable[[int], Configuration],
     segment_bytes: int = SEGMENT_BYTES,
+    *,
+    progress: Progress = lambda _step, _bytes: None,
 ) -> Rebuilt | None:
-    """Make `store`, if that was requested. After an exception, it does not exist."""
-    copy = store.with_name(f"{store.name}.rebuilding")
-    shutil.rmtree(copy, ignore_errors=True)
+    """Make `store`, if that was requested. Call `remove_leftovers` first."""
+    copy = _copy_path(store)
     if not (quarantine / REQUEST).exists():
         return None
     try:
@@ -92,13 +108,13 @@ def rebuild(
             raise DamagedStore(f"the process has ended during {attempts} attempts to copy it")
         write_file(quarantine / REQUEST, json.dumps([groups, attempts + 1]))
         fsync.remove(quarantine / ENTRIES)  # an interrupted attempt may have left it torn
-        _copy_files(quarantine, copy, segment_bytes)
+        _copy_files(quarantine, copy, segment_bytes, progress)
         with closing(open_copy(copy)) as environment:
             _restore_headers(environment)
             replay_wal(environment, is_lenient=True)
-            rebuilt = _verify(environment, groups)
+            rebuilt = _verify(environment, groups, progress, is_last=not can_quarantine(store))
             for group in rebuilt.emptied:
-                _keep_entries(environment, group, quarantine / ENTRIES)
+                _keep_entries(environment, group, quarantine / ENTRIES, progress)
                 _empty(environment, group, first_configuration(group))
             environment.close_and_drop_journal(environment.mark)
         write_file(quarantine / DAMAGED_ENTRIES, json.dumps(rebuilt.damaged_entries))
@@ -130,7 +146,7 @@ def kept_entry(quarantine: Path, group: int, index: int) -> Entry | None:
     return None
 
 
-def _copy_files(quarantine: Path, copy: Path, segment_bytes: int) -> None:
+def _copy_files(quarantine: Path, copy: Path, segment_bytes: int, progress: Progress) -> None:
     sizes = {"data.mdb": (quarantine / "data.mdb").stat().st_size}
     for name in (f"journal.{segment}" for segment in range(SEGMENTS)):
         sizes[name] = max((quarantine / name).stat().st_size, segment_bytes)
@@ -140,7 +156,8 @@ def _copy_files(quarantine: Path, copy: Path, segment_bytes: int) -> None:
     disable_copy_on_write(copy)
     for name, size in sizes.items():
         with (copy / name).open("wb") as target:
-            target.writelines(_chunks(quarantine / name, size))
+            for chunk in _chunks(quarantine / name, size):
+                progress("copied", target.write(chunk))
             target.flush()
             os.fsync(target.fileno())
             os.posix_fadvise(target.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)  # see `Journal.drop_page_cache`
@@ -179,29 +196,34 @@ def _restore_headers(environment: Environment) -> None:
         os.fsync(file.fileno())
 
 
-def _verify(environment: Environment, known: list[int]) -> Rebuilt:
+def _verify(environment: Environment, known: list[int], progress: Progress, *, is_last: bool) -> Rebuilt:
+    """A start applies the entries above a checkpoint again. If one is damaged, and the peers have trimmed it, that
+    costs another quarantine for each such group. So the last possible rebuild empties these replicas at once.
+    """
     emptied, entries = set(known), set()
-    for damage in _scrub(environment):
+    for damage in _scrub(environment, progress):
         if damage.harm is DamageKind.ENTRY:
             entries.add(damage.entry)
         elif damage.harm is DamageKind.ROW and damage.part in ("rows", "groups"):
             emptied.add(schema.group_of(damage.key))
         else:
             raise damaged(environment.path, damage.text)
-    groups, committed = environment.groups(), {}
+    groups, repairable = environment.groups(), {}
     integrity.check_row_groups(environment.path, environment.lmdb, environment.tables, groups)
     for group in set(groups) - emptied:
         with suppress(CorruptRow):
-            committed[group] = GroupLog(environment, group, EntryCache(0), EntryCache(0)).committed
-    kept = set(committed) - {group for group, index in entries if index > committed.get(group, 0)}
+            log = GroupLog(environment, group, EntryCache(0), EntryCache(0))
+            repairable[group] = log.snapshot_meta().index if is_last else log.committed
+    kept = set(repairable) - {group for group, index in entries if index > repairable.get(group, 0)}
     return Rebuilt(sorted(set(groups) - kept), sorted([each for each in entries if each[0] in kept]))
 
 
-def _scrub(environment: Environment) -> Iterator[Damage]:
+def _scrub(environment: Environment, progress: Progress) -> Iterator[Damage]:
     for name in table_names(environment):
         cursor: Cursor | None = Cursor(name)
         while cursor is not None:
             checked = check_table(environment, cursor)
+            progress("verified", checked.size_bytes)
             yield from checked.damages
             cursor = checked.rest
 
@@ -219,7 +241,7 @@ class _CommittedEntries(GroupLog):
                 yield schema.live_key(group, index), b"".join(schema.encode_entry(group, self.entry(index)))
 
 
-def _keep_entries(environment: Environment, group: int, file: Path) -> None:
+def _keep_entries(environment: Environment, group: int, file: Path, progress: Progress) -> None:
     """If they cannot be kept, an operator still has them in the quarantined store."""
     if shutil.disk_usage(file.parent).free < 2 * environment.log_bytes(group) + SEGMENTS * SEGMENT_BYTES:
         return
@@ -229,10 +251,13 @@ def _keep_entries(environment: Environment, group: int, file: Path) -> None:
         return
     map_bytes = environment.lmdb.info()["map_size"]
     with lmdb.open(str(file), map_size=map_bytes, subdir=False, lock=False, sync=False) as kept:
-        count = 1
-        while count:
+        size = 1
+        while size:
             with kept.begin(write=True) as txn:
-                count = sum([txn.put(*row) for row in islice(rows, TRANSACTION_ENTRIES_MAX)])
+                size = sum(
+                    [len(row) for key, row in islice(rows, TRANSACTION_ENTRIES_MAX) if txn.put(key, row)]
+                )
+            progress("kept for the peers", size)
         kept.sync(True)
 
 

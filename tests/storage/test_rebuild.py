@@ -6,15 +6,17 @@ import shutil
 from contextlib import closing
 from functools import partial
 from pathlib import Path
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 import lmdb
 import pytest
 
 from cluster.interfaces import GroupWrite
 from cluster.types import Entry, HardState, SnapshotMeta
+from node.runtime import resync
 from node.session.faults import Faults
 from node.storage import rebuild
+from node.storage.data_directory import StartupError
 from node.storage.environment import Environment
 from node.storage.errors import ConfinedDamage, CorruptRow, DamagedStore, ReadError, StoreError
 from node.storage.lmdb import schema
@@ -57,9 +59,13 @@ def rebuilt(store: Path, kind: type[DamagedStore] = ConfinedDamage) -> rebuild.R
     return start(store)
 
 
+open_copy = partial(
+    Environment, cluster="c", node="n1", sync=False, map_bytes=MAP_BYTES, segment_bytes=SEGMENT_BYTES
+)
+
+
 def start(store: Path) -> rebuild.Rebuilt | None:
-    sizes = {"map_bytes": MAP_BYTES, "segment_bytes": SEGMENT_BYTES}
-    open_copy = partial(Environment, cluster="c", node="n1", sync=False, **sizes)
+    rebuild.remove_leftovers(store)
     return rebuild.rebuild(store.with_suffix(".damaged"), store, open_copy, lambda _: FIRST, SEGMENT_BYTES)
 
 
@@ -227,6 +233,42 @@ def test_quarantine_is_copied_only_once(store: Path) -> None:
     rebuilt(store)
     shutil.rmtree(store)
     assert start(store) is None
+
+
+def test_no_store_serves_while_a_request_stays(store: Path) -> None:
+    rebuild.request(quarantine(store, "c"), ReadError())
+    with patch("node.storage.fsync.remove", side_effect=OSError), pytest.raises(StartupError, match="disk"):
+        resync.rebuild_store(store, open_copy, Mock(), Mock())
+
+
+def test_store_that_is_put_back_ends_a_killed_rebuild(store: Path) -> None:
+    rebuild.request(kept := quarantine(store, "c"), ReadError())
+    kill_in("_verify", store)
+    kept.rename(store)
+    resync.rebuild_store(store, open_copy, Mock(), Mock())
+    assert os.listdir(store.parent) == ["store"] and not (store / rebuild.REQUEST).exists()
+
+
+def test_last_possible_rebuild_leaves_no_damaged_entry_to_apply(store: Path) -> None:
+    """If the peers had trimmed it, the node could neither run nor quarantine its store."""
+    for suffix in (".damaged.2", ".damaged.3"):
+        store.with_suffix(suffix).mkdir()
+    replace(store / "journal.0", b"<1 6>", b"<1 0>")
+    replace(store / "journal.0", b"<2 6>", b"<2 0>")
+    outcome = rebuilt(store)
+    assert outcome == ([1, 2], [])
+    check(store, outcome)
+
+
+def test_long_rebuild_reports_its_progress(store: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(resync, "PROGRESS_INTERVAL_S", 0)
+    monkeypatch.setattr(resync, "first_configuration_of", lambda *_: FIRST)
+    monkeypatch.setattr(rebuild, "rebuild", partial(rebuild.rebuild, segment_bytes=SEGMENT_BYTES))
+    rebuild.request(quarantine(store, "c"), CorruptRow(2, None, "row"))
+    reasons: list[str] = []
+    resync.rebuild_store(store, open_copy, Mock(), reasons.append)
+    assert all(f"MiB {step}" in "".join(reasons) for step in ("copied", "verified", "kept"))
+    check(store, rebuild.Rebuilt([2], []))
 
 
 def test_stale_or_diverged_store_is_not_copied(store: Path) -> None:
