@@ -1,6 +1,5 @@
 """Reads the credentials and address of an HTTP request, and detects cross-site requests and DNS rebinding."""
 
-import binascii
 import ipaddress
 import socket
 from base64 import b64decode
@@ -35,7 +34,7 @@ def parse_login(header: str) -> tuple[str, str] | None:
         return None
     try:
         user, colon, password = b64decode(value, validate=True).decode().partition(":")
-    except (binascii.Error, UnicodeDecodeError):
+    except ValueError:  # not ASCII, not base64, or not UTF-8 inside
         return None
     return (user, password) if colon else None
 

@@ -221,6 +221,8 @@ def test_fetch_names_what_went_wrong() -> None:
         ("basic YTo=", ("a", "")),
         ("Basic YQ==", None),
         ("Basic ?", None),
+        ("Basic é", None),
+        ("Basic \udce9", None),
         ("Basic /w==", None),
         ("Bearer a.b.c", ("", "a.b.c")),
         ("Bearer ", None),
