@@ -216,6 +216,14 @@ def test_retired_cluster_refuses_changes_and_serves_reading_and_backups(api: Api
     assert api("PUT", "queues/%2F/new", {}).status == 201
 
 
+@pytest.mark.parametrize("kind", ["policies", "operator-policies"])
+def test_retired_cluster_previews_a_policy(api: ApiDriver, kind: str) -> None:
+    api("PUT", "standby/retirement", RETIRE, user="west")
+    policy = {"pattern": "q", "apply-to": "queues", "definition": {"max-length": 1}}
+    assert api("PUT", f"dry-run/{kind}/%2F/p", policy).status == 200
+    assert api("PUT", f"{kind}/%2F/p", policy).status == 409
+
+
 def test_only_one_standby_can_take_over_and_only_from_the_cluster_that_it_means(api: ApiDriver) -> None:
     assert api("PUT", "standby/retirement", RETIRE | {"cluster_id": "c2"}).status == 409
     assert api("PUT", "standby/retirement", RETIRE | {"successor": ""}).status == 400

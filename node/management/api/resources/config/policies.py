@@ -168,7 +168,10 @@ class OneOperatorPolicy(
 
 
 class OperatorPolicyDryRun(
-    PolicyDryRun, path="dry-run/operator-policies/{vhost}/{policy}", write_tag=Tag.ADMINISTRATOR
+    PolicyDryRun,
+    path="dry-run/operator-policies/{vhost}/{policy}",
+    write_tag=Tag.ADMINISTRATOR,
+    serves_retired=True,
 ):
     """The `warnings` of a change to an operator policy. Nothing is changed."""
 
