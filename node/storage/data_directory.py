@@ -11,6 +11,7 @@ import fcntl
 import json
 import logging
 import os
+import time
 from dataclasses import asdict, dataclass, fields, replace
 from pathlib import Path
 from typing import Self
@@ -27,6 +28,8 @@ REMOTE_GUEST_MARKER = "warren.open-to-guest"
 """In the directory of a single node that has let guest in from other machines ever since its first start."""
 STANDBY_COPY = "standby.copy"
 NO_SPACE_ERRNOS = (errno.ENOSPC, errno.EDQUOT)
+LOCK_ATTEMPTS_MAX = 200
+LOCK_RETRY_S = 0.01
 
 
 class StartupError(Exception):
@@ -171,14 +174,15 @@ def lock_directory(path: Path) -> int:
         ) from error
     except OSError as error:
         raise StartupError(f"data directory {path}: {describe(error)}") from error
-    try:
-        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-    except BlockingIOError as error:
-        os.close(lock)
-        raise StartupError(
-            f"data directory {path} is in use by process {read_pid(path) or 'unknown'}"
-        ) from error
-    return lock
+    for _ in range(LOCK_ATTEMPTS_MAX):
+        with contextlib.suppress(BlockingIOError):
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            return lock
+        if is_running(path):
+            break
+        time.sleep(LOCK_RETRY_S)  # no owner: `is_running` in another process shares the lock for a moment
+    os.close(lock)
+    raise StartupError(f"data directory {path} is in use by process {read_pid(path) or 'unknown'}")
 
 
 def _warn_if_disk_too_small(path: Path, free_bytes_min: int) -> None:

@@ -1,5 +1,6 @@
 """What a node claims before it serves, and the one line where it cannot."""
 
+import fcntl
 import os
 import socket
 from pathlib import Path
@@ -42,6 +43,30 @@ def test_directory_is_claimed_and_given_back(tmp_path: Path) -> None:
     assert not is_running(settings.data)
     assert read_pid(settings.data) is None
     claim(settings).close()
+
+
+def test_start_waits_for_a_check_of_the_lock_but_not_for_an_owner(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    settings = config(tmp_path)
+    bootstrapped(settings)
+    with (settings.data / "warren.lock").open() as other:
+        monkeypatch.setattr("time.sleep", lambda _: fcntl.flock(other, fcntl.LOCK_UN))
+        fcntl.flock(other, fcntl.LOCK_EX)
+        assert "is in use" in refusal(settings)
+        fcntl.flock(other, fcntl.LOCK_SH)  # as in the middle of `is_running`
+        directory = claim(settings)
+        assert is_running(settings.data)
+        directory.close()
+
+
+def test_start_gives_up_on_a_check_that_never_ends(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    settings = config(tmp_path)
+    bootstrapped(settings)
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    with (settings.data / "warren.lock").open() as other:
+        fcntl.flock(other, fcntl.LOCK_SH)
+        assert "is in use" in refusal(settings)
 
 
 def test_free_space_that_the_disk_can_never_have_is_named(
