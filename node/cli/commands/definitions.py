@@ -149,7 +149,7 @@ def _difference(step: Mapping[str, Any]) -> str:
 
 def _describe_counts(definitions: dict[str, object], left_out: Sequence[Mapping[str, Any]] = ()) -> str:
     """The number of each kind, without those that were left out: 3 queues, 1 users."""
-    missing = Counter(_section_of(each["kind"]) for each in left_out)
+    missing = Counter(section_of(each["kind"]) for each in left_out)
     unread = {each["name"] for each in left_out if each["kind"] == "section"}
     counts = {
         name.replace("_", " "): len(part) - missing[name]
@@ -159,5 +159,6 @@ def _describe_counts(definitions: dict[str, object], left_out: Sequence[Mapping[
     return ", ".join(f"{count} {name}" for name, count in counts.items() if count > 0) or "nothing"
 
 
-def _section_of(kind: str) -> str:
+def section_of(kind: str) -> str:
+    """The section of the definitions for the `kind` of a remark."""
     return "policies" if kind == "policy" else f"{kind.replace(' ', '_')}s"

@@ -3,7 +3,7 @@
 from collections import Counter
 from collections.abc import Collection
 
-from node.cli.commands.definitions import describe_remarks
+from node.cli.commands.definitions import describe_remarks, section_of
 from node.cli.http_client import RequestError, Unavailable
 from node.cli.migrate.brokers import Broker
 from node.cli.migrate.decisions import QueueName
@@ -15,6 +15,7 @@ from node.cli.migrate.definitions import (
     describe,
     differences,
     entities_to_import,
+    index_definitions,
     portable_entities,
 )
 from node.cli.migrate.ledger import Ledger
@@ -41,8 +42,9 @@ class Importer:
                 "definitions", body=definitions_of(wanted), dry_run="true", links="paused"
             )
             self._report.notes(describe_remarks(plan))
-            for each in plan["left_out"]:
-                wanted.pop((f"{each['kind']}s", each.get("vhost"), each.get("name")), None)
+            for remark in plan["left_out"]:  # it has the fields that identify its entity
+                for key in index_definitions({section_of(remark["kind"]): [remark]}):
+                    wanted.pop(key, None)
         self._report.line(f"would import: {_describe_counts(wanted)}")
         return present | wanted
 
