@@ -59,7 +59,7 @@ class LogView(Protocol):
         """Index of the last entry, or first_index() - 1 if there is none."""
 
     def term(self, index: int) -> int:
-        """Term of the entry; known from first_index() - 1 on. Raises Compacted below, Unavailable above the last."""
+        """Term of the entry; known from first_index() - 1 on. Raises Compacted below, BeyondLogEnd above the last."""
 
     def entries(self, lo: int, hi: int, bytes_max: int) -> list[Entry]:
         """Entries lo..hi-1, ascending; at least one, then as many as fit in bytes_max of data. Raises DamagedRow."""

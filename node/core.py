@@ -414,7 +414,7 @@ class NodeCore:
 
     def reachable_peers(self) -> dict[int, int]:
         peers = self.host.peers
-        # The link to a removed node keeps its `via` until the next tick.
+        # The link to a removed node keeps its `next_hop` until the next tick.
         owners = [
             proxy.owner
             for proxy in self.host.transients.proxies.values()

@@ -77,7 +77,7 @@ class RaftLog:
     def term(self, index: int) -> int:
         """The term of the entry at `index`, which may be the last compacted one.
 
-        Raises Unavailable above the last index, and Compacted below the log: a term of 0 could match another 0.
+        Raises BeyondLogEnd above the last index, and Compacted below the log: a term of 0 could match another 0.
         """
         if self._term_start <= index <= self.last_index:
             return self.last_term

@@ -162,7 +162,8 @@ class RaftState:
         self.commit_offer = 0  # of the leader of this term; this log matches up to there
         self.has_next_batch = False  # set from outside: the next commit here is followed by a proposal
         self.is_lazy = False  # set from outside: no client of this node waits for commits
-        # Set from outside: whether this peer may get an append beyond `OWN_BYTES`. If not, a broadcast follows later.
+        # Set from outside: whether this peer may get an append beyond `GUARANTEED_INFLIGHT_BYTES`.
+        # If not, a broadcast follows later.
         self.admits: Callable[[int], bool] = lambda _: True
         self.is_transfer = False  # the old leader requested this campaign
         self.self_vote_number = 0  # number of the Ready that makes the own vote durable; 0: none yet

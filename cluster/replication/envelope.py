@@ -156,7 +156,7 @@ class RelayFrame(NamedTuple):
     Args:
         seq: the receiver's last batch that is applied.
         is_over: there are no effects, because the epoch has ended, or the leader no longer has all of them.
-        payload: see `RelayInterface`; empty if there are no effects.
+        payload: see `EffectCodec`; empty if there are no effects.
     """
 
     group: int

@@ -28,7 +28,7 @@ ASSUME_ROLLBACK_AFTER_MS = 10_000
 """If only statuses of an older log come for so long, they are not of a deposed leader: the voters have older stores."""
 
 Unpack = Callable[[int, bytes, int, int], list[Any]]
-"""`RelayInterface.unpack`."""
+"""`EffectCodec.unpack`."""
 
 
 class Gateway:

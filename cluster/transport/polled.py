@@ -9,7 +9,8 @@ It reads no socket: the poller thread of `grpc.aio` does that for the whole proc
 `grpc.aio` must be open, too.
 
 To support a newer grpcio, add it to `TESTED_RELEASES` and run tests/cluster/transport/, which tests both ways to write.
-To lock it, also change `TUNED_RELEASE` in fallback.py and the extra `dev` in pyproject.toml, and compare the wake-ups.
+To lock it, also change `TUNED_GRPCIO_RELEASE` in fallback.py and the extra `dev` in pyproject.toml, and compare
+the wake-ups.
 """
 
 import asyncio

@@ -41,7 +41,7 @@ class Catalog:
         self.next_number = newest + 1
 
     def manifest(self, backup_id: str) -> Manifest:
-        """Raises Damaged or NewerFormat."""
+        """Raises DamagedBackup or NewerFormat."""
         data = self.target.read(manifest_name(backup_id))
         if data is None:
             raise DamagedBackup(f"{manifest_name(backup_id)} is missing")

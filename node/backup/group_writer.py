@@ -103,7 +103,7 @@ class GroupWriter:
         return IncrementalBase(since, (*self._base.parts, *self._entry_writer.parts), tuple(lost))
 
     def finish(self) -> Group:
-        """Call it when the stream has ended. Raises Damaged if a part of the base is."""
+        """Call it when the stream has ended. Raises DamagedBackup if a part of the base is."""
         self.flush()
         if self._awaited_entry_count:
             raise DamagedBackup(f"{self._awaited_entry_count} log entries that hold messages are missing")

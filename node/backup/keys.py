@@ -71,7 +71,7 @@ class Identities:
         return next((each for each in recipients if each in self._keys), None)
 
     def decrypt(self, data: bytes, name: str) -> bytes:
-        """Raises Damaged."""
+        """Raises DamagedBackup."""
         try:
             decrypted: bytes = pyrage.decrypt(data, list(self._keys.values()))
         except pyrage.DecryptError as error:

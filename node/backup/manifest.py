@@ -177,7 +177,7 @@ def encode(manifest: Manifest) -> bytes:
 
 
 def decode(data: bytes, backup_id: str) -> Manifest:
-    """Raises Damaged or NewerFormat."""
+    """Raises DamagedBackup or NewerFormat."""
     name = manifest_name(backup_id)
     try:
         fields = json.loads(data)

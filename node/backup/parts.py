@@ -90,7 +90,7 @@ def _is_compressible(data: bytearray) -> bool:
 
 
 class PartReader:
-    """Every method raises Damaged before it gives a record of a part that is not as it was written."""
+    """Every method raises DamagedBackup before it gives a record of a part that is not as it was written."""
 
     def __init__(
         self,
@@ -150,7 +150,7 @@ class PartReader:
 
 
 def live_entries(reader: PartReader, group: Group) -> Iterator[Entry]:
-    """The live entries of a group that were not lost, without the consumed ones in their parts. Raises Damaged."""
+    """The live entries of a group that were not lost, without those consumed in their parts. Raises DamagedBackup."""
     stored, lost = reader.entries(group.entries), set(group.lost)
     for index in reader.indexes(group.live):
         if index not in lost:

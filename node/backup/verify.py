@@ -29,7 +29,7 @@ class BackupCounts(NamedTuple):
 def verify(
     target: Target, manifest: Manifest, progress: ProgressReporter, identities: Identities
 ) -> BackupCounts:
-    """Read every file of a backup. The state of one group is in memory at a time. Raises Damaged or BackupError."""
+    """Read every file of a backup. One group's state is in memory at a time. Raises DamagedBackup or BackupError."""
     version = max(group.version for group in manifest.groups)
     if version > QueueMachine.version:
         raise BackupError(
@@ -82,7 +82,7 @@ def _verify_group(reader: PartReader, number: int, group: Group, queues: dict[in
 
 
 def verify_files(target: Target, manifest: Manifest, progress: ProgressReporter, intact: Set[str]) -> None:
-    """Compare the files of a backup with their checksums, but for those named in `intact`. Raises Damaged."""
+    """Compare the files of a backup with their checksums, but for those named in `intact`. Raises DamagedBackup."""
     parts = [part for part in manifest.parts() if part.name not in intact]
     progress.begin("verifying", sum(part.size_bytes for part in parts))
     reader = PartReader(target, progress.advance)

@@ -66,7 +66,7 @@ class LinkContext:
 
 
 class StopReason(Enum):
-    """Why a link stops on this node. It first finishes what it has begun, for `STOP_MS` at most."""
+    """Why a link stops on this node. It first finishes what it has begun, for `STOP_TIMEOUT_MS` at most."""
 
     HANDED_OVER = auto()  # it goes on soon: on another node, or with other settings
     PAUSED = auto()

@@ -168,7 +168,7 @@ class _Transfer:
 
 @dataclass(slots=True)
 class _RoundFrames:
-    """Implements `Frames`."""
+    """Implements `FrameSource`."""
 
     transfer: _Transfer
     report: Callable[[AnyRecord], None]

@@ -38,7 +38,7 @@ class NullTransport(asyncio.Transport):
         return 0
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
-        """A client that can fall behind goes by `BEHIND_BYTES`, as every socket does."""
+        """A client that can fall behind goes by `WRITE_HIGH_WATER_BYTES`, as every socket does."""
 
     def get_protocol(self) -> asyncio.BaseProtocol:
         return self._protocol

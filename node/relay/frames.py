@@ -29,7 +29,7 @@ DECODE_ERRORS = (ValueError, LookupError, StopIteration, struct.error, commands.
 
 
 class FrameCodec:
-    """Implements `RelayInterface`. `cache` has the messages that have come; the counts of bytes are for the metrics."""
+    """Implements `EffectCodec`. `cache` has the messages that have come; the counts of bytes are for the metrics."""
 
     def __init__(self, block_indexes: BlockIndexes | None = None) -> None:
         self.block_indexes = block_indexes

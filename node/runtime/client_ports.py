@@ -91,7 +91,7 @@ class ClientPorts:
     async def follow_retirement(
         self, core: NodeCore, stop: asyncio.Event, on_failure: Callable[[Exception], None]
     ) -> None:
-        """Keep the ports, which are open now, closed while the cluster is retired. A `Participant` does that itself."""
+        """Keep the ports, now open, closed while the cluster is retired. A `SupervisedProcess` does that itself."""
         changed, is_open = asyncio.Event(), True
         core.retiring.on_change = changed.set
         while not stop.is_set():

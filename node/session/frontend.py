@@ -111,7 +111,7 @@ class Frontend:
         self._node = node
         self._sessions: dict[int, ClientSession] = {}  # by connection
         self._undecided_clients: dict[int, UndecidedClient] = {}
-        self._pending_close_reasons: dict[int, str] = {}  # why each is closed, while it waits in `Closes`
+        self._pending_close_reasons: dict[int, str] = {}  # why each is closed, while it waits in `ClosePacer`
         self._context = SessionContext(options, node, self._sessions)
         self._revocation = Revocation(self._context, self._sessions)
         self._fanouts = Fanouts(self._context.consumers)
@@ -177,7 +177,7 @@ class Frontend:
     def hang_up(self, conn: int) -> bool:
         """The client sends no more. What it has sent counts, also if that is not handled yet.
 
-        True: the session stays for that or for its turn in `Closes`, and ends with a Close.
+        True: the session stays for that or for its turn in `ClosePacer`, and ends with a Close.
         False: call `disconnect`.
         """
         session = self._sessions.get(conn)

@@ -107,7 +107,7 @@ class GroupLog:
         return self._last
 
     def term(self, index: int) -> int:
-        """Term of an entry, or of the last compacted one. Raises Compacted, Unavailable."""
+        """Term of an entry, or of the last compacted one. Raises Compacted, BeyondLogEnd."""
         if index > self._last:
             raise BeyondLogEnd(index)
         at = bisect_right(self._term_starts, index) - 1
@@ -119,7 +119,7 @@ class GroupLog:
         """Entries lo..hi-1; at least one, then as many as fit in bytes_max.
 
         Raises:
-            Compacted, Unavailable, CorruptRow
+            Compacted, BeyondLogEnd, CorruptRow
         """
         if lo <= self._term_starts[0]:
             raise Compacted(lo)

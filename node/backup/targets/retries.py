@@ -46,7 +46,7 @@ class Retries:
         return Retries(lambda _: None, min(CLEANUP_ATTEMPTS_MAX, self._attempts_max or CLEANUP_ATTEMPTS_MAX))
 
     def run(self, attempt: Callable[[], T]) -> T:
-        """Raises BackupError, but never Transient. A request that an attempt makes shares the attempt's time."""
+        """Raises BackupError, but never TransientFailure. A request that an attempt makes shares the attempt's time."""
         if self._request_began_at is not None:
             return self._repeat(attempt, self._request_began_at)
         began = self._request_began_at = time.monotonic()

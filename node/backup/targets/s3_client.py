@@ -92,7 +92,7 @@ def _refuse_web_page(response_dict: dict[str, Any] | None, **_: object) -> None:
 
 @contextlib.contextmanager
 def translate_errors(address: str) -> Iterator[None]:
-    """Raises BackupError, Transient or ObjectLocked for whatever a request about `address` raises."""
+    """Raises BackupError, TransientFailure or ObjectLocked for whatever a request about `address` raises."""
     try:
         yield
     except ClientError as error:

@@ -8,7 +8,7 @@ _SIZE = struct.Struct(">I")
 
 
 def pack_fields(fields: str, values: tuple[Any, ...]) -> bytes:
-    """Encode values one after the other. `fields` has a letter for each value; see `changes.FIELDS`."""
+    """Encode values one after the other. `fields` has a letter for each value; see `changes.FIELD_FORMATS`."""
     parts = []
     for shape, value in zip(fields, values, strict=True):
         if shape == "Q":

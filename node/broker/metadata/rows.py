@@ -231,7 +231,7 @@ FIELD_FORMATS: dict[int, str] = {
     RowKind.PREDECESSOR: "sQQQB",
     RowKind.STANDBY_TAG: "s",
 }
-"""The fields of each kind of row, in the letters of `changes.FIELDS`."""
+"""The fields of each kind of row, in the letters of `changes.FIELD_FORMATS`."""
 
 
 def _user_fields(record: UserRecord) -> tuple[Any, ...]:

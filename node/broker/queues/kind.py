@@ -69,7 +69,7 @@ class Kind(Generic[Q, E]):
             options: None for plain messages.
             sizes: bytes of the body of each message of the command. It may be empty unless the queue counts them.
             data: of the entry.
-            is_warned: False: nothing is rejected for a limit; see `UNWARNED`.
+            is_warned: False: nothing is rejected for a limit; see `NO_REFUSAL_EXPECTED_BIT`.
 
         Returns:
             The rejected messages: ranges of their numbers within the command.

@@ -18,7 +18,7 @@ from node.broker.queues.streams.kind import StreamKind
 
 
 def kind_for(settings: Settings) -> Kind[Queue, Any]:
-    """For a new queue. A stream stays one; `ordering.kind.reschedule` changes between the other two."""
+    """For a new queue. A stream stays one; `ordering.kind.apply_ordering_change` changes between the other two."""
     if settings.is_stream:
         return StreamKind(settings.initial_offset)
     return KeyedKind(settings) if settings.has_keys_or_throttles else FifoKind()

@@ -393,7 +393,7 @@ class QueueMachine:
         )
 
     def early_dedup_evictions(self) -> Iterator[tuple[int, DedupSummary]]:
-        """With their uids; see `IdTimers.queues_evicting_early`."""
+        """With their uids; see `DedupIdTimers.queues_evicting_early`."""
         return (
             (uid, self._queues[uid].dedup_window.summary())
             for uid in self._engine.id_timers.queues_evicting_early

@@ -21,7 +21,7 @@ QUORUM_RULE_DEFAULTS: Final[Settings] = {
     PRIORITIES_KEY: False,
     "consumer-timeout-action": "cancel",
 }
-"""The defaults of what `quorum_rules` sets. On RabbitMQ, only its version decides these."""
+"""The defaults of what `quorum_compat_arguments` sets. On RabbitMQ, only its version decides these."""
 DEFAULTS: Final[Settings] = {
     "message-ttl": None,
     "expires": None,

@@ -20,7 +20,8 @@ class FilterPrecedence:
     So a copy that has waited at the broker is judged rightly also after the bridge's filters have changed.
 
     Attributes:
-        superiors: for each filter that overlaps any, those of them with a higher QoS, or the same and an earlier place.
+        outranking_filters: for each filter that overlaps any, those of them with a higher QoS, or the same and an
+            earlier place.
     """
 
     def __init__(self, wanted: Mapping[str, int]) -> None:

@@ -9,9 +9,10 @@ A resource is a subclass of `Resource` in resources/; resources/topology/pause.p
 - `request.client` opens an internal client with the caller's permissions, for queues, exchanges and messages.
 - The node may have no replica of a queue. So use `read_queues`, `read_shard_totals` or `search_in`, and never read a
 shard.
-- A queue may move at any `await`. Get it by `open_queue` or `find_settled`, and call `check_place` after reading.
+- A queue may move at any `await`. Get it by `open_queue` or `find_queue_after_cutover`, and call `check_not_moved`
+  after reading.
 - Return a JSON value, `Created` or None. A `Listing` adds paging, sorting, filters and columns.
-- Raise an error of errors.py. What the node's parts raise gets its status from `REFUSALS`.
+- Raise an error of errors.py. What the node's parts raise gets its status from `STATUS_BY_EXCEPTION`.
 - Do work that grows with the number of queues, bindings or connections through node/system/cooperative.py, and return
   an iterator instead of a long list. tests/management/api/test_event_loop_budget.py counts the steps.
 

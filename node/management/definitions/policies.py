@@ -194,7 +194,7 @@ def _set_policy_command(vhost: str, name: str, entity: Entity, *, is_operator: b
 
 
 def policy_arguments(policy: Entity) -> dict[str, Any]:
-    """As the command takes them, and a `Proposal`."""
+    """As the command takes them, and a `ProposedChanges`."""
     return {
         "pattern": policy["pattern"],
         "definition": exact_table(policy, "definition"),

@@ -56,7 +56,7 @@ DETAILED_FAMILIES: Final = {
     "queue_consumer_count": (CONSUMERS,),
     "queue_metrics": (CONSUMERS,),
 }
-"""The families of `/metrics/detailed`, by RabbitMQ's names. `Scrapes` adds those that need more than `Counts`."""
+"""The families of `/metrics/detailed`, by RabbitMQ's names. `ScrapeHandlers` adds those needing more than `Counts`."""
 BYTES_COLUMNS: Final[tuple[Column[tuple[int, int, int]], ...]] = (
     Column("queue_messages_bytes", "Bytes of the bodies of all messages that are kept.", itemgetter(0)),
     Column("queue_messages_ready_bytes", "Bytes of the bodies of the ready messages.", itemgetter(1)),

@@ -111,7 +111,7 @@ class ClusterStats:
         """Each node's first connections by vhost and name, of `user` (None: all) and with `text` in their names.
 
         Also returns how many others that user has, with and without the text. Older releases send all connections.
-        With `is_search` the text may also be in one of `CONNECTION_NAMES`, except on a node of an older release.
+        With `is_search` the text may also be in one of `CONNECTION_SEARCH_COLUMNS`, except on nodes of older releases.
         """
         reported = await self.queries.ask_all(FirstConnections(count, text, user, is_search))
         omitted = await filter_cooperatively(lambda row: isinstance(row, list), reported.rows)

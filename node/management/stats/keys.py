@@ -22,7 +22,7 @@ SHOWN_KEY_BYTES_MAX: Final = 255
 
 
 class MessageKey(NamedTuple):
-    """With `Found.provenance` and the time of its message. All None: that has just left, or is under repair."""
+    """With the provenance and the time of its message. All None: that has just left, or is under repair."""
 
     key: bytes | None = None
     provenance: Provenance | None = None

@@ -84,7 +84,7 @@ class ClientSession(ClientConnection):
     )  # fmt: skip
 
     keeps_original = False
-    """The protocol itself writes `ORIGINAL_HEADER`, or the client is a link, which carries it between Warrens."""
+    """The protocol itself writes `AMQP10_ORIGINAL_HEADER`, or the client is a link that carries it between Warrens."""
     renews_tokens = False
     """Its clients can send a new token, also after the old one has expired."""
     writes_to_queues = False

@@ -64,7 +64,7 @@ class ClientConnection(ABC):
         kind: set before the client has sent anything.
         ended: all further events of the client are ignored.
         has_crashed: a bug has ended it. All its bytes are released, and later charges do not count.
-        is_ending: it has had to wait in `Closes`, and is not `writable` any more.
+        is_ending: it has had to wait in `ClosePacer`, and is not `writable` any more.
         is_withheld: its output waits in `WithheldOutput`, and until then it is not `writable`.
         submitted_bytes: all bytes that the client has ever submitted.
         pending_bytes: those of them that the groups have not applied yet.

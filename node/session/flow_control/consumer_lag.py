@@ -49,7 +49,10 @@ IDLE_MS: Final = 1_000
 FAST_ACKS_PER_S = 1_000
 """Consumers that settle fewer messages a second take little of a node's time. Publishers do not wait for them."""
 TICK_ACKS_CAP_RATIO: Final = 3
-"""A tick counts for at most TICK_CAP times FAST_PER_S. So one large ack does not make slow consumers look fast."""
+"""A tick counts for at most TICK_ACKS_CAP_RATIO times FAST_ACKS_PER_S.
+
+So one large ack does not make slow consumers look fast.
+"""
 WATCHED_RATIO: Final = 4
 """The node begins to watch a queue when, in one tick, it has fewer settled messages than this per waiting message."""
 WATCHED_QUEUES_MAX = 1_000
@@ -64,10 +67,14 @@ FREE_CONFIRMS_PER_S = 4_000
 FREE_UNCONFIRMED_PER_S = 20_000
 """A publisher without confirms is read without delay up to so many messages a second.
 
-While the backlog is in the sockets of consumers, it has FREE_PER_S: there it takes memory, and no other can have it.
+While the backlog is in the sockets of consumers, it has FREE_CONFIRMS_PER_S: there it takes memory, and no other
+can have it.
 """
 BURST_MS: Final = 2 * TICK_MS
-"""After a wait, a publisher may catch up on this much time. So it still reaches FREE_PER_S or FLOOD_PER_S."""
+"""After a wait, a publisher may catch up on this much time.
+
+So it still reaches FREE_CONFIRMS_PER_S or FREE_UNCONFIRMED_PER_S.
+"""
 DEFERRAL_MS_MAX: Final = 3 * TICK_MS
 """After this time, a publisher goes on with the next tick. So no confirm and no socket waits for more than 200 ms."""
 DEFER_MS: Final = TICK_MS
@@ -147,7 +154,7 @@ class Lag:
         self._settled_remainder = 0  # settled messages that were too few to lower the target depth
         # Sums over the last ticks: time, settled messages, and new messages of this node's publishers.
         self._elapsed_sum_ms = self._settled_sum = self._published_sum = 0
-        # The sum of settled messages times 1,000; TICK_CAP limits what each tick adds.
+        # The sum of settled messages times 1,000; TICK_ACKS_CAP_RATIO limits what each tick adds.
         self._capped_settled_sum = 0
         # A probe begins with each delay.
         self._probe_backoff = Backoff(PROBE_BACKOFF_MS_MIN, PROBE_BACKOFF_MS_MAX)

@@ -67,7 +67,7 @@ class Bundler:
     ) -> None:
         """Add the next messages of the burst to the bundle of their plan.
 
-        The plan leads to at least one queue. The arguments are the fields of a `Part`.
+        The plan leads to at least one queue. The arguments are the fields of a `RoutedPart`.
         """
         self.size_bytes += size_bytes
         may_bypass = (

@@ -130,7 +130,7 @@ class Receipt:
             self.session.context.faults.contain(self.session, error)
 
     def _on_rejected(self, refused: Overflowed) -> None:
-        """A queue has moved away, or its group does not know `UNWARNED` yet. The rejected positions are unknown.
+        """A queue has moved away, or its group predates `NO_REFUSAL_EXPECTED_BIT`. The rejected positions are unknown.
 
         All of them are nacked. Some may be stored twice when the publisher resends them, but none is lost.
         """

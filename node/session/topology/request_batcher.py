@@ -30,7 +30,7 @@ Fields = ParamSpec("Fields")
 
 
 class RequestBatcher:
-    """Attributes: is_crowded: call `send_if_due` before each turn, and every few milliseconds."""
+    """Attributes: is_batching: call `send_if_due` before each turn, and every few milliseconds."""
 
     def __init__(self, node: NodeInterface) -> None:
         self._node = node

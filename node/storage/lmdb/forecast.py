@@ -26,7 +26,7 @@ class Forecast:
     """For the next `count` pages that are written.
 
     Args:
-        unreusable: see `first_unreusable`.
+        unreusable: see `oldest_needed_txn_id`.
 
     Attributes:
         file_growth_pages: the pages by which the file may grow.

@@ -251,4 +251,4 @@ _SUBJECT_BUILDERS: Final[dict[RowKind, Callable[[Any], Subject]]] = {
         dict(row.limits),
     ),
 }
-"""Rows of any other kind are audited too, unless they are `SILENT_KINDS`."""
+"""Rows of any other kind are audited too, unless they are `UNAUDITED_KINDS`."""

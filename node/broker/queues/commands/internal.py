@@ -1,4 +1,4 @@
-"""The commands that no client asks for. `framing.decode_one` and `framing.decode_pair` decode their bodies."""
+"""The commands that no client asks for. `framing.decode_u64` and `framing.decode_u64_pair` decode their bodies."""
 
 import struct
 from collections.abc import Iterable

@@ -1,7 +1,7 @@
 """The commands that copy a queue into the target of its move (`Behaviour.RELEASE_1_1`).
 
-All begin with a request id, the uid of the queue and a token; see `Head`. The reply to those that carry data is 1 if
-they had the right token.
+All begin with a request id, the uid of the queue and a token; see `CopyProgress`. The reply to those that carry data
+is 1 if they had the right token.
 """
 
 import struct
@@ -38,7 +38,7 @@ _PLACE_COLUMN_COUNT: Final = 3
 
 
 class ResumePoint(NamedTuple):
-    """The reply to `begin_copy`. The fields in the middle are those of the copy's `Head`.
+    """The reply to `begin_copy`. The fields in the middle are those of the copy's `CopyProgress`.
 
     Args:
         move: the last one of the queue that the target knows.

@@ -4,7 +4,7 @@ So they pass through their lane within one `apply`. A replay of millions unpacks
 length limit sees it. Within a priority, only an older message that was returned goes before its messages.
 
 A message that is acknowledged again goes to the end of the history, where its time belongs. It takes its rank along
-(`runs.RANKED`), so that a later replay still has the order of the first acknowledgements.
+(`runs.REPLAY_RANK_RANGE`), so that a later replay still has the order of the first acknowledgements.
 """
 
 from itertools import chain

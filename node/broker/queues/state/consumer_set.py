@@ -43,7 +43,7 @@ class ConsumerSet:
     Attributes:
         removed: the `saved_chunks` of the consumers that have gone since the last checkpoint.
         by_name: the readers of a stream that have a name, the oldest first.
-        changed_names: those under which a reader has come or gone, until `readers.promote` has seen them.
+        changed_names: those under which a reader has come or gone, until `readers.promote_standbys` has seen them.
     """
 
     by_key: dict[ConsumerKey, Consumer] = EMPTY_DICT  # also detached ones, and basic.get

@@ -69,8 +69,8 @@ class DedupWindow:
 
     Attributes:
         stamps: by the number of a chunk, when its ids have come; see `_ARRIVAL_STAMP`.
-        due_ts: see `IdTimers`.
-        saved_chunk_start, saved_chunk_stop: the chunks [saved_low, saved_high) are in the store.
+        due_ts: see `DedupIdTimers`.
+        saved_chunk_start, saved_chunk_stop: the chunks [saved_chunk_start, saved_chunk_stop) are in the store.
         saved_end_position: the position after the last id that is saved. -1: no saved chunk is true any more.
     """
 

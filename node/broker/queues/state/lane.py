@@ -40,7 +40,7 @@ _DEQUE_CHECK_INTERVAL: Final = 64
 class SavedLane(NamedTuple):
     """Which rows of ready runs the store has, before version 18. A checkpoint writes only what differs from them."""
 
-    ready_chunk_start: int = 0  # chunk numbers [ready_low, ready_high)
+    ready_chunk_start: int = 0  # chunk numbers [ready_chunk_start, ready_chunk_stop)
     ready_chunk_stop: int = 0
     tail: int = 0  # the position after the last ready run that is saved
 
@@ -68,7 +68,9 @@ class Lane:
     returned: list[Run] = EMPTY_LIST  # newest first, so that the next is popped from the end
     is_head_taken: bool = False  # runs have left `ready` since the last checkpoint
     dirty_end_position: int = 0  # runs before this position may have changed since then
-    returned_unchanged_count: int = 0  # returned[:returned_kept] has not changed since the last checkpoint
+    returned_unchanged_count: int = (
+        0  # returned[:returned_unchanged_count] has not changed since the last checkpoint
+    )
     returned_saved_count: int = 0  # the length of `returned` at that checkpoint
     saved: SavedLane = NOTHING_SAVED
 

@@ -29,7 +29,7 @@ from node.broker.version import Behaviour
 from node.sizes import PAIR_BYTES, Holder, Sizes
 
 _MERGE_STATE_LAYOUT: Final = struct.Struct(">Qq?")
-"""In the head of the history: `merged_end`, `until_merge_check`, `is_merge_due`. The incarnations follow."""
+"""In the head of the history: `merged_end`, `weight_until_merge_check`, `is_merge_due`. The incarnations follow."""
 _OFFSET_VALUE: Final = struct.Struct(">QQ")
 _PUBLISHING_ID_VALUE: Final = struct.Struct(">?QQ")  # whether there is an id, and a `LastPublished`
 STREAM_BYTES = 2_300

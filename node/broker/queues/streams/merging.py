@@ -42,7 +42,7 @@ def next_window(stream: Stream) -> tuple[list[Extent], int]:
 
 
 def find_next_merge(stream: Stream) -> None:
-    """Pass the windows that need no merging. Call this when `until_merge_check` is negative, or a merge has ended."""
+    """Pass the windows that need no merging. Call it if `weight_until_merge_check` is negative, or after a merge."""
     stream.is_merge_due = False
     while not stream.is_merge_due:
         window, stream.weight_until_merge_check = next_window(stream)

@@ -7,7 +7,7 @@ the socket: some take an end of the stream right after close-ok for a broken con
 
 *A close after an error.* The error is found: `leave`. The last answer is sent: `finish`, with close. The state is
 CLOSING, in which only the client's close-ok counts. If the frames themselves are malformed, the core could not find
-the close-ok among them. Then it discards all input, and the connection ends after `SILENT_CLOSE_MS`.
+the close-ok among them. Then it discards all input, and the connection ends after `ERROR_CLOSE_DELAY_MS`.
 
 *Both at once.* The client sends close for a reason of its own, before it has read the server's close. In LEAVING, the
 core notes this, and `finish` sends both close and close-ok. In CLOSING, the core answers with close-ok at once. A

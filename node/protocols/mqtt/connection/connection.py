@@ -129,7 +129,7 @@ class Connection(ProtocolConnection[Event]):
 
         Args:
             session_expiry_s: what the session gets, if that is not what the client asked for.
-            open_ids: see `OPEN_IDS`.
+            open_ids: see `OPEN_IDS_PROPERTY`.
         """
         if self.state is not LOGGING_IN:
             return

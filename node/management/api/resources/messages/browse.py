@@ -220,7 +220,7 @@ def cursor_text(cursor: Cursor, generation: int, provenance: Provenance) -> str:
 
 
 async def continuation(request: ApiRequest, record: QueueRecord, search: Search) -> dict[str, Any]:
-    """End a search with `check_place`. Returns the response fields that let the caller resume it, also after moves."""
+    """End a search with `check_not_moved`. Returns the response fields needed to resume it, also after moves."""
     cursor = search.cursor
     text = None if cursor is None else str(cursor)
     if cursor is not None and search.generation and cursor.state != MessageState.RETAINED:

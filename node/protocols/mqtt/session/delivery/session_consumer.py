@@ -207,7 +207,7 @@ class SessionConsumer(QueueConsumer):
         return None if index <= self.qos0_cutoff_index and not (header.qos and options.qos) else options
 
     def _current_options(self, header: Header) -> Subscription | Options:
-        """An AMQP publisher can write `scan_id` and `share_uid` too. So they only choose among the subscriptions."""
+        """An AMQP publisher can write `scan_id` and `share_queue_uid` too. So they only choose among subscriptions."""
         if header.share_queue_uid and (share := self._share_of(header.share_queue_uid)) is not None:
             return share
         options = self.filters.options_for(header.topic)
