@@ -68,9 +68,7 @@ class Lane:
     returned: list[Run] = EMPTY_LIST  # newest first, so that the next is popped from the end
     is_head_taken: bool = False  # runs have left `ready` since the last checkpoint
     dirty_end_position: int = 0  # runs before this position may have changed since then
-    returned_unchanged_count: int = (
-        0  # returned[:returned_unchanged_count] has not changed since the last checkpoint
-    )
+    returned_unchanged_count: int = 0  # so many at the start of `returned` are as at the last checkpoint
     returned_saved_count: int = 0  # the length of `returned` at that checkpoint
     saved: SavedLane = NOTHING_SAVED
 
