@@ -128,8 +128,7 @@ class NodeCore:
         self.next_id = itertools.count(1).__next__
         self.next_consumer_id = itertools.count(first_consumer_id(options.boot)).__next__
         self.set_clock = self.host.set_clock
-        # The groups that have had a turn since the last full tick.
-        self._changed_groups: dict[int, object] = {}
+        self._changed_groups: dict[int, object] = {}  # those that have had a turn since the last full tick
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
         self._held_answers = HeldAnswers(self.metadata, self.host.invalidations)

@@ -87,7 +87,7 @@ def make_core(
         disk=DiskGauges(
             store.log_bytes,
             partial(_bytes_until_disk_alarm, config, store),
-            partial(_move_headroom_bytes, store),
+            partial(_bytes_left_for_move, store),
         ),
         moves_queues=config.move_queues,
     )
@@ -117,7 +117,7 @@ def _bytes_until_disk_alarm(config: Config, store: LmdbStore) -> int:
     return space.free_bytes - max(config.disk_free_bytes_min, space.low_bytes)
 
 
-def _move_headroom_bytes(store: LmdbStore) -> int:
+def _bytes_left_for_move(store: LmdbStore) -> int:
     """A move stops well before the store is full, for then it would hollow no entries."""
     space = store.environment.space
     return space.free_bytes - space.low_bytes // 2

@@ -135,8 +135,7 @@ class SessionContext:
     ) -> None:
         self.options = options
         self.node = node
-        # The `RoutePlan.groups` of this node's transient queues.
-        self.local_transient_groups = (transient_group_of(node.node_id),)
+        self.local_transient_groups = (transient_group_of(node.node_id),)  # as in `RoutePlan.groups`
         self.outputs: list[Output] = []
         self.faults = Faults(node.now_ms, self.outputs)
         self.closes = ClosePacer(self.faults)
@@ -191,12 +190,10 @@ class SessionContext:
         self.queue_watchers = QueueWatchers()
         self.router: Router = Router(node, self.moves, self.queue_creator, self.counters)
         self.topics = self.router.topics
-        self.events = EventPublisher(
-            self._make_bounded_sender(EVENT_EXCHANGE), self.requests, self.metadata_sync
-        )
-        self.firehose = Firehose(self._make_bounded_sender(TRACE_EXCHANGE), self.requests)
+        self.events = EventPublisher(self._bounded_sender(EVENT_EXCHANGE), self.requests, self.metadata_sync)
+        self.firehose = Firehose(self._bounded_sender(TRACE_EXCHANGE), self.requests)
 
-    def _make_bounded_sender(self, exchange: str) -> BoundedSender:
+    def _bounded_sender(self, exchange: str) -> BoundedSender:
         return BoundedSender(exchange, self.router, self.requests, self.pressure, self.outputs)
 
     def count_channel(self, user: str, change: int) -> None:

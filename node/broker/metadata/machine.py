@@ -37,7 +37,7 @@ AMQP_METHOD_IDS: dict[int, tuple[int, int]] = {
     ChangeKind.UNBIND_QUEUE: (50, 50),
 }
 """The class id and method id that an error names, for commands that stem from an AMQP method."""
-_BIND_COMMAND_KINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
+_BIND_KINDS = (ChangeKind.BIND_QUEUE, ChangeKind.BIND_EXCHANGE)
 """These may create the first binding of the event exchange, which is itself an event."""
 _KINDS_WITHOUT_INVALIDATION = (
     ChangeKind.COUNT_CONNECTION,
@@ -157,9 +157,7 @@ class MetadataMachine(MetadataParts):
                 self._handlers[kind](*fields)
                 continue
             change_count, context.existing_entity_uid = context.rows.change_count, 0
-            if audit.actor or (
-                is_local and (kind in _BIND_COMMAND_KINDS or self.topology.has_event_bindings)
-            ):
+            if audit.actor or (is_local and (kind in _BIND_KINDS or self.topology.has_event_bindings)):
                 context.rows.change_log = []
             try:
                 value = self._handlers[kind](*fields)

@@ -274,7 +274,7 @@ def _policy_fields(policy: Policy) -> tuple[Any, ...]:
     return (*names, *meaning, policy.priority + PRIORITY_BIAS, policy.table)
 
 
-_FIELD_GETTERS: dict[int, Callable[[Any], tuple[Any, ...]]] = {
+_FIELDS_OF: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.VHOST: lambda name: (name,),
     RowKind.USER: _user_fields,
     RowKind.PERMISSION: _permission_fields,
@@ -519,9 +519,7 @@ def _row(key: int, entity: object) -> Row:
 
 
 def _encode(kind: int, entity: Any) -> bytes:
-    return pack_fields(
-        FIELD_FORMATS[kind], _FIELD_GETTERS[kind](entity) if kind in _FIELD_GETTERS else entity
-    )
+    return pack_fields(FIELD_FORMATS[kind], _FIELDS_OF[kind](entity) if kind in _FIELDS_OF else entity)
 
 
 def decode_row(key: bytes, value: bytes) -> tuple[RowKind, int, list[Any]]:

@@ -404,7 +404,7 @@ class Engine:
         if self.version < Behaviour.RELEASE_1_0 or queue.outbox.next_number == 1:
             self.drop(queue)
         else:
-            self.replace(queue, Queue(queue.uid, QueueConfig(), uses_block_format=True, has_ended=True))
+            self.replace(queue, Queue(queue.uid, QueueConfig(), uses_blocks=True, has_ended=True))
 
     def replace(self, old: Queue, new: Queue) -> None:
         """Drop a queue, and give its outbox to an empty one with the same uid."""

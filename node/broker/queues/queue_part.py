@@ -30,7 +30,7 @@ from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 from node.sizes import Holder, Sizes
 
-_OVERFLOW_KEY_PREFIX = b"Z"
+_OVERFLOW_PREFIX = b"Z"
 
 HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[None] | None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
@@ -90,7 +90,7 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
 class QueuePart(ShardPart):
     """Its state is the engine, whose timers and unfinished work the machine reads without this class."""
 
-    KEY_PREFIXES = b"0QX" + _OVERFLOW_KEY_PREFIX
+    KEY_PREFIXES = b"0QX" + _OVERFLOW_PREFIX
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
@@ -108,7 +108,7 @@ class QueuePart(ShardPart):
             origins = engine.effects.unreported_overflows
             nodes = sorted(origins if full else origins ^ self._saved_overflow_origins)
             rows += [
-                (OVERFLOW_KEY.pack(_OVERFLOW_KEY_PREFIX, node), b"" if node in origins else None)
+                (OVERFLOW_KEY.pack(_OVERFLOW_PREFIX, node), b"" if node in origins else None)
                 for node in nodes
             ]
             self._saved_overflow_origins = set(origins)
@@ -119,9 +119,7 @@ class QueuePart(ShardPart):
 
     def restore(self, version: int, rows: StoredRows) -> Steps[None]:
         engine = self._engine
-        origins = {
-            key for key, _ in rows if key[:1] == _OVERFLOW_KEY_PREFIX and len(key) == OVERFLOW_KEY.size
-        }
+        origins = {key for key, _ in rows if key[:1] == _OVERFLOW_PREFIX and len(key) == OVERFLOW_KEY.size}
         rows[:] = [row for row in rows if row[0] not in origins]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         dirty.take_orphan_rows(rows)

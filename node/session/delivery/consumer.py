@@ -504,9 +504,7 @@ class ClientConsumer:
             if self not in self._consumers.due_at_tick:
                 self._consumers.due[self] = None
             return False
-        if not self._consumers.output_budget.may_send(session) and not (
-            portion := self._over_budget_allowance(session)
-        ):
+        if not self._consumers.output_budget.may_send(session) and not (portion := self._overdraft(session)):
             session.stalled[self.id] = self
             return False
         credit = self.prefetch - self.unacked if self.prefetch and not self.no_ack else UNLIMITED
@@ -584,7 +582,7 @@ class ClientConsumer:
             buffer.put_back(each)
         return None
 
-    def _over_budget_allowance(self, session: ClientConnection) -> int:
+    def _overdraft(self, session: ClientConnection) -> int:
         """How many messages it may write while the output budget is used up."""
         buffer, consumers = self.read_ahead, self._consumers
         if not buffer.count or session.unread_bytes or buffer.next_id == self._oversized_delivery_id:

@@ -136,7 +136,7 @@ cdef tuple class_of(bytes args, dict indexes):
 
 
 cdef bint add_signatures(list signatures, root, const char* key, Py_ssize_t key_bytes) except -1:
-    """Add the signatures of the patterns that match, as `TopicTrie.reached_within` finds them. False: too many paths."""
+    """Add the signatures of the patterns that match, as `TopicTrie.match_within_limit` finds them. False: too many paths."""
     cdef Reached[2] both
     cdef Reached* reached = &both[0]
     cdef Reached* following = &both[1]

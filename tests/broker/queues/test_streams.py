@@ -126,7 +126,7 @@ def test_messages_age_in_an_idle_stream_but_not_under_a_reader():
 
 @pytest.mark.parametrize("limit", [{"x_max_length_bytes": 8}, {"x_max_age": "1s"}, {}])
 def test_readers_that_hang_keep_nothing_that_was_dropped(limit, monkeypatch):
-    monkeypatch.setattr(overtaking, "DUE_RUNS_PER_APPLY_MAX", 3)
+    monkeypatch.setattr(overtaking, "RELEASED_RUNS_MAX", 3)
     scene = Scene(**limit)
     for number in (1, 2, 3):
         scene.attach(number, prefetch=5)

@@ -13,9 +13,9 @@ from cluster.replication.envelope import Health
 )
 def test_node_waits_for_a_shard_only_if_that_has_a_leader(has_leader: bool, readiness: Readiness) -> None:
     detector = Mock(grace_ms=5_000, health=Health(0), contacts=())
-    leases = Mock(lapsed={1: -1}, are_on_their_way=lambda: has_leader)
-    overload = Mock(is_busy=True, slack_ms=0, disk_slack_ms=0)
-    node = Availability(MagicMock(), detector, leases, Mock(lacking_ms=0), overload=overload, now_ms=0)
+    leases = Mock(lapsed={1: -1}, are_being_renewed=lambda: has_leader)
+    overload = Mock(is_busy=True, extra_grace_ms=0, disk_extra_grace_ms=0)
+    node = Availability(MagicMock(), detector, leases, Mock(lacking_since_ms=0), overload=overload, now_ms=0)
     node.update(60_000)
     assert node.readiness is readiness
     leases.lapsed = {}

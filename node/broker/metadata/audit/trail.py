@@ -77,7 +77,7 @@ _DECLARING_COMMANDS: Final = frozenset(
 )
 """If one of these commands changes a single audited row, that is a new one of the `KINDS_WITH_MAKER`."""
 _RECORDS_VERSION_MIN: Final = Behaviour.RELEASE_1_0
-_SECTIONS_VERSION_MIN: Final = Behaviour.RELEASE_1_1
+_SECTIONS_SINCE: Final = Behaviour.RELEASE_1_1
 _cached_owner: Final = lru_cache(CACHED_ACTORS_MAX)(Owner)
 
 
@@ -139,7 +139,7 @@ class AuditLogEffect(NamedTuple):
     text: str = ""
 
 
-class _RecordDestination(NamedTuple):
+class _RecordTarget(NamedTuple):
     """Where the record of a fact goes. `is_limited`: beyond an allowance, the fact is only counted."""
 
     owner: Owner
@@ -217,11 +217,7 @@ class AuditTrail(MetadataPart):
         self.clear_actor_and_detail()
         if actor is None:
             return
-        if (
-            len(changed) == 1
-            and command in _DECLARING_COMMANDS
-            and self._context.version >= _SECTIONS_VERSION_MIN
-        ):
+        if len(changed) == 1 and command in _DECLARING_COMMANDS and self._context.version >= _SECTIONS_SINCE:
             self._add_creation(meta, actor, detail, changed[0])
             return
         facts = (yield from facts_of(command, changed, self._topology)) if changed else []
@@ -233,7 +229,7 @@ class AuditTrail(MetadataPart):
             return
         self._end_window(meta)
         details = [detail, *[Detail(cause=detail.cause)] * (len(facts) - 1)]
-        if self._context.version >= _SECTIONS_VERSION_MIN:
+        if self._context.version >= _SECTIONS_SINCE:
             links = (
                 [row for row in changed if row.kind is RowKind.LINK] if command == ChangeKind.END_LINK else []
             )
@@ -241,7 +237,7 @@ class AuditTrail(MetadataPart):
             filings = yield from self._file(owner, facts, details)
             yield from self._makers.follow(meta, owner, changed)
         else:
-            filings = [_RecordDestination(Owner(LEGACY_USER_CLASS, actor.user))] * len(facts)
+            filings = [_RecordTarget(Owner(LEGACY_USER_CLASS, actor.user))] * len(facts)
         for fact, own, filing in zip(facts, details, filings, strict=True):
             if record := self._record_or_tally(meta, actor, fact, own._replace(text=text), filing):
                 self.effects.append(AuditLogEffect(record, own.text))
@@ -260,9 +256,7 @@ class AuditTrail(MetadataPart):
             self._extend_summary(meta, actor, detail, tally)
             return
         stored = detail._replace(text="") if detail.text else detail
-        if record := self._record_or_tally(
-            meta, actor, creation_fact(row), stored, _RecordDestination(owner)
-        ):
+        if record := self._record_or_tally(meta, actor, creation_fact(row), stored, _RecordTarget(owner)):
             self.effects.append(AuditLogEffect(record, detail.text))
 
     def clear_actor_and_detail(self) -> None:
@@ -282,9 +276,7 @@ class AuditTrail(MetadataPart):
             return _cached_owner(UserClass.ADMINISTRATOR, user)
         return _cached_owner(UserClass.EXTERNAL if stored is None else UserClass.STORED, user)
 
-    def _file(
-        self, owner: Owner, facts: list[Fact], details: list[Detail]
-    ) -> Steps[list[_RecordDestination]]:
+    def _file(self, owner: Owner, facts: list[Fact], details: list[Detail]) -> Steps[list[_RecordTarget]]:
         """What the broker deletes takes the room of its maker, or any user could flood the broker's sections."""
         makers = []
         for fact in facts:
@@ -303,7 +295,7 @@ class AuditTrail(MetadataPart):
         return filings
 
     def _record_or_tally(
-        self, meta: ApplyContext, actor: Actor, fact: Fact, detail: Detail, filing: _RecordDestination
+        self, meta: ApplyContext, actor: Actor, fact: Fact, detail: Detail, filing: _RecordTarget
     ) -> Record | None:
         """Returns the record, or the summary if this change begins one."""
         tally = self._tally_for(meta, actor, filing.owner, (fact.kind, fact.action, fact.is_temporary))
@@ -420,23 +412,23 @@ class AuditTrail(MetadataPart):
 _ENCODE: Final = json.JSONEncoder(separators=(",", ":"), sort_keys=True).encode
 
 
-def _destination_of(owner: Owner, fact: Fact, detail: Detail, *, is_own: bool) -> _RecordDestination:
+def _destination_of(owner: Owner, fact: Fact, detail: Detail, *, is_own: bool) -> _RecordTarget:
     """Only a creation, a change of settings, and the end of the owner's own exchange or binding have an allowance.
 
     Any queue may have held messages: the count of a deletion has only those that were ready, and may be unknown.
     """
     has_messages = detail.messages % NO_COUNT > 0
     if not is_own and (fact.action == "deleted" or has_messages):
-        return _RecordDestination(owner, Tier.FOREIGN, is_limited=False)
+        return _RecordTarget(owner, Tier.FOREIGN, is_limited=False)
     if fact.action == "deleted" and fact.kind in TOPOLOGY_KINDS:
         is_counted = fact.kind != "queue" or detail.messages != NO_COUNT
         is_routine = not has_messages and (is_counted or fact.is_temporary)
-        return _RecordDestination(
+        return _RecordTarget(
             owner, Tier.ROUTINE if is_routine else Tier.LASTING, is_limited=fact.kind != "queue"
         )
     is_declared = fact.action == "created" and fact.kind in TOPOLOGY_KINDS
     tier = Tier.ROUTINE if is_declared or (fact.is_temporary and not has_messages) else Tier.LASTING
-    return _RecordDestination(owner, tier, is_limited=fact.action in ("created", "changed"))
+    return _RecordTarget(owner, tier, is_limited=fact.action in ("created", "changed"))
 
 
 def _row_kind(tally: Tally) -> RowKind:

@@ -101,7 +101,7 @@ class Subscribers(MetadataPart):
         removed: Iterable[str],
     ) -> None:
         """A filter that is both added and removed is added."""
-        uids = _uids_by_filter(queue)
+        uids = _row_uid_by_filter(queue)
         changed = [
             self._drop_filter(uids.pop(topic_filter), queue, topic_filter)
             for topic_filter in removed
@@ -119,7 +119,7 @@ class Subscribers(MetadataPart):
             case RowKind.SUBSCRIPTION:
                 queue_uid, topic_filter, bits = fields
                 queue = self._queues[queue_uid]
-                uids = _uids_by_filter(queue)
+                uids = _row_uid_by_filter(queue)
                 uids[topic_filter] = uid
                 _set_filter_uids(queue, uids)
                 self._put_filter(uid, queue, topic_filter, Subscription.unpack(bits))
@@ -134,7 +134,7 @@ class Subscribers(MetadataPart):
 
     def _drop_filters(self, uid: int) -> Steps[None]:
         if (queue := self._queues.get(uid)) is not None:
-            for some in slices_of(_uids_by_filter(queue).items()):
+            for some in slices_of(_row_uid_by_filter(queue).items()):
                 self._emit_filters_changed(
                     queue, [self._drop_filter(row_uid, queue, text) for text, row_uid in some]
                 )
@@ -185,7 +185,7 @@ class Subscribers(MetadataPart):
             self._context.effects.append(SubscriptionsChanged(queue.vhost, routing))
 
 
-def _uids_by_filter(queue: SubscriberQueue) -> dict[str, int]:
+def _row_uid_by_filter(queue: SubscriberQueue) -> dict[str, int]:
     uids = queue.filter_uids or {}
     return uids if isinstance(uids, dict) else dict(zip(queue.filters, uids, strict=True))
 

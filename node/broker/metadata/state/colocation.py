@@ -16,7 +16,7 @@ from node.broker.metadata.stepping import each_in_steps
 from node.broker.queue_arguments import COLOCATE
 from node.sizes import Holder, Sizes
 
-_ENCODED_ARGUMENT_NAME = COLOCATE.encode()
+_KEY_BYTES = COLOCATE.encode()
 
 
 class Colocation(MetadataPart):
@@ -104,8 +104,6 @@ def key_for(record: QueueRecord) -> ColocationKey | None:
     """It resolves no policy in a vhost that does not colocate by policies."""
     lookup = record.policy_lookup
     by_policy = lookup is not None and lookup.vhost_policies.has_colocation
-    if record.exclusive or not (
-        by_policy or _ENCODED_ARGUMENT_NAME in record.table or _ENCODED_ARGUMENT_NAME in record.online
-    ):
+    if record.exclusive or not (by_policy or _KEY_BYTES in record.table or _KEY_BYTES in record.online):
         return None
     return (record.vhost, name) if (name := record.settings.colocate) else None

@@ -95,7 +95,7 @@ def read_block(queue: Queue, key: bytes, value: bytes) -> None:
 def restore(queue: Queue) -> Steps[None]:
     """Give a queue the blocks of its rows. They are not copied, so a start takes no more memory than the queue did."""
     saved = queue.saved_blocks = _intern_blocks(queue.saved_blocks)
-    if saved and not queue.uses_block_format:
+    if saved and not queue.uses_blocks:
         raise ValueError(f"queue {queue.uid} has blocks, and is of a version without them")
     for (section, priority), values in saved.items():
         for number, block in values.items():

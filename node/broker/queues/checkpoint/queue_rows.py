@@ -52,24 +52,24 @@ def _ended_or_sealed_key(queue: Queue) -> bytes:
 
 def prepare_full_checkpoint(queue: Queue, version: int) -> None:
     """Prepare a queue for a checkpoint that replaces all rows."""
-    queue.uses_block_format = version >= RELEASE_0_4
+    queue.uses_blocks = version >= RELEASE_0_4
     queue.saved_blocks = (
-        blocks.pack(queue, version) if queue.uses_block_format and _has_blocks(queue) else EMPTY_DICT
+        blocks.pack(queue, version) if queue.uses_blocks and _has_blocks(queue) else EMPTY_DICT
     )
     _mark_saved(queue)
 
 
 def add_changes(queue: Queue, rows: Rows, version: int) -> None:
     """Add the rows that differ from the store. The caller must write them."""
-    if version >= RELEASE_0_4 and not queue.uses_block_format:
+    if version >= RELEASE_0_4 and not queue.uses_blocks:
         rows.update(dict.fromkeys(unpacked.saved_keys(queue)))
-        queue.uses_block_format = True
+        queue.uses_blocks = True
     rows[QUEUE_KEY.pack(b"Q", queue.uid, HEADER)] = header.encode(queue)
     if queue.has_ended or queue.is_sealed:
         rows[_ended_or_sealed_key(queue)] = b""
     if queue.base.returned or queue.base.returned_saved_count or queue.by_priority:
         returned.add_changes(queue, rows)
-    if not queue.uses_block_format:
+    if not queue.uses_blocks:
         unpacked.add_changes(queue, rows)
     elif queue.saved_blocks or _has_blocks(queue):
         blocks.add_changes(queue, rows, version)
@@ -97,7 +97,7 @@ def saved_keys(queue: Queue) -> Iterator[bytes]:
     yield QUEUE_KEY.pack(b"Q", queue.uid, HEADER)
     if queue.has_ended or queue.is_sealed:
         yield _ended_or_sealed_key(queue)
-    for part in (returned, blocks if queue.uses_block_format else unpacked, consumers, duplicates, histories):
+    for part in (returned, blocks if queue.uses_blocks else unpacked, consumers, duplicates, histories):
         yield from part.saved_keys(queue)
 
 
@@ -165,7 +165,7 @@ def _mark_saved(queue: Queue) -> None:
 def _mark_changes_saved(queue: Queue) -> None:
     for lane in queue.in_order:
         lane.returned_saved_count = lane.returned_unchanged_count = len(lane.returned)
-        if not queue.uses_block_format:
+        if not queue.uses_blocks:
             unpacked.mark_saved(lane)
     if queue.dedup_window is not NO_DEDUP_WINDOW:
         queue.dedup_window.mark_saved()

@@ -1,7 +1,7 @@
 """The rows of ready runs, delayed runs and dead letters as fixed-size records. The last release with them is 0.3.0.
 
 Later releases write them only while a group is at an older behaviour than `Behaviour.RELEASE_0_4`. With this module go
-`Queue.uses_block_format`, `Queue.dirty_delayed`, `Queue.dirty_dead_letters`, and what a `Lane` notes of its ready runs.
+`Queue.uses_blocks`, `Queue.dirty_delayed`, `Queue.dirty_dead_letters`, and what a `Lane` notes of its ready runs.
 
 In this form equal states give equal rows, however they came about. So `state_bytes` uses it in every version.
 """
@@ -116,7 +116,7 @@ def _ready_rows(uid: int, priority: int, runs: list[Run], position: int) -> list
 
 
 def read(queue: Queue, section: int, key: bytes, value: bytes, decoder: RunDecoder) -> None:
-    queue.uses_block_format = False
+    queue.uses_blocks = False
     if section == READY:
         _, _, _, priority, number = LANE_KEY.unpack(key)
         put_ready(queue, priority, number, columns.encode(list(zip(*RUN.iter_unpack(value), strict=True))))

@@ -295,7 +295,7 @@ def forget_released(connection: int, session: int, packet_ids: Sequence[int]) ->
     return frame(CommandKind.FORGET_RELEASED, body)
 
 
-def decode_forget(data: bytes, body: int, end: int) -> tuple[Owner, tuple[int, ...]]:
+def decode_forget_released(data: bytes, body: int, end: int) -> tuple[Owner, tuple[int, ...]]:
     reader = FieldReader(data, body, end)
     owner, packet_ids = Owner._make(reader.fixed(_OWNER_STRUCT)), reader.numbers("H")
     reader.finish()

@@ -193,7 +193,7 @@ def receive_qos2(state: MqttState, meta: ApplyContext, data: bytes, body: int, e
 
 
 def forget_received(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    owner, packet_ids = commands.decode_forget(data, body, end)
+    owner, packet_ids = commands.decode_forget_released(data, body, end)
     if (session := _owned_session(state, meta, owner)) is not None:
         if session.received:
             for packet_id in packet_ids:
@@ -214,7 +214,7 @@ def release_qos2(state: MqttState, meta: ApplyContext, data: bytes, body: int, e
 
 
 def forget_released(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    owner, packet_ids = commands.decode_forget(data, body, end)
+    owner, packet_ids = commands.decode_forget_released(data, body, end)
     if (
         session := _owned_session(state, meta, owner._replace(request_id=0))
     ) is not None and session.released:

@@ -84,7 +84,7 @@ class Queue(CountedByOwner):
     uid: int
     config: QueueConfig
     kind: "Kind[Queue, Any]" = field(default_factory=EndedKind)
-    uses_block_format: bool = False
+    uses_blocks: bool = False
     """Its checkpoints have blocks (version 18). Only otherwise are `dirty_dead_letters` and `dirty_delayed` kept."""
     books: Books = field(default_factory=Books)
     settings: Settings = field(init=False)
@@ -176,11 +176,7 @@ class Queue(CountedByOwner):
         """Whether it has no run, in memory or in blocks of the store, and its kind has no state. Most queues are so."""
         if self.ready_count or self.unacked_count or self.delayed.count or self.outbox.run_count:
             return False
-        return (
-            self.uses_block_format
-            and self.kind.history is None
-            and not (self.saved_blocks or self.kind.parked)
-        )
+        return self.uses_blocks and self.kind.history is None and not (self.saved_blocks or self.kind.parked)
 
     @property
     def generation(self) -> int:
@@ -490,7 +486,7 @@ class Queue(CountedByOwner):
             self.observer.delayed(self.uid, run, due)
         if run[RETURNS]:
             self.kind.on_retry(run)
-        if not self.uses_block_format:
+        if not self.uses_blocks:
             self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): run}
         self.is_timed = True
 
@@ -498,7 +494,7 @@ class Queue(CountedByOwner):
         """Record that a run has left `delayed`."""
         if run[RETURNS]:
             self.kind.on_retry_ended(run)
-        if not self.uses_block_format:
+        if not self.uses_blocks:
             self.dirty_delayed |= {(due, run[LOG_INDEX], run[OFFSET], run[FIRST]): None}
 
     def release_delayed(self, now: int, runs_max: int) -> int:
@@ -636,7 +632,7 @@ class Queue(CountedByOwner):
         self.ready_bytes -= size_bytes
         if not self.settings.dead_letters:
             self.drop_blocks((block,), size_bytes)
-        elif self.uses_block_format:
+        elif self.uses_blocks:
             self.ensure_outbox().append_block(block, count, size_bytes, reason, now)
         else:
             self._append_to_outbox(packed.unpack(block), reason, 0, now)
@@ -660,7 +656,7 @@ class Queue(CountedByOwner):
         for run in runs:
             dead_letter = DeadLetter(reason, now, run, target)
             number = outbox.append(dead_letter)
-            if not self.uses_block_format:
+            if not self.uses_blocks:
                 self.dirty_dead_letters |= {number: dead_letter}
 
     def inherit_outbox(self, other: "Queue") -> None:
@@ -675,7 +671,7 @@ class Queue(CountedByOwner):
             first, dead_letter = dead_letters.peek()
             done = dead_letters.take(last - first + 1)
             runs.append(done)
-            if not self.uses_block_format:
+            if not self.uses_blocks:
                 self.dirty_dead_letters |= {first: None}
                 if done[COUNT] < dead_letter.run[COUNT]:
                     self.dirty_dead_letters |= {last + 1: dead_letters.peek()[1]}
@@ -685,7 +681,7 @@ class Queue(CountedByOwner):
         """Drop the dead letters at the head of the outbox if the queue no longer has a dead letter exchange."""
         dead_letters = self.outbox
         while dead_letters.run_count and not self.settings.dead_letters:
-            if self.uses_block_format and (block := dead_letters.take_untargeted_block()) is not None:
+            if self.uses_blocks and (block := dead_letters.take_untargeted_block()) is not None:
                 self.count_exit(Exit.ABANDONED, packed.message_count(block), (), (block,))
                 self.drop_blocks((block,), packed.size_of(block))
                 continue
