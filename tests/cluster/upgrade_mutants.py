@@ -71,10 +71,11 @@ def an_old_program_passes_over_the_entry(patch: Patch) -> None:
 
 MUTANTS: list[tuple[Mutant, int]] = [
     (nodes_that_are_away_are_not_asked, 2),
-    (the_leader_does_not_wait_for_the_entry, 24),
     (a_restart_brings_the_newest_version, 1),
     (the_snapshot_does_not_say_its_version, 2),
     (old_programs_are_let_in, 5),
     (an_old_program_passes_over_the_entry, 10),
 ]
 """The mutants, each with a seed that told once: tried first, so that the test is quick."""
+
+BUSY_MUTANTS = [(the_leader_does_not_wait_for_the_entry, 1)]

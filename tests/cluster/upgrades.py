@@ -166,10 +166,26 @@ class Upgrades(MixedCluster):
                 group.compactor.request()
 
 
-def failure(seed: int) -> str:
+class BusyUpgrade(Upgrades):
+    """Commands are under way all the time while the version rises."""
+
+    def play(self, steps: int = 2_000) -> None:
+        for node in self.world.nodes:
+            self.exchange(node, NEWER)
+        for _ in range(steps):
+            if self.versions() == {NEWER}:
+                break
+            self.tell(1)
+            self.world.run(until_ms=self.world.now_ms + 5)
+        self.rest()
+        assert self.versions() == {NEWER}
+        self.check()
+
+
+def failure(seed: int, story: type[Upgrades] = Upgrades) -> str:
     """What goes wrong in the story of a seed; empty: nothing."""
     try:
-        Upgrades(seed).play()
+        story(seed).play()
     except Exception as error:  # whatever it is, a planted bug shows
         return f"{type(error).__name__}: {error}"
     return ""

@@ -10,10 +10,9 @@ from typing import Any, NamedTuple
 
 import pytest
 
-from tests.cluster import upgrade_mutants
+from tests.cluster import upgrade_mutants, upgrades
 from tests.cluster.raft import mutants as raft_mutants
 from tests.cluster.raft.simulation import Simulation
-from tests.cluster.upgrades import failure as upgrade_failure
 from tests.sim import swarm, workloads
 from tests.sim.features import chosen
 from tests.sim.mutants import (
@@ -50,6 +49,7 @@ from tests.sim.mutants import (
     tracing,
     unique,
 )
+from tests.sim.rollbacks import story
 from tests.sim.run import Run
 from tests.sim.scripts import SCRIPTS
 from tests.sim.standby import disasters
@@ -95,12 +95,15 @@ MUTANTS = {
     "restored-link": released.RESTORED_LINK_MUTANTS,
     "links": links.MUTANTS,
     "mqtt": mqtt.MUTANTS,
-    "mqtt-lag": mqtt.SLOW_LINK_MUTANTS,
+    "late-filters": mqtt.LATE_FILTER_MUTANTS,
     "succession": mqtt.SUCCESSION_MUTANTS,
     "repeats": [*mqtt.REPEAT_MUTANTS, *released.REPEAT_MUTANTS],
     "restart": general.RESTART_MUTANTS,
     "moved-dead": moves.DEAD_LETTER_MUTANTS,
     "unbound": links.UNBOUND_MUTANTS,
+    "overtaken": links.OVERTAKEN_MUTANTS,
+    "in-doubt": links.IN_DOUBT_MUTANTS,
+    "delayed-stream": streams.DELAYED_MUTANTS,
     "reused-id": mqtt.REUSED_ID_MUTANTS,
     "late-values": mqtt.LATE_VALUE_MUTANTS,
     "late-copies": mqtt.LATE_COPY_MUTANTS,
@@ -111,9 +114,11 @@ MUTANTS = {
     "rollback": standby.ROLLBACK_MUTANTS,
     "core": raft_mutants.MUTANTS,
     "upgrade": upgrade_mutants.MUTANTS,
+    "busy-upgrade": upgrade_mutants.BUSY_MUTANTS,
     "replica": divergence.MUTANTS,
     "recovery": recovery.MUTANTS,
     "rollbacks": rollbacks.MUTANTS,
+    "source-back": rollbacks.SOURCE_MUTANTS,
 }
 PLANTED = [
     (where, number, mutant.__name__)
@@ -145,14 +150,6 @@ def _failure_of(workload: str, mode: str = "safety") -> Callable[[int], str]:
 def _failure_with(*features: str) -> Callable[[int], str]:
     """Only these features of the swarm, so that a new feature does not change the story of a seed."""
     return lambda seed: swarm.staged(seed, set(features)).execute().failure
-
-
-def _slow_link_failure(seed: int) -> str:
-    """MQTT's connections last, but the nodes learn of things at different times."""
-    run = workloads.mqtt(2 * seed + 1)
-    run.parts[0].casts, run.parts[0].crash_ratio = ["sessions", "retained"], 0.002
-    run.limits.faults, run.limits.fault_ms = {"slow_link_to": 1}, 400
-    return run.execute().failure
 
 
 def _relay_failure(seed: int) -> str:
@@ -194,12 +191,13 @@ RUNS = {
         name: _failure_of(name)
         for name in ("streams", "groups", "limits", "links", "mqtt", "recovery", "rollbacks", "standby")
     },
-    "mqtt-lag": _slow_link_failure,
     "relay": _relay_failure,
     "backup": _failure_of("backups"),
     "rollback": lambda seed: disasters.tell(disasters.Rollback, seed).failure,
+    "source-back": lambda seed: story.tell(seed, story.SourceGoesBack).failure,
     "core": _core_failure,
-    "upgrade": upgrade_failure,
+    "upgrade": upgrades.failure,
+    "busy-upgrade": lambda seed: upgrades.failure(seed, upgrades.BusyUpgrade),
     "replica": _replica_failure,
 }
 

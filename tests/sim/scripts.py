@@ -5,7 +5,9 @@ from functools import partial
 
 from cluster.replication.envelope import Envelope
 from cluster.types import METADATA_GROUP
+from node.broker.metadata.records import LinkAction
 from node.broker.queues import commands, engine
+from node.broker.version import Behaviour
 from node.protocols.amqp091.wire.methods import QueueBindOk
 from node.session.delivery import client_credit
 from tests.amqp_client import ClientEvent, Replied
@@ -29,6 +31,8 @@ from tests.sim.play import Play
 from tests.sim.protocols.parts import Amqp10
 from tests.sim.queues import FANNED, Amqp091, Declarations, ExclusiveQueues, Purges, Queues
 from tests.sim.run import Run
+from tests.sim.streams.model import StreamModel
+from tests.sim.streams.part import STREAM, Streams
 from tests.sim.world import LinkRules, SimNode
 
 GRACE_MS = 1_000
@@ -333,6 +337,25 @@ class MovingBacklogs(Story):
                     run.world.start(1)
 
 
+class DelayedStream(Story):
+    """A leader of release 1.0 moves each queue that is drained. A stream looks empty: its messages are delayed."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+        run.limits = Limits(actor_ms=50)
+        run.is_upgraded, run.old_version = True, Behaviour.RELEASE_1_0
+        streams = Streams(run, random.Random(seed))
+        streams.stream = StreamModel(run, run.rng, STREAM, "delayed")
+        streams.stream.delays_ms = (GRACE_MS // 2,)
+        run.parts = [streams, Moves(run), cls(run)]
+        return run
+
+    def play(self) -> None:
+        self.run.faults.stop()
+        self.run.wait(GRACE_MS // 2)
+
+
 def unbound_destination(seed: int) -> Run:
     """The destination of a shovel loses its binding again and again, and nothing else fails."""
     run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
@@ -340,6 +363,42 @@ def unbound_destination(seed: int) -> Run:
     run.limits = Limits(constants, actor_ms=10)
     run.parts = [Links(run, random.Random(seed), [[Shovel]], 1), Play(run, ms=2 * GRACE_MS)]
     return run
+
+
+def overtaking_confirms(seed: int) -> Run:
+    """A shovel that often restarts feeds two queues. One is mostly full, while the other confirms later messages."""
+    run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+    constants = [
+        (link_faults, "KINDS", ("restart_link",)),
+        (chain, "FIRST_WAYS", ("split",)),
+        (chain, "LENGTH_LIMITS", ({"x-max-length": 1},)),
+    ]
+    run.limits = Limits(constants, actor_ms=40)
+    run.parts = [Links(run, random.Random(seed), [[Shovel, Shovel]], 1), Play(run, ms=GRACE_MS)]
+    return run
+
+
+class PauseInDoubt(Story):
+    """A shovel is paused after its destination has taken messages, whose confirms never come."""
+
+    @classmethod
+    def staged(cls, seed: int) -> Run:
+        run = Run(seed, has_fixed_members=True, nodes=1, traits=set())
+        run.limits = Limits(actor_ms=40)
+        run.parts = [Links(run, random.Random(seed), [[Shovel]], 1), cls(run)]
+        return run
+
+    def play(self) -> None:
+        run, links = self.run, self.run.parts[0]
+        (shovel,) = links._links
+        run.faults.stop()
+        links.calm_down()
+        run.until(lambda: shovel.is_running, "the shovel runs")
+        for socket in links._network.sockets:
+            socket.to_link.is_stalled |= socket.is_destination
+        run.until(lambda: any(row["pending"] for row in shovel.rows()), "it waits for confirms")
+        shovel.control(LinkAction.PAUSE)
+        run.until(lambda: not links._network.sockets, "it has stopped")
 
 
 class MqttStory(Story):
@@ -482,6 +541,23 @@ class LateValues(MqttStory):
         run.wait(6 * GRACE_MS)
 
 
+class LateFilters(MqttStory):
+    """Clean sessions subscribe again and again, at a node from which the way to the publishers is slow."""
+
+    def play(self) -> None:
+        run, mqtt = self.run, self.run.parts[0]
+        run.faults.stop()
+        clients = [
+            Subscriber(mqtt, "fickle", ("t/#",), expiry_s=0, is_fickle=True, nodes=(2,)),
+            MqttPublisher(mqtt, "far", expiry_s=0, nodes=(1,)),
+        ]
+        for client in clients:
+            client.restlessness = 0
+        run.until(lambda: all(each.is_connected for each in clients), "the clients are there")
+        run.world.rules[2, 1] = LinkRules((150, 150))
+        run.wait(2 * GRACE_MS)
+
+
 class Wills(MqttStory):
     """The leaders change while devices come and go. Then the only node that the devices know dies."""
 
@@ -510,6 +586,10 @@ SCRIPTS = {
     "moved-dead": MovingDeadLetters.staged,
     "backlogs": MovingBacklogs.staged,
     "unbound": unbound_destination,
+    "overtaken": overtaking_confirms,
+    "in-doubt": PauseInDoubt.staged,
+    "delayed-stream": DelayedStream.staged,
+    "late-filters": LateFilters.staged,
     "reused-id": ReusedPacketId.staged,
     "late-values": LateValues.staged,
     "late-copies": LateCopies.staged,

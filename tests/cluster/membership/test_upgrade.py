@@ -4,7 +4,7 @@ import pytest
 
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
-from tests.cluster.upgrades import NEWER, MixedCluster, failure
+from tests.cluster.upgrades import NEWER, BusyUpgrade, MixedCluster, failure
 from tests.sweeps import sweep
 
 WHAT_TO_DO = "install the Warren that"
@@ -116,3 +116,7 @@ def test_new_process_of_a_peer_knows_nothing_until_it_says_so() -> None:
 def test_members_agree_whatever_is_upgraded_when(seed: int) -> None:
     """Programs are exchanged, and taken back, while nodes fail."""
     assert failure(seed) == ""
+
+
+def test_members_agree_on_commands_that_are_under_way_while_the_version_rises() -> None:
+    assert failure(1, BusyUpgrade) == ""

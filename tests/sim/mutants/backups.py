@@ -10,6 +10,7 @@ from cluster.backup.export import GroupCut
 from cluster.backup.pin_set import PinSet
 from cluster.replication import group, origin
 from cluster.replication.compactor import Compactor
+from tests.sim import backups
 
 Patch = pytest.MonkeyPatch
 
@@ -76,11 +77,16 @@ def a_restore_keeps_old_epochs(patch: Patch) -> None:
 
 
 def a_restore_keeps_the_old_roster(patch: Patch) -> None:
-    patch.setattr(restore, "ROSTER_ROW", b"")
+    def restored_rows(rows: Any, *, is_rollback: bool) -> list[tuple[bytes, bytes]]:
+        rows = list(rows)
+        roster = [(key, value) for key, value in rows if key == restore.ROSTER_ROW]
+        return [*restore.restored_rows(rows, is_rollback=is_rollback), *roster]
+
+    patch.setattr(backups, "restored_rows", restored_rows)
 
 
 MUTANTS = [
-    (groups_are_cut_independently, 1),
+    (groups_are_cut_independently, 2),
     (a_cut_trusts_the_freeze, 1),
     (a_cut_has_only_the_shards_of_the_first_roster, 1),
     (a_checkpoint_changes_under_a_backup, 2),

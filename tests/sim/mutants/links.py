@@ -117,18 +117,18 @@ def a_link_does_not_notice_a_silent_destination(patch: Patch) -> None:
 MUTANTS = [
     (a_destination_does_not_deduplicate, 1),
     (a_link_acks_before_the_confirm, 1),
-    (a_link_acks_what_a_confirm_has_overtaken, 82),
     (a_link_takes_a_refusal_for_a_confirm, 1),
     (an_unroutable_message_of_a_link_is_confirmed, 1),
     (a_link_raises_its_low_mark_too_soon, 7),
     (all_consumers_of_a_link_share_one_sequence, 2),
     (nothing_is_reserved_for_a_link_that_has_failed, 2),
     (numbers_are_lost_at_the_take_over_of_a_link, 1),
-    (a_paused_link_returns_what_may_have_arrived, 8),
     (a_link_overtakes_what_a_full_queue_has_refused, 8),
     (a_checkpoint_forgets_the_numbers_of_a_link, 2),
     (a_link_does_not_notice_a_silent_destination, 12),
 ]
 """Each with a seed that notices it; 0: none is known, and the hunt must search."""
 
-UNBOUND_MUTANTS = [(a_link_overtakes_what_had_no_route, 2)]
+OVERTAKEN_MUTANTS = [(a_link_acks_what_a_confirm_has_overtaken, 6)]
+IN_DOUBT_MUTANTS = [(a_paused_link_returns_what_may_have_arrived, 1)]
+UNBOUND_MUTANTS = [(a_link_overtakes_what_had_no_route, 4)]

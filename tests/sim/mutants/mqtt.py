@@ -259,8 +259,8 @@ LATE_COPY_MUTANTS = [(a_copy_follows_a_newer_value, 3)]
 
 LATE_VALUE_MUTANTS = [(a_stored_value_does_not_wait_for_its_predecessors, 5)]
 
-WILL_MUTANTS = [(a_will_is_sent_without_its_number, 3), (the_death_of_a_node_sends_no_wills, 1)]
+WILL_MUTANTS = [(a_will_is_sent_without_its_number, 5), (the_death_of_a_node_sends_no_wills, 1)]
 
 REPEAT_MUTANTS = [(the_inbox_takes_a_number_again, 1)]
 
-SLOW_LINK_MUTANTS = [(suback_comes_before_the_peers_know, 116)]
+LATE_FILTER_MUTANTS = [(suback_comes_before_the_peers_know, 2)]

@@ -78,11 +78,11 @@ def a_planned_switch_counts_as_a_rollback(patch: Patch) -> None:
 MUTANTS = [
     (a_publishers_packet_ids_stay_open, 1),
     (a_subscribers_packet_ids_are_not_freed, 1),
-    (each_connection_frees_the_same_packet_ids, 1),
+    (each_connection_frees_the_same_packet_ids, 6),
     (a_stream_gives_out_lost_offsets, 1),
     (each_restore_of_a_backup_skips_the_same_offsets, 5),
     (a_recovery_tells_no_shard, 6),
-    (queues_remember_the_numbers_of_a_shard_that_went_back, 6),
     (a_copy_of_an_old_release_is_told_before_its_upgrade, 14),
     (a_planned_switch_counts_as_a_rollback, 3),
 ]
+SOURCE_MUTANTS = [(queues_remember_the_numbers_of_a_shard_that_went_back, 1)]

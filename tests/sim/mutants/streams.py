@@ -137,7 +137,8 @@ MUTANTS = [
     (a_standby_waits_for_ever, 1),
     (stored_offsets_are_not_saved, 2),
     (retention_drops_one_more, 3),
-    (an_empty_stream_counts_as_drained, 1),
     (a_filter_judges_a_slice_by_its_first_message, 2),
 ]
 """Each with a seed that notices it."""
+
+DELAYED_MUTANTS = [(an_empty_stream_counts_as_drained, 1)]

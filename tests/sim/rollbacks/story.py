@@ -187,7 +187,7 @@ class Story:
     def _recover(self) -> None:
         """Two replicas of some shards go on without the third, and are then lost."""
         cluster, rng, owed = self.cluster, self._rng, self._owed()
-        starved = rng.choice(((1,), (2,), (1, 2)))
+        starved = self._starved_shards()
         lost = rng.sample(cluster.roster.placements[starved[0]].voters, 2)
 
         def starve(sim: SimNode, envelope: Envelope) -> None:
@@ -211,6 +211,9 @@ class Story:
         recovery.recover(cluster, cluster.running()[0], *[f"n{node}" for node in lost])
         self._go_back(owed, "recoveries")
 
+    def _starved_shards(self) -> tuple[int, ...]:
+        return self._rng.choice(((1,), (2,), (1, 2)))
+
     def _go_back(self, owed: Owed, kind: str) -> None:
         self._check_repeats()
         self.report.changes[kind] += 1
@@ -219,8 +222,19 @@ class Story:
             flow.owed, flow.repeatable = set(kept), flow.count
 
 
-def tell(seed: int, *, keep_trace: bool = False) -> Report:
-    story = Story(seed, keep_trace=keep_trace)
+class SourceGoesBack(Story):
+    """One recovery, in which only the shard that sends the dead letters goes back."""
+
+    def __init__(self, seed: int, *, keep_trace: bool) -> None:
+        super().__init__(3 * seed, keep_trace=keep_trace)  # these seeds have the nodes for a recovery
+        self._events = [self._recover]
+
+    def _starved_shards(self) -> tuple[int, ...]:
+        return (self.cluster.cores[1].metadata.topology.queue("/", "dying").group,)
+
+
+def tell(seed: int, kind: type[Story] = Story, *, keep_trace: bool = False) -> Report:
+    story = kind(seed, keep_trace=keep_trace)
     try:
         story.tell()
     except Violation as violation:

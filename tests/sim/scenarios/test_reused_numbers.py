@@ -16,7 +16,7 @@ from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster, SimMqttClient
 from tests.sim.recovery import recover
 from tests.sim.rollbacks.clients import KEPT
-from tests.sim.rollbacks.story import tell
+from tests.sim.rollbacks.story import SourceGoesBack, tell
 from tests.sim.scenarios.test_cluster import step
 from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
 from tests.sim.scenarios.test_recovery_of_shards import placed
@@ -219,3 +219,8 @@ def test_delivery_tag_of_the_lost_cluster_settles_nothing() -> None:
     step(cluster, client, 100)
     assert [each.reply_code for each in client.events if isinstance(each, ChannelGone)] == [406]
     assert cluster.cores[1].shards[1].counts(cluster.cores[1].metadata.topology.queue("/", "q").uid)[0] == 1
+
+
+@pytest.mark.long
+def test_messages_arrive_after_only_one_shard_has_gone_back() -> None:
+    assert tell(1, SourceGoesBack).failure == ""

@@ -40,6 +40,7 @@ class StreamModel:
         self.run, self.name, self.kind = run, name, kind
         self.uid = self.truncated = 0
         self.is_purged = False
+        self.delays_ms: tuple[int, ...] = (0, 0, 20, 300)
         self.bytes_max = rng.choice((500, 6_000, 30_000))
         self.messages: dict[int, Message] = {}
         self.entries: list[tuple[int, int]] = []
@@ -69,7 +70,7 @@ class StreamModel:
     def properties(self, message: Message) -> BasicProperties:
         headers: Table = {"x-stream-filter-value": value} if (value := value_of(message)) else {}
         if self.kind == "delayed":
-            headers["x-delay"] = self.run.rng.choice((0, 0, 20, 300))
+            headers["x-delay"] = self.run.rng.choice(self.delays_ms)
         return BasicProperties(headers=headers or None)
 
     def draw_filter(self, rng: random.Random) -> Filter:
