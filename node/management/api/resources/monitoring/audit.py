@@ -45,7 +45,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
         """List the changes, newest first. Returns `items`, and the cursor `next`; a page before the last may be empty.
 
         `is_recording` is false until all nodes are upgraded. `is_complete` is false if older records are out of reach.
-        `displaced_ms_by_user` lists each `user` whose records up to `until_ms` have made room for newer ones.
+        `displaced` lists each `user` whose records up to `until_ms` have made room for newer ones.
         """
         params, core = request.params(AuditParams), request.node.core
         if not 1 <= params.count <= COUNT_MAX:
