@@ -7,7 +7,6 @@ import socket
 from collections.abc import Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
 
 from cluster.backup.restore import FOUNDER_NODE_ID
@@ -304,7 +303,11 @@ class Bootstrap:
 
     async def _open_when_there_is_space(self, set_reason: Callable[[str], None], stop: asyncio.Event) -> bool:
         """Open the store. A member waits for disk space, because another process would fare no better."""
-        report = partial(asyncio.get_running_loop().call_soon_threadsafe, set_reason)
+        loop = asyncio.get_running_loop()
+
+        def report(reason: str) -> None:
+            loop.call_soon_threadsafe(set_reason, reason)
+
         while not stop.is_set():
             try:
                 with ThreadPoolExecutor(1) as pool:  # it replays the journal, which can take seconds
