@@ -132,7 +132,7 @@ def test_scrub_has_only_the_damaged_replica_copied(tmp_path: Path) -> None:
         fill(cluster)
         one = cluster.nodes[0]
         one.stop()
-        row = checkpoint_position(one, 1)
+        row = checkpoint_position(one, 0)  # the shard may soon write a checkpoint, which would heal its row
         cluster.restart(one)
         assert flip_bodies(one, [row])
         one.api("POST", "cluster/disks/scrub", {"names": ["n1"]})
