@@ -15,7 +15,7 @@ from tests.contract.drivers import main_dialects
 from tests.multiplying.memory_scene import Scene, Speaker
 from tests.session.client import Client
 
-BOUNDED = {"AuditTrail", "MetadataRows", "NoteRing", "Allowances", "TimerHeap", "Accounts"}
+BOUNDED = {"AuditTrail", "MetadataRows", "NoteRing", "LossReportLimiter", "TimerHeap", "Accounts"}
 """They remember what is gone, within bounds: the audit trail, notes of losses, old timers, the last changed users."""
 TENANTS = 5
 CONTAINERS = (dict, list, set, deque)

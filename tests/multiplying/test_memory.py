@@ -40,7 +40,7 @@ WITHOUT_A_ROW = {
             RowKind.SUBSCRIBER_NODE,
         ),
         *(RowKind.RETIREMENT, RowKind.CLEARED_RETIREMENT, RowKind.PREDECESSOR),
-        *("local_transient", "node", "options", "moves", "stopwatch", "faults"),
+        *("local_transient_groups", "node", "options", "moves", "stopwatch", "faults"),
     },
     "a cluster knows a few standbys, and a user has the tag once": {RowKind.STANDBY, RowKind.STANDBY_TAG},
     "it is a budget itself": {

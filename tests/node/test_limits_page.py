@@ -95,7 +95,7 @@ CONSTANTS = {
     "Tracing and the audit trail": {
         "recorded losses per queue in 5 s": "broker.queues.observer.LOSSES_PER_WINDOW_MAX",
         "memory per process for recorded losses": "session.tracing.tracer.LOSSES_BYTES_MAX",
-        "new timelines per process and second": "session.tracing.publishes.CHOSEN_PER_S_MAX",
+        "new timelines per process and second": "session.tracing.publishes.TRACED_PER_S_MAX",
         "trace rules per virtual host": "management.api.resources.messages.trace.rules.RULES_MAX",
         "live views per cluster": "session.monitoring.taps.TAPS_MAX",
         "size of the audit trail (`audit_bytes_max`)": "limits.AUDIT_BYTES_MAX",
@@ -104,9 +104,9 @@ CONSTANTS = {
             "broker.metadata.audit.sections.SECTIONS_MAX"
         ),
         "age of an audit record (`audit_age_s_max`)": "limits.AUDIT_AGE_S_MAX",
-        "changes of temporary queues and their bindings": "broker.metadata.audit.trail.TEMPORARY_MAX",
-        "declarations": "broker.metadata.audit.trail.DECLARED_MAX",
-        "other changes": "broker.metadata.audit.trail.OTHERS_MAX",
+        "changes of temporary queues and their bindings": "broker.metadata.audit.trail.TEMPORARY_RECORDS_MAX",
+        "declarations": "broker.metadata.audit.trail.DECLARATION_RECORDS_MAX",
+        "other changes": "broker.metadata.audit.trail.OTHER_RECORDS_MAX",
     },
 }
 """Section of the page -> first cell of a row -> its constant in node/."""
