@@ -29,7 +29,7 @@ def stored_counts(fleet: Fleet) -> list[int]:
 
 
 def test_qos0_for_an_absent_client_is_stored_until_the_upgrade_ends() -> None:
-    """An old replica would take a target with `IF_HAS_CONSUMER_BIT` for an unknown queue, also if the client is there."""
+    """An old replica takes a target with `IF_HAS_CONSUMER_BIT` for an unknown queue, even with the client there."""
     fleet = mixed_fleet(queues_qos0=False)
     device, publisher = fleet.persistent("d"), fleet.connect(node=2)
     device.subscribe(("t", 1))
