@@ -33,11 +33,11 @@ def tag(number: int) -> bytes:
 BODIES = [tag(number).center(100_000, b".") for number in range(MESSAGES)]
 
 
-def fill(cluster: Cluster) -> None:
+def fill(cluster: Cluster, count: int = MESSAGES) -> None:
     with connected(cluster.nodes[0]) as channel:
         channel.confirm_delivery()
         channel.queue_declare("kept", durable=True)
-        for body in BODIES:
+        for body in BODIES[:count]:
             channel.basic_publish("", "kept", body)
     assert all(cluster.wait_caught_up(1, node) for node in cluster.nodes)
 
@@ -49,9 +49,9 @@ def checkpoint_metadata(cluster: Cluster) -> None:
     assert all(cluster.wait_caught_up(0, node) for node in cluster.nodes)
 
 
-def has_all(node: Node) -> bool:
+def has_all(node: Node, count: int = MESSAGES) -> bool:
     with connected(node) as channel:
-        return bool(channel.take("kept", MESSAGES, READY_S_MAX) == BODIES)
+        return bool(channel.take("kept", count, READY_S_MAX) == BODIES[:count])
 
 
 def wait_healed(cluster: Cluster) -> None:
@@ -129,16 +129,16 @@ def test_majority_without_definitions_deletes_no_queue(filled: Cluster) -> None:
 
 def test_scrub_has_only_the_damaged_replica_copied(tmp_path: Path) -> None:
     with Cluster(tmp_path, settings={"shards": 1, "scrub_bytes_per_s_max": "4GiB"}) as cluster:
-        fill(cluster)
+        fill(cluster, 1)  # with more, the idle shard would write a checkpoint, and so heal its row
         one = cluster.nodes[0]
         one.stop()
-        row = checkpoint_position(one, 0)  # the shard may soon write a checkpoint, which would heal its row
+        row = checkpoint_position(one, 1)
         cluster.restart(one)
         assert flip_bodies(one, [row])
         one.api("POST", "cluster/disks/scrub", {"names": ["n1"]})
         assert wait_for(lambda: "supply 1 of its groups and 0 of its" in one.log(), READY_S_MAX)
         wait_healed(cluster)
-        assert has_all(one)
+        assert has_all(one, 1)
 
 
 def test_peers_of_the_last_release_refill_a_replica(tmp_path: Path) -> None:
