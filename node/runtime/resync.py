@@ -26,14 +26,21 @@ from cluster.roster import Roster
 from cluster.types import Entry
 from node.config.settings import Config
 from node.runtime.processes.child import die_with_parent
-from node.storage import rebuild
+from node.storage import fsync, rebuild
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import record_bus_error
 from node.storage.data_directory import DataDirectory, DirectoryHistory, StartupError, stored_cluster_id
 from node.storage.environment import Environment
 from node.storage.errors import DamagedStore, DiskFull, ReadError, StoreError
 from node.storage.log_store import LmdbStore
-from node.storage.quarantine import cluster_of, discard, protect_from_deletion, quarantine, quarantined
+from node.storage.quarantine import (
+    CLUSTER_LABEL_FILE,
+    cluster_of,
+    discard,
+    protect_from_deletion,
+    quarantine,
+    quarantined,
+)
 from node.storage.salvage import salvage
 from node.system.restart import restart
 
@@ -180,14 +187,25 @@ def directory_history_of(directory: DataDirectory) -> DirectoryHistory:
     return DirectoryHistory(member_of, advice, is_trusted=(store / TRUST_FILE).exists())
 
 
-def restart_after_bus_error(store: Path, offset: int, *, is_supervised: bool) -> None:
+def restart_after_bus_error(file: Path, offset: int, *, is_supervised: bool) -> None:
     """Runs on the thread that has failed. The next start says what has happened, and deals with it."""
-    if record_bus_error(store, offset):
+    if _drop_kept_entries(file) if file.name == rebuild.ENTRIES else record_bus_error(file.parent, offset):
         if is_supervised:  # only the main thread has this setting, and `exec` ends all other threads
             die_with_parent(os.getppid(), signal.SIGKILL)
         restart()
-    logger.error("%s/data.mdb cannot be read, and its disk is full or takes no writes: check the disk", store)
+    logger.error("%s cannot be read, and its disk is full or takes no writes: check the disk", file)
     logging.shutdown()
+
+
+def _drop_kept_entries(file: Path) -> bool:
+    """Else each request of a peer would end the process. The quarantined store has them too, so it must stay."""
+    try:
+        fsync.remove(file.with_name(CLUSTER_LABEL_FILE))
+        fsync.remove(file)
+    except OSError:
+        return False
+    logger.warning("%s cannot be read, so this node restarts without it: check the disk", file)
+    return True
 
 
 def rebuild_store(

@@ -48,7 +48,7 @@ class BusErrors:
         self._callback = ctypes.CFUNCTYPE(None, ctypes.c_int, ctypes.c_void_p, ctypes.c_void_p)(self._handle)
 
     def catch(self, on_error: Callable[[Path, int], object]) -> None:
-        """`on_error` gets a store and an offset in its data.mdb. If it returns, the signal ends the process."""
+        """`on_error` gets a file of LMDB and an offset in it. If it returns, the signal ends the process."""
         self._on_error = on_error
         self.install()
 
@@ -76,11 +76,11 @@ def _set_action(action: _Action) -> None:
 
 def _place_of(address: int) -> tuple[Path, int] | None:
     for line in os.fsdecode(Path("/proc/self/maps").read_bytes()).splitlines():
-        if line.endswith("/data.mdb"):
+        if line.endswith(("/data.mdb", "/entries.mdb")):
             span, _, offset, _, _, name = line.split(maxsplit=5)
             start, end = (int(each, 16) for each in span.split("-"))
             if start <= address < end:
-                return Path(name).parent, int(offset, 16) + address - start
+                return Path(name), int(offset, 16) + address - start
     return None
 
 
