@@ -554,7 +554,7 @@ apiVersion: batch/v1
 kind: Job
 metadata:
   # Kubernetes cannot change the pod of a Job, so another pod needs another name.
-  name: shop-warren-secrets-898c8869
+  name: shop-warren-secrets-600ab669
   labels:
     app.kubernetes.io/component: secrets
     app.kubernetes.io/instance: shop
