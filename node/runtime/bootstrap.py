@@ -43,7 +43,7 @@ from node.runtime.removal import set_store_aside, wait_until_may_rejoin
 from node.runtime.restored_start import RestoredStart
 from node.runtime.resync import TRUST_FILE, ResyncTask, directory_history_of, rebuild_store
 from node.runtime.standby.blank_node import Promoted, Standby
-from node.storage import fsync, standby_copy
+from node.storage import fsync, rebuild, standby_copy
 from node.storage.cluster_records import ClusterRecords
 from node.storage.crash_marker import CRASH_FILE
 from node.storage.data_directory import STANDBY_COPY, DataDirectory, StartupError, describe
@@ -311,7 +311,9 @@ class Bootstrap:
         while not stop.is_set():
             try:
                 with ThreadPoolExecutor(1) as pool:  # it replays the journal, which can take seconds
-                    self._adopt_store(await asyncio.wrap_future(pool.submit(self._open, report)))
+                    self._adopt_store(await asyncio.wrap_future(pool.submit(self._open, report, stop.is_set)))
+            except rebuild.Stopped:
+                return False
             except DiskFull as error:
                 if self._directory_history.member_of is None:
                     raise
@@ -321,11 +323,15 @@ class Bootstrap:
                 return True
         return False
 
-    def _open(self, set_reason: Callable[[str], object] = lambda _: None) -> LmdbStore:
+    def _open(
+        self,
+        set_reason: Callable[[str], object] = lambda _: None,
+        must_stop: Callable[[], bool] = lambda: False,
+    ) -> LmdbStore:
         for directory in quarantined(self._store_directory):
             with contextlib.suppress(OSError):
                 release_reserve(directory)
-        rebuild_store(self._store_directory, self._open_environment, self.local.roster, set_reason)
+        rebuild_store(self._store_directory, self._open_environment, self.local.roster, set_reason, must_stop)
         if self._directory_history.is_trusted:
             logger.warning(
                 "%s is used as it is, because it has the file %r", self._store_directory, TRUST_FILE

@@ -209,17 +209,24 @@ def _drop_kept_entries(file: Path) -> bool:
 
 
 def rebuild_store(
-    store: Path, open_copy: Callable[[Path], Environment], roster: Roster, set_reason: Callable[[str], object]
+    store: Path,
+    open_copy: Callable[[Path], Environment],
+    roster: Roster,
+    set_reason: Callable[[str], object],
+    must_stop: Callable[[], bool] = lambda: False,
 ) -> None:
     """Begin a new store with the intact parts of the one that the last process has quarantined, if there is one.
 
     Raises:
         StartupError: the request stays. A later start would rebuild a store that lacks the promises of this one.
+        rebuild.Stopped: `must_stop` has returned True.
     """
     done_bytes, reported_s = Counter[str](), time.monotonic()
 
     def progress(step: str, size_bytes: int) -> None:
         nonlocal reported_s
+        if must_stop():
+            raise rebuild.Stopped
         done_bytes[step] += size_bytes
         if time.monotonic() - reported_s >= PROGRESS_INTERVAL_S:
             reported_s = time.monotonic()
@@ -230,6 +237,9 @@ def rebuild_store(
         try:
             first = partial(first_configuration_of, roster)
             rebuilt = rebuild.rebuild(directory, store, open_copy, first, progress=progress)
+        except rebuild.Stopped:
+            logger.info("the rebuild from %s is stopped, and begins again at the next start", directory)
+            raise
         except Exception as error:  # damaged pages can cause any error, and the peers have the data
             if os.path.lexists(request := directory / rebuild.REQUEST):
                 raise StartupError(f"{request} cannot be removed ({error}): check the disk") from error

@@ -61,6 +61,10 @@ Progress = Callable[[str, int], None]
 """Gets the name of a step, and the bytes that it has handled since the last call."""
 
 
+class Stopped(Exception):
+    """A `Progress` raises it to end a rebuild. The next start begins again, so no store may serve until then."""
+
+
 class Rebuilt(NamedTuple):
     emptied: list[int]
     damaged_entries: list[tuple[int, int]]  # group, index
@@ -100,6 +104,7 @@ def rebuild(
     copy = _copy_path(store)
     if not (quarantine / REQUEST).exists():
         return None
+    is_stopped = False
     try:
         if store.exists():
             return None
@@ -119,9 +124,15 @@ def rebuild(
             environment.close_and_drop_journal(environment.mark)
         write_file(quarantine / DAMAGED_ENTRIES, json.dumps(rebuilt.damaged_entries))
         fsync.rename(copy, store)
+    except Stopped:
+        is_stopped = True
+        with suppress(OSError):  # then it counts as an attempt, like a kill
+            write_file(quarantine / REQUEST, json.dumps([groups, attempts]))
+        raise
     finally:
         shutil.rmtree(copy, ignore_errors=True)
-        fsync.remove(quarantine / REQUEST)
+        if not is_stopped:
+            fsync.remove(quarantine / REQUEST)
     return rebuilt
 
 

@@ -1,5 +1,6 @@
 """A store is rebuilt from what is intact in its quarantined predecessor, and claims nothing else."""
 
+import asyncio
 import os
 import random
 import shutil
@@ -14,6 +15,7 @@ import pytest
 from cluster.interfaces import GroupWrite
 from cluster.types import Entry, HardState, SnapshotMeta
 from node.runtime import resync
+from node.runtime.bootstrap import Bootstrap
 from node.session.faults import Faults
 from node.storage import rebuild
 from node.storage.data_directory import StartupError
@@ -269,6 +271,25 @@ def test_long_rebuild_reports_its_progress(store: Path, monkeypatch: pytest.Monk
     resync.rebuild_store(store, open_copy, Mock(), reasons.append)
     assert all(f"MiB {step}" in "".join(reasons) for step in ("copied", "verified", "kept"))
     check(store, rebuild.Rebuilt([2], []))
+
+
+@pytest.mark.parametrize("step", ["_chunks", "_verify", "_keep_entries"])
+def test_stopped_rebuild_opens_no_store_and_counts_as_no_attempt(store: Path, step: str) -> None:
+    rebuild.request(quarantine(store, "c"), CorruptRow(2, None, "row"))
+    config, directory = Mock(data=store.parent), Mock(path=store.parent)
+    for _ in range(rebuild.ATTEMPTS_MAX):
+        with (
+            patch.multiple("node.runtime.bootstrap", LocalRoster=Mock(), RestoredStart=Mock()),
+            patch.object(Bootstrap, "_open_environment", staticmethod(open_copy)),
+            patch.object(rebuild, "rebuild", partial(rebuild.rebuild, segment_bytes=SEGMENT_BYTES)),
+            patch.object(rebuild, step, wraps=getattr(rebuild, step)) as spy,
+        ):
+            bootstrap, stop = Bootstrap(config, directory, Mock()), Mock(is_set=lambda: spy.called)
+            assert not asyncio.run(bootstrap._open_when_there_is_space(Mock(), stop))
+        assert os.listdir(store.parent) == ["store.damaged"]
+    outcome = start(store)
+    assert outcome == ([2], [])
+    check(store, outcome)
 
 
 def test_stale_or_diverged_store_is_not_copied(store: Path) -> None:
