@@ -94,6 +94,8 @@ class EntryRepair:
         self.lost: dict[tuple[int, int], int] = {}
         self.former_entry: Callable[[int, int], Entry | None] = lambda _gid, _index: None
         """A committed entry that a recovering replica had before it was emptied. It may be the last intact copy."""
+        self.on_risk_of_loss: Callable[[int, int], None] = lambda _gid, _index: None
+        """Called before this node gives up an entry, or lets a peer do so by saying that it has no copy."""
         messenger.on(RepairRequest, self._receive_request)
         messenger.on(RepairReply, self._receive_reply)
 
@@ -212,6 +214,7 @@ class EntryRepair:
         if not candidates and index in group.raft.log.damaged:
             raise group.raft.log.damaged[index]
         if not candidates and self._clock.now_ms - repair.since_ms >= GIVE_UP_MS:
+            self.on_risk_of_loss(group.id, index)
             del self.pending[group.id, index]
             self.lost[group.id, index] = self._clock.now_ms
             return
@@ -241,6 +244,8 @@ class EntryRepair:
         # does: its snapshot waits until the entry is repaired or given up.
         is_incoming = group.gateway is not None and group.gateway.leader != 0
         if copy or is_incoming or (is_applied and not group.raft.recovering):
+            if not copy:
+                self.on_risk_of_loss(request.group, request.index)
             self._messenger.send(node, RepairReply(request.group, request.index, copy, is_applied))
 
     def _receive_reply(self, node: int, reply: RepairReply) -> None:

@@ -16,7 +16,7 @@ from itertools import islice
 from pathlib import Path
 from typing import NoReturn
 
-from cluster.interfaces import LostEntry, RepairPending
+from cluster.interfaces import RepairPending
 from cluster.membership.bootstrap import may_delete_quarantined
 from cluster.membership.peer import Peer
 from cluster.membership.placement import first_configuration_of
@@ -37,9 +37,12 @@ from node.storage.quarantine import (
     CLUSTER_LABEL_FILE,
     cluster_of,
     discard,
+    mark_at_risk,
     protect_from_deletion,
+    protect_if_at_risk,
     quarantine,
     quarantined,
+    unmark_at_risk,
 )
 from node.storage.salvage import salvage
 from node.system.restart import restart
@@ -81,19 +84,19 @@ class ResyncTask:
             group.raft.recovering for group in replicas.groups.values()
         )
         self._background_job: asyncio.Future[None] | None = None
-        self._unrepaired = [
-            key for each in quarantined(self._store_directory) for key in rebuild.damaged_entries(each)
-        ]
+        self._unrepaired = {
+            key: each for each in quarantined(self._store_directory) for key in rebuild.damaged_entries(each)
+        }
         repair.former_entry = self._former_entry
+        repair.on_risk_of_loss = self._on_risk_of_loss
 
     def poll(self) -> None:
         self._polls += 1
         if self._background_job is not None and not self._background_job.done():
             return
-        if self._unrepaired:
-            self._unrepaired[:SALVAGES_PER_POLL_MAX] = [
-                key for key in self._unrepaired[:SALVAGES_PER_POLL_MAX] if self._lacks(*key)
-            ]
+        for key in list(islice(self._unrepaired, SALVAGES_PER_POLL_MAX)):
+            if not self._lacks(*key):
+                del self._unrepaired[key]
         if (
             self._is_recovering
             and not self._unrepaired
@@ -118,15 +121,24 @@ class ResyncTask:
         if index > group.applied or group.machine.is_counting:
             return True
         try:
-            with contextlib.suppress(KeyError):  # nothing in it is live
-                self._repair.entry(gid, index)
+            self._repair.entry(gid, index)
         except RepairPending:
             return True
-        except LostEntry:
-            pass
-        if (gid, index) in self._repair.lost:
-            protect_from_deletion(self._store_directory)
+        except KeyError:  # it is given up, or nothing in it is live
+            return False
+        unmark_at_risk(self._store_directory, gid, index)
         return False
+
+    def _on_risk_of_loss(self, gid: int, index: int) -> None:
+        """Blocks until the mark is durable: once its messages are dropped, a lost entry looks like a consumed one."""
+        if (directory := self._unrepaired.get((gid, index))) is None:
+            return
+        group = self._replicas.groups[gid]
+        if index > group.applied or group.machine.is_counting or index in group.machine.live():
+            try:
+                mark_at_risk(directory, gid, index)
+            except OSError:
+                protect_from_deletion(self._store_directory)  # this needs no space
 
     def _former_entry(self, gid: int, index: int) -> Entry | None:
         """A recovery may replace committed entries. It also takes the labels from the quarantines."""
@@ -152,6 +164,7 @@ class ResyncTask:
     def _end_quarantines(self, unrecovered: int) -> None:
         record = self._cluster_records.bootstrap_record
         assert record is not None
+        protect_if_at_risk(self._store_directory)
         for directory in quarantined(self._store_directory):
             if not may_delete_quarantined(cluster_of(directory), record, unrecovered):
                 logger.warning(

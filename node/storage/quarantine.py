@@ -15,6 +15,8 @@ DAMAGED_SUFFIX = ".damaged"
 FORMER_SUFFIX = ".former"
 """The suffix of the intact store of a removed member that joins again."""
 CLUSTER_LABEL_FILE = "cluster"
+AT_RISK_PREFIX = "at-risk."
+"""Of an empty file for each damaged entry that the cluster may have given up."""
 QUARANTINES_MAX = 3
 """A disk that damages one store after the other must not be filled with them."""
 
@@ -58,6 +60,32 @@ def protect_from_deletion(store: Path) -> None:
     for target in quarantined(store):
         with contextlib.suppress(OSError):  # then `discard` will fail too
             fsync.remove(target / CLUSTER_LABEL_FILE)
+
+
+def mark_at_risk(target: Path, group: int, index: int) -> None:
+    """Record durably that a quarantined store may have the last copy of an entry. Raises OSError."""
+    if not (mark := _at_risk_file(target, group, index)).exists():
+        mark.touch()
+        fsync.sync_directory(target)
+
+
+def unmark_at_risk(store: Path, group: int, index: int) -> None:
+    for target in quarantined(store):
+        with contextlib.suppress(OSError):  # then the store is only kept longer
+            _at_risk_file(target, group, index).unlink()
+
+
+def protect_if_at_risk(store: Path) -> None:
+    """Keep the stores in quarantine if an entry is still marked. The marks go, or they would keep later stores too."""
+    if marks := [mark for target in quarantined(store) for mark in target.glob(f"{AT_RISK_PREFIX}*")]:
+        protect_from_deletion(store)
+        with contextlib.suppress(OSError):
+            for mark in marks:
+                mark.unlink()
+
+
+def _at_risk_file(target: Path, group: int, index: int) -> Path:
+    return target / f"{AT_RISK_PREFIX}{group}-{index}"
 
 
 def quarantined(store: Path) -> list[Path]:
