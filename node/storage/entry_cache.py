@@ -10,12 +10,15 @@ from collections.abc import Callable
 from cluster.types import Entry
 from node.sizes import Holder, SelfSizing, Sizes
 
-ENTRY_OVERHEAD_BYTES = 300
+ENTRY_OVERHEAD_BYTES = 460
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
 PRUNE_SCAN_MAX = 4096
-"""Entries that one call of `prune_unneeded` looks at."""
+"""New entries that one call of `prune_unneeded` looks at, and old ones."""
+RECHECKS_PER_KEPT_ENTRY = 4
+"""More than one, so that the entries of consumed messages leave faster than others come."""
 
 EntryKey = tuple[int, int]
+_Place = tuple[int, EntryKey]  # with the number of its write
 
 
 class EntryCache(SelfSizing):
@@ -25,8 +28,9 @@ class EntryCache(SelfSizing):
         self.bytes_max = bytes_max
         self.bytes = 0
         self._entries: dict[EntryKey, tuple[int, Entry]] = {}
-        self._eviction_order: deque[tuple[int, EntryKey]] = deque()
-        self._kept_after_prune: deque[tuple[int, EntryKey]] = deque()  # they come before `_eviction_order`
+        self._eviction_order: deque[_Place] = deque()
+        self._kept_after_prune: deque[_Place] = deque()  # they come before `_eviction_order`
+        self._rechecked: deque[_Place] = deque()  # and these before `_kept_after_prune`
         self._durable_write_number = self._prunable_write_number = 0
 
     def put(self, group: int, entry: Entry, write: int) -> None:
@@ -61,22 +65,35 @@ class EntryCache(SelfSizing):
             self._evict(self.bytes_max)
 
     def prune_unneeded(self, is_needed: Callable[[int, int], bool]) -> None:
-        """Drop the entries that were durable at the last call, unless they are needed. Each is asked about once."""
-        order, siftable, self._prunable_write_number = (
-            self._eviction_order,
-            self._prunable_write_number,
-            self._durable_write_number,
-        )
+        """Drop the entries that were durable at the last call, unless they are needed.
+
+        Those that stay are asked about again, in turn, as others join them. So an idle node has no work.
+        """
+        order, kept = self._eviction_order, self._kept_after_prune
+        prunable, self._prunable_write_number = self._prunable_write_number, self._durable_write_number
+        old_count = len(kept)
         for _ in range(PRUNE_SCAN_MAX):
-            if not order or order[0][0] > siftable:
+            if not order or order[0][0] > prunable:
+                break
+            self._keep_or_drop(order.popleft(), kept, is_needed)
+        new_count = len(kept) - old_count
+        recheck_count = min(old_count, RECHECKS_PER_KEPT_ENTRY * new_count, PRUNE_SCAN_MAX)
+        for _ in range(recheck_count):
+            self._keep_or_drop(kept.popleft(), self._rechecked, is_needed)
+        if recheck_count == old_count:
+            self._rechecked += kept
+            self._kept_after_prune, self._rechecked = self._rechecked, deque()
+
+    def _keep_or_drop(
+        self, place: _Place, kept: deque[_Place], is_needed: Callable[[int, int], bool]
+    ) -> None:
+        write, key = place
+        if key in self._entries and self._entries[key][0] == write:
+            if is_needed(*key):
+                kept.append(place)
                 return
-            write, key = place = order.popleft()
-            if key in self._entries and self._entries[key][0] == write:
-                if is_needed(*key):
-                    self._kept_after_prune.append(place)
-                    continue
-                self.drop(*key)
-            self.bytes -= ENTRY_OVERHEAD_BYTES
+            self.drop(*key)
+        self.bytes -= ENTRY_OVERHEAD_BYTES
 
     def drop_durable(self) -> None:
         self._evict(0)
@@ -86,7 +103,9 @@ class EntryCache(SelfSizing):
 
     def _evict(self, bytes_max: int) -> None:
         entries = self._entries
-        while self.bytes > bytes_max and (order := self._kept_after_prune or self._eviction_order):
+        while self.bytes > bytes_max and (
+            order := self._rechecked or self._kept_after_prune or self._eviction_order
+        ):
             write, key = order[0]
             if write > self._durable_write_number:
                 return
