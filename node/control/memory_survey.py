@@ -11,7 +11,7 @@ from enum import Enum, auto
 from functools import cache
 from gc import get_referents
 from itertools import islice
-from sys import getsizeof
+from sys import getsizeof, modules
 from types import CodeType, FrameType, FunctionType, ModuleType, TracebackType
 from typing import Any, Final
 
@@ -33,6 +33,7 @@ _CONTAINER_TYPES: Final = (dict, list, tuple, set, frozenset, deque)
 _SHARED_TYPES: Final = (type, ModuleType, CodeType, FrameType, TracebackType, Enum, bool, type(None))
 _TRAVERSED_STDLIB_MODULES: Final = ("builtins", "collections", "functools", "itertools")
 _CONNECTION_TYPES: Final = (ClientSession, ClientChannel, ClientConsumer)
+_CACHED_FUNCTION_TYPE: Final[type] = type(cache(len))
 
 
 class _SizingMethod(Enum):
@@ -105,6 +106,8 @@ class Survey:
         holder = own_holder or holder
         self.sizes.by_holder[holder] += int(_allocated_bytes(each) * share)
         if way is _SizingMethod.OBJECT:
+            if kind is _CACHED_FUNCTION_TYPE and _is_global(each):
+                holder, share = Holder.OTHER, 1  # it exists once, however many connections refer to it
             self._enqueue_unseen(get_referents(each), holder, share)
         elif way is _SizingMethod.FUNCTION:
             self._enqueue_unseen(
@@ -182,6 +185,10 @@ def _sizing_method_of(kind: type) -> tuple[_SizingMethod, Holder | None, tuple[s
             (*slots, "__dict__") if own and kind.__dictoffset__ else (*slots,),
         )
     return _SizingMethod.OBJECT, _holder_of(own), ()
+
+
+def _is_global(function: object) -> bool:
+    return getattr(modules.get(function.__module__), getattr(function, "__name__", ""), None) is function
 
 
 def _is_warren_module(module: str | None) -> bool:

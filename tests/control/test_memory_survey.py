@@ -11,6 +11,7 @@ from node.broker.queues.part import ShardPart
 from node.control import memory_survey
 from node.control.memory_survey import CONNECTIONS_SAMPLE, SAMPLE_MAX, Survey
 from node.protocols.amqp091.wire import methods as m
+from node.protocols.stomp.session.destinations import resolve
 from node.sizes import HOLDER_BY_MODULE, Holder
 from tests.counting import counted
 from tests.links.pair import Broker, Network
@@ -122,3 +123,18 @@ def test_survey_leaves_no_cache_entries_in_abstract_classes() -> None:
     before = weakref.getweakrefcount(kind)
     Survey(kind()).finish()
     assert weakref.getweakrefcount(kind) == before
+
+
+def test_cache_that_sampled_connections_share_is_counted_once_and_not_as_theirs() -> None:
+    def sizes() -> dict[Holder, int]:
+        survey = Survey(None)
+        survey.sizes.measure(Holder.CONNECTIONS, [[resolve] for _ in range(10 * SAMPLE_MAX)])
+        return survey.finish().by_holder
+
+    resolve.cache_clear()
+    before = sizes()
+    for number in range(1000):
+        resolve(b"/topic/%d" % number)
+    after = sizes()
+    assert after[Holder.CONNECTIONS] == before[Holder.CONNECTIONS]
+    assert 100_000 < after[Holder.OTHER] - before[Holder.OTHER] < 500_000
