@@ -141,7 +141,7 @@ class Administration:
         except UnicodeEncodeError:
             raise PreconditionFailed("a name or a text is not valid Unicode") from None
         size_bytes = sum(map(len, parts))
-        charge = charges.SETTING if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_SETTING
+        charge = charges.ADMIN_CHANGE if size_bytes <= charges.SMALL_BYTES_MAX else charges.LARGE_ADMIN_CHANGE
         await self._reserve_memory(charge.times(1, size_bytes))
         had_links = bool(self._core.metadata.links)
         value = await self.submit(caller, text, METADATA_GROUP, command)

@@ -121,7 +121,7 @@ class Listener:
         self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend))
         self._acceptor = Acceptor(self._refused_client_log, pacer)
         self._proxies = TrustedProxies(proxies, self._refused_client_log)
-        frontend.watch_sockets(self._backlog_of, self._has_pending_input)
+        frontend.watch_sockets(self._client_backlog, self._has_pending_input)
 
     async def start(
         self,
@@ -234,7 +234,7 @@ class Listener:
         self._frontend.unread(client.conn, size_bytes, client.pinned_bytes if size_bytes else 0)
         self._schedule_turn()
 
-    def _backlog_of(self, conn: int) -> SocketBacklog:
+    def _client_backlog(self, conn: int) -> SocketBacklog:
         client = self._sockets.get(conn)
         return client.backlog() if client is not None else SocketBacklog()
 

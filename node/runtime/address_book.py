@@ -39,7 +39,7 @@ class AddressBook:
         for node, member in roster.members.items():
             if node != own:
                 with contextlib.suppress(ValueError):
-                    addresses[node] = parse_address(self._address_of(roster, member))
+                    addresses[node] = parse_address(self._dial_address_of(roster, member))
         return addresses
 
     def seeds(self, roster: Roster | None = None) -> list[Address]:
@@ -47,7 +47,7 @@ class AddressBook:
         peers = [peer for peer in self._config.peers if roster is None or roster.named(peer.name) is None]
         return [*[peer.address for peer in peers], *self._config.seeds]
 
-    def _address_of(self, roster: Roster, member: Member) -> str:
+    def _dial_address_of(self, roster: Roster, member: Member) -> str:
         listed = member.profile.address
         replaced, announced = self._announced.get(member.id, ("", ""))
         current = announced if announced and replaced == listed else listed

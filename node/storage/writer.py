@@ -22,7 +22,7 @@ from node.storage.log_store import LmdbStore
 
 RECORD_BYTES_MAX = 1 << 20
 """Turns are joined until they have this many bytes of values. A single turn is never divided."""
-QUIET_BYTES_MAX = 1 << 20
+IDLE_JOURNAL_GROWTH_BYTES_MAX = 1 << 20
 QUIET_CALLS_MIN = 3
 """The journal is quiet after so many calls of `flush_deletions`, with no more bytes between two. A busier one soon
 turns its ring, and an early flush would write messages into LMDB that are about to be trimmed."""
@@ -102,7 +102,7 @@ class Writer:
         """Have deleted replicas and entries free their space, also on a quiet node. Call this about once a second."""
         new_bytes = self._journal.unflushed_bytes - self._last_unflushed_bytes
         self._last_unflushed_bytes += new_bytes
-        self._quiet_calls = self._quiet_calls + 1 if new_bytes <= QUIET_BYTES_MAX else 0
+        self._quiet_calls = self._quiet_calls + 1 if new_bytes <= IDLE_JOURNAL_GROWTH_BYTES_MAX else 0
         is_due = self._quiet_calls >= QUIET_CALLS_MIN and self._flusher.has_deletions()
         if (is_due or self._store.has_unflushed_deletion) and not self._space.stalled:
             self.flush_soon()

@@ -31,7 +31,7 @@ from tests.session.client import Client
 CONNECTED = {"connection", "login"}
 SUBSCRIBED = {"queue", "binding", "consumer"}
 RUN = {"assigned run"}
-SETTING = {"setting"}
+ADMIN_CHANGE = {"setting"}
 LINKED = {"running link", "connection", "login", "channel", "consumer"}
 STREAM = {"x-queue-type": "stream"}
 RUNS = 400
@@ -615,7 +615,9 @@ SETTINGS: dict[RowKind, Callable[[int, str], Any]] = {
 def _settings() -> Iterator[Row]:
     for kind, command in SETTINGS.items():
         covers = (kind, "federation-upstream-set") if kind is RowKind.PARAMETER else (kind,)
-        yield Row(kind.name.lower().replace("_", " "), partial(_setting, command), SETTING, covers, count=16)
+        yield Row(
+            kind.name.lower().replace("_", " "), partial(_setting, command), ADMIN_CHANGE, covers, count=16
+        )
     yield Row("parameter of 12 KB", partial(_setting, _large_parameter), {"large setting"}, count=16)
     yield Row(
         "connection that counts for a limit",
@@ -666,11 +668,11 @@ def _links() -> Iterator[Row]:
     """The brokers at both ends count, with what they charge."""
     slow = {"count": 8, "settle_s": 2.0}
     shovel = (RowKind.LINK, RowKind.LINK_PROGRESS, "shovel")
-    yield Row("shovel", _shovel, SETTING | LINKED | {"queue"}, shovel, **slow)
+    yield Row("shovel", _shovel, ADMIN_CHANGE | LINKED | {"queue"}, shovel, **slow)
     yield Row(
         "MQTT bridge",
         _bridge,
-        SETTING | {"running link", "connection", "login", "session"},
+        ADMIN_CHANGE | {"running link", "connection", "login", "session"},
         ("mqtt-bridge",),
         **slow,
     )

@@ -87,7 +87,7 @@ def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
 def test_trims_free_their_space_once_the_journal_is_quiet(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(writer, "QUIET_BYTES_MAX", 1_000)
+    monkeypatch.setattr(writer, "IDLE_JOURNAL_GROWTH_BYTES_MAX", 1_000)
     harness.write(GroupWrite(1, entries=entries(1, 21, BODY)))
     harness = harness.reopen()
     journal, free_bytes = harness.environment.journal, harness.environment.free_bytes()

@@ -13,7 +13,7 @@ from node.cli.migrate.decisions import Client, Queue, QueueName, why_unmovable
 from node.cli.migrate.definitions import EntitiesByKey, Entity, index_definitions
 from node.cli.migrate.policies import Policies
 from node.cli.migrate.probe import CONNECTION_NAME_PREFIX, Probe
-from node.cli.migrate.settings import by_warren, effective_on_rabbitmq
+from node.cli.migrate.settings import effective_on_rabbitmq, settings_on_warren
 from node.cli.output import Item, get_dotted_field
 from node.links.rabbitmq.options import LOCK_PURPOSE
 from node.links.uri import Uri
@@ -228,7 +228,7 @@ def read_queue(
         definition = policies().definition(row["vhost"], row["name"], kind)
     if definition:  # the deduplication plugin's key has the prefix
         definition = {key.removeprefix("x-"): value for key, value in definition.items()}
-    settings = plain = by_warren(arguments, definition or {}, kind)
+    settings = plain = settings_on_warren(arguments, definition or {}, kind)
     if major is not None:
         settings = effective_on_rabbitmq(arguments, definition or {}, kind, major, rules)
     elif "settings" in row:
@@ -243,7 +243,7 @@ def read_queue(
         size_bytes=size_bytes if isinstance(size_bytes, int) else None,
         is_down=row.get("state") in _DOWN_STATES,
         is_stream=kind == "stream",
-        by_warren=None if major is None else plain,
+        settings_on_warren=None if major is None else plain,
         live=frozenset(name.removeprefix("x-") for name in _live_arguments(row)),
         is_policy_unknown=definition is None,
         has_own_priorities=kind == "quorum" and major is not None and major >= 4,

@@ -44,7 +44,7 @@ class Queue:
 
     Args:
         settings: from its arguments and policies, and the defaults of its broker.
-        by_warren: the settings that the same arguments and policies give on Warren. None: it is on Warren.
+        settings_on_warren: the settings that the same arguments and policies give on Warren. None: it is on Warren.
         live: the keys that were changed while it ran.
         is_policy_unknown: it is not known which policy it follows.
         has_own_priorities: it is a quorum queue of RabbitMQ 4, whose priorities Warren gives only by an argument.
@@ -67,7 +67,7 @@ class Queue:
     is_stream: bool = False
     length: int = 0
     doubt: str = ""
-    by_warren: Settings | None = None
+    settings_on_warren: Settings | None = None
     live: frozenset[str] = frozenset()
     is_policy_unknown: bool = False
     has_own_priorities: bool = False
@@ -203,13 +203,13 @@ def decide(survey: Survey, choices: SkipForcePatterns) -> dict[QueueName, Decisi
 
 def compensating_arguments(old: Queue, new: Queue) -> dict[str, Any]:
     """The live arguments that make up for RabbitMQ's rules and defaults. They replace no choice of the operator."""
-    if old.by_warren is None or old.is_policy_unknown or not _are_comparable(old, new):
+    if old.settings_on_warren is None or old.is_policy_unknown or not _are_comparable(old, new):
         return {}
     return {
         key: old.settings.get(key, DEFAULTS[key])
         for key in _differing_keys(old, new)
         if key not in new.live | RETRY_KEYS  # those cannot change while a queue runs
-        and old.by_warren.get(key) == new.settings.get(key) != old.settings.get(key)
+        and old.settings_on_warren.get(key) == new.settings.get(key) != old.settings.get(key)
     }
 
 

@@ -53,7 +53,7 @@ def inspect_brokers(
     unique = [
         each
         for each in survey.old.values()
-        if each.by_warren and parse_boolean(each.settings.get(DEDUPLICATION_KEY))
+        if each.settings_on_warren and parse_boolean(each.settings.get(DEDUPLICATION_KEY))
     ]
     if unique and _DEDUP_PLUGIN not in plugins:
         yield (
@@ -77,7 +77,7 @@ def inspect_brokers(
             "if their publishers set priorities, declare them here with that argument"
         )
     if any(
-        queue.by_warren is not None and queue.settings.get(UNLIMITED_RETURNS_KEY)
+        queue.settings_on_warren is not None and queue.settings.get(UNLIMITED_RETURNS_KEY)
         for queue in survey.old.values()
     ):
         yield NACK_LIMIT_WARNING

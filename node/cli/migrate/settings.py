@@ -46,7 +46,7 @@ DEFAULTS: Final[Settings] = {
 _STREAM_KEYS: Final = ("max-age", "max-length-bytes")
 
 
-def by_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str, Any]:
+def settings_on_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str, Any]:
     """Of a limit the lower value counts, and otherwise the argument. On a stream the policy counts."""
     own = {key[2:]: value for key, value in arguments.items() if key.startswith("x-")}
     if kind == "stream":
@@ -61,8 +61,8 @@ def by_warren(arguments: Settings, definition: Settings, kind: str) -> dict[str,
 def effective_on_rabbitmq(
     arguments: Settings, definition: Settings, kind: str, major: int, rules: Settings | None = None
 ) -> dict[str, Any]:
-    """As `by_warren`, but for the delivery limit, deduplication, and a quorum queue's `rules`, retries and overflow."""
-    settings = by_warren(arguments, definition, kind)
+    """Differs from Warren in the delivery limit, deduplication, and a quorum queue's `rules`, retries and overflow."""
+    settings = settings_on_warren(arguments, definition, kind)
     for key in QUORUM_RULE_DEFAULTS:
         settings.pop(key, None)
     if kind != "classic":

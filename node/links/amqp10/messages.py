@@ -63,7 +63,7 @@ class Decoder:
         bare = [value_at for code, _, value_at, _ in sections if code > layout.ANNOTATIONS]
         self._last_payload_prefix = payload[: bare[0]] if bare else b"?"
         is_first, count = encoded.fields(layout.value_of(payload, sections, layout.HEADER), 5)[3:]
-        self._is_redelivered = count[0] in encoded.UINTS and encoded.unsigned(count) > 0
+        self._is_redelivered = count[0] in encoded.UINT_CODES and encoded.unsigned(count) > 0
         if self._is_rabbitmq:  # the others do not set first-acquirer
             self._is_redelivered |= not encoded.NULLABLE_BOOLEANS.get(is_first)
             annotations = _annotations(payload, sections)

@@ -39,7 +39,7 @@ _TEXT_BYTES_MAX: Final = 4_096
 _UNCONVERTIBLE_TYPES: Final = b"\x00\x73\x98"
 """A described value, a char and a uuid."""
 _PROPERTY_FIELD_COUNT: Final = 13
-_INTEGERS: Final = encoded.UINTS, encoded.ULONGS, b"\x54\x71", b"\x55\x81"
+_INTEGERS: Final = encoded.UINT_CODES, encoded.ULONG_CODES, b"\x54\x71", b"\x55\x81"
 
 
 class EncodedMessage:
@@ -89,9 +89,9 @@ class EncodedMessage:
     def _deaths(self) -> bytes | None:
         """The tagged value of the header x-death."""
         deaths = self.annotations.get(b"x-opt-deaths", encoded.NULL)
-        if deaths[0] not in encoded.ARRAYS:
+        if deaths[0] not in encoded.ARRAY_CODES:
             return to_field(self.annotations[b"x-death"]) if b"x-death" in self.annotations else None
-        tables = [to_fields(each) for each in encoded.elements(deaths) if each[0] in encoded.MAPS]
+        tables = [to_fields(each) for each in encoded.elements(deaths) if each[0] in encoded.MAP_CODES]
         for table in tables:
             table.pop(b"last-time", None)
             if time := table.pop(b"first-time", None):
@@ -163,7 +163,7 @@ def _sections_by_content(data: bytes, sections: layout.Sections) -> dict[object,
 def _is_unconvertible(value: bytes) -> bool:
     if value[0] < 0xC0:
         return value[0] in _UNCONVERTIBLE_TYPES
-    unlisted = b"" if value[0] in encoded.MAPS else encoded.ULONGS + encoded.ARRAYS
+    unlisted = b"" if value[0] in encoded.MAP_CODES else encoded.ULONG_CODES + encoded.ARRAY_CODES
     return any(each[0] in unlisted or _is_unconvertible(each) for each in encoded.elements(value))
 
 
@@ -191,12 +191,12 @@ def _canonical_form(data: bytes, sections: layout.Sections) -> list[tuple[int, o
 def _canonical_value(value: bytes) -> Any:
     """Its type and content, whichever of the type's encodings it has."""
     code = value[0]
-    if code in encoded.TEXT_CODES or code in encoded.BINARIES:
+    if code in encoded.TEXT_CODES or code in encoded.BINARY_CODES:
         content = encoded.content(value)
         return code & 0xEF if len(content) <= _TEXT_BYTES_MAX else encoded.BINARY, content
-    if code in encoded.LISTS:
+    if code in encoded.LIST_CODES:
         return tuple(map(_canonical_value, encoded.elements(value)))
-    if code in encoded.MAPS:
+    if code in encoded.MAP_CODES:
         return frozenset(
             [(_canonical_value(key), _canonical_value(each)) for key, each in encoded.pairs(value)]
         )

@@ -84,7 +84,7 @@ async def per_stream_series(core: NodeCore, selection: queues.Selection) -> list
     """The series of each stream that this node leads in `selection`, and of its readers."""
     streams: list[tuple[str, _Row]] = []
     readers: list[tuple[str, ReaderStats]] = []
-    for labels, (machine, uid) in await queues.rows(core, selection, _if_stream):
+    for labels, (machine, uid) in await queues.rows(core, selection, _stream_or_none):
         if (stream := machine.stream(uid)) is not None:
             row = _Row(stream.history, len(stream.offsets), lag_max(stream), consumer_lag_max(machine, uid))
             streams.append((labels, row))
@@ -97,5 +97,5 @@ async def per_stream_series(core: NodeCore, selection: queues.Selection) -> list
     ]
 
 
-def _if_stream(machine: QueueMachine, uid: int) -> tuple[QueueMachine, int] | None:
+def _stream_or_none(machine: QueueMachine, uid: int) -> tuple[QueueMachine, int] | None:
     return None if machine.stream(uid) is None else (machine, uid)

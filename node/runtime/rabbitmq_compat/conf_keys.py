@@ -92,7 +92,7 @@ _ERLANG_KEYS = {
     "rabbitmq_auth_backend_ldap.tag_queries": "auth_ldap.queries.tags",
 }
 """Those that have another name in rabbitmq.conf. The others of the application `rabbit` only lose that prefix."""
-_ERLANG_PREFIXES = {
+_CONF_PREFIX_BY_ERLANG_PREFIX = {
     "rabbitmq_management.listener.": "management.listener.",
     "rabbitmq_management.tcp_config.": "management.tcp.",
     "rabbitmq_management.ssl_config.": "management.ssl.",
@@ -213,7 +213,11 @@ def _proplist_pairs(term: Term) -> list[tuple[Term, Term]] | None:
 
 
 def _flatten_term(name: str, term: Term, source: str) -> Iterator[ConfEntry]:
-    renamed = (new + name.removeprefix(old) for old, new in _ERLANG_PREFIXES.items() if name.startswith(old))
+    renamed = (
+        new + name.removeprefix(old)
+        for old, new in _CONF_PREFIX_BY_ERLANG_PREFIX.items()
+        if name.startswith(old)
+    )
     key = _ERLANG_KEYS.get(name) or next(renamed, name)
     if key.startswith("auth_ldap.queries."):
         yield ConfEntry(key, format_term(term), source, name)

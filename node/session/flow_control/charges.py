@@ -80,9 +80,9 @@ READER_NAME: Final = Charge("name of a stored offset", AlarmPolicy.GROWTH, 512)
 PUBLISHER_NAME: Final = Charge("name of a publisher", AlarmPolicy.GROWTH, READER_NAME.size_bytes)
 WAITING_OFFSET: Final = Charge("waiting offset", AlarmPolicy.OPTIONAL, 4 << 10)
 """One with a new name, during an alarm."""
-SETTING: Final = Charge("setting", AlarmPolicy.ESSENTIAL, 16 << 10)
+ADMIN_CHANGE: Final = Charge("setting", AlarmPolicy.ESSENTIAL, 16 << 10)
 """Any small change of an operator: a vhost, a user, a policy or the like. It is paced, but never refused."""
-LARGE_SETTING: Final = Charge("large setting", AlarmPolicy.GROWTH, 0)
+LARGE_ADMIN_CHANGE: Final = Charge("large setting", AlarmPolicy.GROWTH, 0)
 ASSIGNED_RUN: Final = Charge("assigned run", AlarmPolicy.ELASTIC, 1 << 10)
 """Messages that were stored together, from their assignment to a consumer until it has settled them."""
 LINK: Final = Charge("running link", AlarmPolicy.ELASTIC, 64 << 10, is_shared=False)

@@ -93,9 +93,9 @@ class SceneWithoutPrefetch(Scene):
     def __init__(self, consumed_per_s: int, window: int, *, confirms: bool, reads_all: bool = False) -> None:
         super().__init__(consumed_per_s, window, confirms=confirms, prefetch=0)
         self._reads_all = reads_all
-        self.broker.frontend.watch_sockets(self._backlog_of)
+        self.broker.frontend.watch_sockets(self._client_backlog)
 
-    def _backlog_of(self, _conn: int) -> SocketBacklog:
+    def _client_backlog(self, _conn: int) -> SocketBacklog:
         return SocketBacklog(100 * self.published, 0 if self._reads_all else 100 * self.waiting)
 
 

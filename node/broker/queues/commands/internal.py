@@ -5,7 +5,7 @@ from collections.abc import Iterable
 
 from node.broker.queues.commands.framing import U64, U64_PAIR, CommandKind, Parts, frame
 
-DROPPED_DEAD_LETTERS = struct.Struct(">QQB")
+DROPPED_RANGE_STRUCT = struct.Struct(">QQB")
 """The first and the last number of dead letters that have not arrived, and their `Exit`."""
 
 
@@ -37,9 +37,9 @@ def answer_probe(request_id: int, value: int) -> Parts:
 def dead_letters_done(uid: int, last: int, dropped: Iterable[tuple[int, int, int]] = ()) -> Parts:
     """Remove a queue's dead letters up to number `last`: they have reached their queues, or were given up.
 
-    `dropped` tells the latter, ascending; see `DROPPED_DEAD_LETTERS`. It is new in `Behaviour.RELEASE_1_0`.
+    `dropped` tells the latter, ascending; see `DROPPED_RANGE_STRUCT`. It is new in `Behaviour.RELEASE_1_0`.
     """
-    ranges = b"".join([DROPPED_DEAD_LETTERS.pack(*each) for each in dropped])
+    ranges = b"".join([DROPPED_RANGE_STRUCT.pack(*each) for each in dropped])
     return frame(CommandKind.DEAD_LETTERS_DONE, U64_PAIR.pack(uid, last) + ranges)
 
 

@@ -9,7 +9,7 @@ from node.broker.queues.commands.framing import (
     decode_u64,
     decode_u64_pair,
 )
-from node.broker.queues.commands.internal import DROPPED_DEAD_LETTERS
+from node.broker.queues.commands.internal import DROPPED_RANGE_STRUCT
 from node.broker.queues.engine import Engine
 from node.broker.queues.pending import pending_supply_of
 from node.broker.queues.state.books import Exit
@@ -22,15 +22,15 @@ def dead_letters_done(engine: Engine, _meta: ApplyContext, data: bytes, body: in
     uid, last, rest = decode_head(U64_PAIR, data, body, end)
     if rest and (
         engine.version < Behaviour.RELEASE_1_0
-        or len(rest) % DROPPED_DEAD_LETTERS.size
+        or len(rest) % DROPPED_RANGE_STRUCT.size
         or not _DROP_REASONS_BY_VALUE.keys()
-        >= set(rest[DROPPED_DEAD_LETTERS.size - 1 :: DROPPED_DEAD_LETTERS.size])
+        >= set(rest[DROPPED_RANGE_STRUCT.size - 1 :: DROPPED_RANGE_STRUCT.size])
     ):
         raise MalformedCommand
     queue = engine.stored.get(uid)
     if queue is None or queue.is_sealed:
         return
-    for first, last_dropped, reason in DROPPED_DEAD_LETTERS.iter_unpack(rest):
+    for first, last_dropped, reason in DROPPED_RANGE_STRUCT.iter_unpack(rest):
         queue.dead_letters_done(min(first - 1, last))
         queue.dead_letters_done(min(last_dropped, last), _DROP_REASONS_BY_VALUE[reason])
     queue.dead_letters_done(last)

@@ -22,13 +22,13 @@ BINARY: Final = 0xA0
 STRING: Final = 0xA1
 SYMBOL: Final = 0xA3
 
-UINTS: Final = b"\x43\x52\x70"
-ULONGS: Final = b"\x44\x53\x80"
-BINARIES: Final = b"\xa0\xb0"
+UINT_CODES: Final = b"\x43\x52\x70"
+ULONG_CODES: Final = b"\x44\x53\x80"
+BINARY_CODES: Final = b"\xa0\xb0"
 TEXT_CODES: Final = b"\xa1\xb1\xa3\xb3"
-LISTS: Final = b"\x45\xc0\xd0"
-MAPS: Final = b"\xc1\xd1"
-ARRAYS: Final = b"\xe0\xf0"
+LIST_CODES: Final = b"\x45\xc0\xd0"
+MAP_CODES: Final = b"\xc1\xd1"
+ARRAY_CODES: Final = b"\xe0\xf0"
 BOOLEANS: Final = {TRUE: True, b"\x56\x01": True, FALSE: False, b"\x56\x00": False}
 NULLABLE_BOOLEANS: Final = {NULL: False, **BOOLEANS}
 """The values of a boolean field that is false by default."""
@@ -77,9 +77,9 @@ def _content_end(data: bytes, code: int, pos: int, end: int, depth: int) -> int:
 def _elements_end(data: bytes, code: int, start: int, end: int, depth: int) -> int:
     pos = start + WIDTHS[code]
     count = int.from_bytes(data[start:pos])
-    if pos > end or (code in MAPS and count % 2):
+    if pos > end or (code in MAP_CODES and count % 2):
         raise ValueError("a wrong count")
-    if code not in ARRAYS or pos == end:  # some clients leave the constructor out of an empty array
+    if code not in ARRAY_CODES or pos == end:  # some clients leave the constructor out of an empty array
         for _ in range(count):
             pos = checked_end(data, pos, end, depth)
         return pos
@@ -123,7 +123,7 @@ def signed(value: bytes) -> int:
 def elements(value: bytes) -> list[bytes]:
     """Those of a list, map or array. None for null, and for an array of described values or ones without width."""
     pos, found = 1 + 2 * WIDTHS[value[0]], []
-    code = value[pos : pos + 1] if value[0] in ARRAYS else b""
+    code = value[pos : pos + 1] if value[0] in ARRAY_CODES else b""
     if code and not WIDTHS.get(code[0]):
         return []
     pos += len(code)

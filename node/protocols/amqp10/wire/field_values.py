@@ -28,9 +28,9 @@ _SMALL_SIGNED: Final = {0x54: (b"I", 4), 0x55: (b"l", 8)}
 def to_field(value: bytes, depth: int = 1) -> bytes | None:
     """The tagged value for a checked value of AMQP 1.0. It will be inside `depth` tables and arrays."""
     code = value[0]
-    if code in encoded.TEXT_CODES + encoded.BINARIES:
+    if code in encoded.TEXT_CODES + encoded.BINARY_CODES:
         return b"S" + encode_longstr(encoded.content(value))
-    if code in encoded.LISTS + encoded.ARRAYS + encoded.MAPS:
+    if code in encoded.LIST_CODES + encoded.ARRAY_CODES + encoded.MAP_CODES:
         return _to_nested(value, depth + 1) if depth < TABLE_DEPTH_MAX else None
     if code == encoded.UUID:
         return b"S" + encode_longstr(uuid_urn_of(value))
@@ -46,9 +46,9 @@ def _to_number(value: bytes) -> bytes | None:
     code = value[0]
     if code in _FLOAT_STRUCTS and not math.isfinite(_FLOAT_STRUCTS[code].unpack(value[1:])[0]):
         return None
-    if code in encoded.UINTS:
+    if code in encoded.UINT_CODES:
         return b"i" + encoded.unsigned(value).to_bytes(4)
-    if code in encoded.ULONGS:
+    if code in encoded.ULONG_CODES:
         number = encoded.unsigned(value)
         return b"l" + number.to_bytes(8) if number < 1 << 63 else b"S" + encode_longstr(b"%d" % number)
     if code in _SMALL_SIGNED:
@@ -58,7 +58,7 @@ def _to_number(value: bytes) -> bytes | None:
 
 
 def _to_nested(value: bytes, depth: int) -> bytes:
-    if value[0] in encoded.MAPS:
+    if value[0] in encoded.MAP_CODES:
         return b"F" + table_of(to_fields(value, depth))
     return b"A" + encode_longstr(b"".join([to_field(each, depth) or b"" for each in encoded.elements(value)]))
 

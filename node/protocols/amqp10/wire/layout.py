@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 
 from node.protocols.amqp10.wire import encoded
-from node.protocols.amqp10.wire.encoded import BINARIES, LISTS, MAPS, NULL, WIDTHS
+from node.protocols.amqp10.wire.encoded import BINARY_CODES, LIST_CODES, MAP_CODES, NULL, WIDTHS
 
 HEADER, DELIVERY_ANNOTATIONS, ANNOTATIONS, PROPERTIES, APPLICATION_PROPERTIES = range(0x70, 0x75)
 DATA, SEQUENCE, VALUE, FOOTER = range(0x75, 0x79)
@@ -33,7 +33,12 @@ CODES_BY_NAME: Final = {
     b"amqp:amqp-value:*": VALUE,
     b"amqp:footer:map": FOOTER,
 }
-_FORMAT_CODES_BY_SECTION: Final = {HEADER: LISTS, PROPERTIES: LISTS, DATA: BINARIES, SEQUENCE: LISTS}
+_FORMAT_CODES_BY_SECTION: Final = {
+    HEADER: LIST_CODES,
+    PROPERTIES: LIST_CODES,
+    DATA: BINARY_CODES,
+    SEQUENCE: LIST_CODES,
+}
 
 
 def find_sections(message: bytes) -> Sections:
@@ -50,7 +55,7 @@ def find_sections(message: bytes) -> Sections:
             end = encoded.checked_end(message, value_at, len(message))
         except ValueError:
             break
-        if code != VALUE and message[value_at] not in _FORMAT_CODES_BY_SECTION.get(code, MAPS) + NULL:
+        if code != VALUE and message[value_at] not in _FORMAT_CODES_BY_SECTION.get(code, MAP_CODES) + NULL:
             break
         if code == FOOTER and not has_footer:
             has_footer, last = True, FOOTER if last >= DATA else APPLICATION_PROPERTIES
@@ -97,10 +102,10 @@ def restore_body(original: bytes, body: bytes) -> bytes:
     while pos < len(original):
         code, value_at = _read_descriptor(original, pos)
         size = 0
-        if code == DATA and value_at < len(original) and original[value_at] in BINARIES:
+        if code == DATA and value_at < len(original) and original[value_at] in BINARY_CODES:
             end = value_at + 1 + WIDTHS[original[value_at]]
             has_data, size = True, int.from_bytes(original[value_at + 1 : end])
-        elif value_at < len(original) and original[value_at] in LISTS + MAPS:
+        elif value_at < len(original) and original[value_at] in LIST_CODES + MAP_CODES:
             end = encoded.value_end(original, value_at)
         else:
             end = encoded.checked_end(original, value_at, len(original))
@@ -115,7 +120,7 @@ def _read_descriptor(data: bytes, pos: int) -> tuple[int, int]:
     """The code of the section at `pos`, and the offset of its value. Raises ValueError if it is none."""
     value_at = encoded.checked_end(data, pos + 1, len(data))
     value = data[pos + 1 : value_at]
-    if value[0] in encoded.ULONGS:
+    if value[0] in encoded.ULONG_CODES:
         code = encoded.unsigned(value)
     else:
         code = CODES_BY_NAME.get(encoded.content(value), 0) if value[0] in b"\xa3\xb3" else 0

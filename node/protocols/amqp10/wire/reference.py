@@ -14,7 +14,7 @@ from node.message.published_run import SPECIAL_FLAG, PublishedRun
 from node.message.records import joined_record
 from node.message.reference import check_range
 from node.protocols.amqp10.wire import encoded
-from node.protocols.amqp10.wire.encoded import FALSE, NULL, NULLABLE_BOOLEANS, TRUE, UINTS, unsigned
+from node.protocols.amqp10.wire.encoded import FALSE, NULL, NULLABLE_BOOLEANS, TRUE, UINT_CODES, unsigned
 from node.protocols.amqp10.wire.from_record import from_record, stored_at
 from node.protocols.amqp10.wire.layout import find_sections
 from node.protocols.amqp10.wire.scan_items import ACCEPTED, ERROR, FRAME, TRANSFERS, Item
@@ -67,8 +67,8 @@ def _add_transfer(items: list[Item], channel: int, body: bytes) -> bool:
         body[3:end], 10
     )
     if not (
-        all(field[0] in UINTS for field in (handle, delivery_id, message_format))
-        and tag[0] in encoded.BINARIES
+        all(field[0] in UINT_CODES for field in (handle, delivery_id, message_format))
+        and tag[0] in encoded.BINARY_CODES
         and len(encoded.content(tag)) <= _TAG_BYTES_MAX
         and not unsigned(message_format)
         and settled in NULLABLE_BOOLEANS
@@ -95,8 +95,8 @@ def _add_accepted(items: list[Item], channel: int, body: bytes) -> bool:
         NULLABLE_BOOLEANS.get(is_receiver)
         and NULLABLE_BOOLEANS.get(settled)
         and state in _ACCEPTED_STATES
-        and first[0] in UINTS
-        and last[0] in UINTS
+        and first[0] in UINT_CODES
+        and last[0] in UINT_CODES
         and unsigned(first) <= unsigned(last)
     ):
         return False

@@ -98,7 +98,7 @@ def checked_sections(message: bytes, find_sections: SectionFinder) -> Sections:
 
 def user_of(user_id: bytes) -> bytes:
     """The user that the field user-id claims. Empty: none, which some clients send so."""
-    if user_id[0] not in encoded.BINARIES + encoded.TEXT_CODES + NULL:
+    if user_id[0] not in encoded.BINARY_CODES + encoded.TEXT_CODES + NULL:
         raise DecodeError("user-id is not binary")
     return encoded.content(user_id)
 
@@ -109,7 +109,7 @@ def _read_header_section(section: bytes) -> tuple[bytes, bytes, bytes | None]:
     if (
         durable not in encoded.NULLABLE_BOOLEANS
         or priority[0] not in (encoded.UBYTE, *NULL)
-        or ttl[0] not in encoded.UINTS + NULL
+        or ttl[0] not in encoded.UINT_CODES + NULL
     ):
         raise DecodeError("durable, priority or ttl in the header has a wrong type")
     expiration = None if ttl == NULL else b"%d" % encoded.unsigned(ttl)
@@ -132,10 +132,10 @@ def _id_text(value: bytes, name: bytes, headers: dict[bytes, bytes]) -> bytes | 
     """An id as text. One that is binary or long goes into the header `name`."""
     if value[0] == encoded.UUID:
         return uuid_urn_of(value)
-    if value[0] in encoded.ULONGS:
+    if value[0] in encoded.ULONG_CODES:
         return b"%d" % encoded.unsigned(value)
     text = text_of(value)
-    if value[0] in encoded.BINARIES or len(text or b"") > NAME_BYTES_MAX:
+    if value[0] in encoded.BINARY_CODES or len(text or b"") > NAME_BYTES_MAX:
         headers[name] = (b"S" if text else b"x") + encode_longstr(encoded.content(value))
     return text
 

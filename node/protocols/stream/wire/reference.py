@@ -39,7 +39,7 @@ def pack_frames(
         except FrameError:
             break
         ids = [entry.packed_id for entry in taken[-1:] + entries]
-        if not all(_is_valid_plain_entry(entry, target) for entry in entries) or (
+        if not all(_is_plain_within_limits(entry, target) for entry in entries) or (
             target.is_named and ids != sorted({*ids})
         ):
             break
@@ -58,7 +58,7 @@ def pack_frames(
     return [(target.args, len(run), b"".join(run)) for run in runs], packed_ids, offset
 
 
-def _is_valid_plain_entry(entry: Entry, target: Target) -> bool:
+def _is_plain_within_limits(entry: Entry, target: Target) -> bool:
     return (
         entry.is_plain
         and len(entry.data) - 4 <= target.message_bytes_max
