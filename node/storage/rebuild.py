@@ -126,14 +126,19 @@ def rebuild(
         fsync.rename(copy, store)
     except Stopped:
         is_stopped = True
-        with suppress(OSError):  # then it counts as an attempt, like a kill
-            write_file(quarantine / REQUEST, json.dumps([groups, attempts]))
+        _uncount_attempt(quarantine / REQUEST)
         raise
     finally:
         shutil.rmtree(copy, ignore_errors=True)
         if not is_stopped:
             fsync.remove(quarantine / REQUEST)
     return rebuilt
+
+
+def _uncount_attempt(request_file: Path) -> None:
+    with suppress(OSError):  # then the stop counts as an attempt, like a kill
+        groups, attempts = json.loads(request_file.read_text())
+        write_file(request_file, json.dumps([groups, attempts - 1]))
 
 
 def damaged_entries(quarantine: Path) -> list[tuple[int, int]]:
