@@ -13,7 +13,7 @@ import pytest
 import node as present
 from integration import released_mqtt, released_records, released_stores, released_streams
 from integration.backup.commands import api_url, succeed
-from integration.harness import PROGRAM, READY_S_MAX, wait_for
+from integration.harness import END_S_MAX, PROGRAM, READY_S_MAX, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
@@ -71,6 +71,7 @@ def test_data_open_after_all_nodes_have_ended(old: MqttCluster, is_killed: bool)
         assert node.process is not None
         node.process.kill() if is_killed else node.process.terminate()
     for node in old.nodes:
+        node.process.wait(END_S_MAX)  # a second SIGTERM would end Python while it exits
         assert node.stop() == (-9 if is_killed else 0), node.log()
     for node in old.nodes:
         node.program = PROGRAM
