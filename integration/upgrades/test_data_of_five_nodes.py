@@ -51,7 +51,7 @@ def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
                 yield cluster
 
 
-def check(cluster: MqttCluster) -> None:
+def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     def states() -> list[tuple[str, list[object]]]:
         return [(each["version"], each["alarms"]) for each in (node.status() for node in cluster.nodes)]
 
@@ -59,7 +59,7 @@ def check(cluster: MqttCluster) -> None:
         states()
     )
     released_stores.check(cluster.nodes[-1])
-    released_mqtt.check(cluster.mqtt_ports, NUMBERS)
+    released_mqtt.check(cluster.mqtt_ports, NUMBERS, is_restored=is_restored)
     released_streams.check(cluster.nodes[-1], 1)
     released_records.check(cluster.nodes[-1], 1)
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
@@ -95,4 +95,4 @@ def test_backup_restores(old: MqttCluster, tmp_path: Path) -> None:
         open_stream_ports(new)
         succeed("restore", tmp_path / "backup", "--config", new.nodes[0].file)
         with new:
-            check(new)
+            check(new, is_restored=True)
