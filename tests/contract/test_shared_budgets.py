@@ -2,13 +2,17 @@
 
 import pytest
 
+from cluster.replication.envelope import Health
 from node.broker.metadata import changes
+from node.errors import FrameError
 from node.runtime.core_factory import ASSEMBLY_MEMORY_DIVISOR
 from node.session.flow_control import input_budget, output_budget
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_permissions
 from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Message
 from tests.contract.drivers import main_dialects
+from tests.contract.drivers.stream import OF_PUBLISHER
+from tests.contract.test_alarms import set_alarm
 from tests.management.test_status import status_of
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames as stream
@@ -232,3 +236,56 @@ def test_frames_that_expand_do_not_keep_the_budget_from_another_user(
     broker.wait(2 * input_budget.POLL_MS)
     assert not other.link.unsent_bytes and other.outcome is not REFUSED
     assert sum([each.outcome is REFUSED for each in (*clients, second)]) == is_overdrawn
+
+
+@pytest.mark.parametrize("dialect", [each for each in main_dialects() if each.column == "stream"], ids=str)
+@pytest.mark.parametrize("ending", ["close", "disconnect", "error"])
+def test_connections_that_end_during_an_alarm_let_no_waiting_batch_expand(start, ending: str) -> None:
+    """None of them has published yet, so the alarm has not blocked them."""
+    broker = start(**SMALL_NODE)
+    store, frontend = broker.add_store(), broker.cores[1].frontend
+    ready(broker.client())
+    clients = [broker.client() for _ in range(8)]
+    sessions = list(frontend.sessions())[-len(clients) :]
+    batch = stream.sub_entry([stream.data_message(bytes(200_000))] * 5, "gzip")
+    padding = stream.sub_entry([stream.data_message(bytes(150_000))], "none")
+    frame = stream.publish(0, [(1000, batch), (1001, padding)])
+    for client in clients:
+        client.link.send(stream.declare_publisher(OF_PUBLISHER, 0, "t") + frame[:1_000])
+        broker.wait()
+    set_alarm(broker, Health.LOW_ON_MEMORY)
+    for client in clients:
+        client.link.send(frame[1_000:])
+    broker.wait()
+    assert frontend.waiting_count
+    before_bytes = sum([each.submitted_bytes for each in sessions])
+    for session in sessions[:-1]:
+        if ending == "close":
+            frontend.close(session.conn, "by an operator")
+        elif ending == "disconnect":
+            frontend.disconnect(session.conn)
+        else:
+            session.fail(FrameError("malformed"))
+        broker.wait()
+    assert sum([each.submitted_bytes for each in sessions]) - before_bytes == 0
+    set_alarm(broker, Health(0))
+    broker.wait_until(lambda: not frontend.context.pressure.paused and not frontend.pending_bytes)
+    assert broker.cores[1].queues[1].counts(store.uid)[0] == 1 + 6, "the last client has lost nothing"
+
+
+@MAIN
+@pytest.mark.parametrize("gap_ms", [0, 10], ids=["at once", "one by one"])
+def test_large_messages_of_many_connections_wait_for_slow_commits(start, gap_ms: int) -> None:
+    broker = start(**SMALL_NODE)
+    store, frontend = broker.add_store(), broker.cores[1].frontend
+    clients = [ready(broker.client()) for _ in range(12)]
+    broker.world.stall_disk(1)
+    for client in clients:
+        client.driver.publish(Message("t", bytes(250_000)), is_confirmed=True)
+        client.link.send(client.driver.data_to_send())
+        broker.wait(gap_ms)
+    broker.wait(3 * input_budget.STALL_TIMEOUT_MS)
+    assert frontend.pending_bytes < 2 * BUDGET_BYTES
+    broker.world.stall_disk(1, is_stalled=False)
+    broker.wait_until(lambda: broker.cores[1].queues[1].counts(store.uid)[0] == 2 * len(clients))
+    assert all(each.is_open for each in clients)

@@ -136,7 +136,11 @@ class BackPressure:
         submitted = self.submitted
         submitted.set(session, session, session.pending_bytes)
         self._is_full = self._is_full or self.pending_bytes > submitted.bytes_max
-        if self._is_full and not submitted.is_small(session, session.pending_bytes):
+        self.stop_if_over_share(session, session.pending_bytes)
+
+    def stop_if_over_share(self, session: ClientConnection, size_bytes: int) -> None:
+        """While the budget is full, stop a client that holds too much with `size_bytes`, or is about to."""
+        if self._is_full and not self.submitted.is_small(session, size_bytes):
             self._conns_over_share.add(session.conn)
             self.stop(session)
 

@@ -17,6 +17,8 @@ from node.session.interfaces import Output, PauseReading, ResumeReading
 
 STEP_BYTES_MAX: Final = 2 << 20
 """What one read or step may expand, unless a single batch is more. The node does nothing else meanwhile."""
+ALARM_BYTES_MAX: Final = 256 << 10
+"""What one read may expand during an alarm, which blocks a client only once it has published: like a plain read."""
 
 
 class Expansions:
@@ -49,11 +51,13 @@ class Expansions:
         pressure.on_backlog = self._enqueue
 
     def admit(self, session: ClientConnection, size_bytes: int) -> bool:
-        """See `ProtocolConnection.may_expand`. A step gets what it has waited for in any case."""
+        """See `ProtocolConnection.may_expand`. A step gets what it has waited for, unless an alarm has begun."""
         pressure, is_stepping = self._pressure, session is self.stepping
         if is_stepping and self._is_finishing:
             return False
         if session.expanded_bytes and session.expanded_bytes + size_bytes > STEP_BYTES_MAX:
+            return False
+        if session.expanded_bytes + size_bytes > ALARM_BYTES_MAX and pressure.has_alarm(session):
             return False
         if is_stepping:
             has_room = not session.expanded_bytes or pressure.has_room(size_bytes)

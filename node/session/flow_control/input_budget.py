@@ -184,6 +184,9 @@ class InputBudget:
 
     def _set_reservation(self, session: ClientConnection, size_bytes: int) -> None:
         is_less = size_bytes < session.partial_bytes
+        if size_bytes > session.partial_bytes:
+            # A finished message frees its reservation, but stays in memory until it is applied.
+            self._pressure.stop_if_over_share(session, size_bytes)
         if not session.partial_bytes:
             session.received_bytes = size_bytes + BYTES_PER_CHECK_MIN  # it has not had a full interval yet
         session.partial_bytes = size_bytes
