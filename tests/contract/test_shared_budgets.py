@@ -289,3 +289,42 @@ def test_large_messages_of_many_connections_wait_for_slow_commits(start, gap_ms:
     broker.world.stall_disk(1, is_stalled=False)
     broker.wait_until(lambda: broker.cores[1].queues[1].counts(store.uid)[0] == 2 * len(clients))
     assert all(each.is_open for each in clients)
+
+
+@MAIN
+def test_client_that_is_read_again_just_before_a_check_does_not_count_as_stalled(start) -> None:
+    """The rest of its message takes a round trip to arrive, because TCP has stopped it."""
+    broker = start(**SMALL_NODE)
+    broker.add_store()
+    *others, stopped, waiting = [ready(broker.client()) for _ in range(5)]
+    broker.world.stall_disk(1)
+    for client in others:
+        client.publish(body=bytes(250_000))
+    stopped.driver.publish(Message("t", bytes(250_000)), is_confirmed=True)
+    data = stopped.driver.data_to_send()
+    stopped.link.send(data[:1_000])
+    broker.wait()
+    waiting.publish(body=bytes(250_000))
+    broker.wait(input_budget.STALL_TIMEOUT_MS + input_budget.POLL_MS // 2)
+    assert not is_read(broker, stopped)
+    broker.world.stall_disk(1, is_stalled=False)
+    broker.wait(input_budget.POLL_MS)
+    assert stopped.is_open
+    stopped.link.send(data[1_000:])
+    broker.wait_until(lambda: waiting.outcome is DONE)
+
+
+@MAIN
+def test_slow_commits_close_no_publisher_of_large_messages_among_several_users(start) -> None:
+    broker, users = start(**SMALL_NODE), ["bob", "carol", "dave", "erin"]
+    broker.add_store()
+    for user in users:
+        broker.change(*user_with_permissions(user, VHOST))
+    clients = [ready(broker.client(user, PASSWORD)) for user in users * 3]
+    broker.world.stall_disk(1)
+    for client in clients:
+        client.publish(body=bytes(250_000))
+    broker.wait(2 * input_budget.STALL_TIMEOUT_MS)
+    broker.world.stall_disk(1, is_stalled=False)
+    broker.wait_until(lambda: all(each.outcome is not WAITING for each in clients))
+    assert [each.outcome for each in clients] == [DONE] * len(clients)

@@ -138,9 +138,12 @@ class BackPressure:
         self._is_full = self._is_full or self.pending_bytes > submitted.bytes_max
         self.stop_if_over_share(session, session.pending_bytes)
 
+    def is_over_share(self, session: ClientConnection, size_bytes: int) -> bool:
+        return self._is_full and not self.submitted.is_small(session, size_bytes)
+
     def stop_if_over_share(self, session: ClientConnection, size_bytes: int) -> None:
         """While the budget is full, stop a client that holds too much with `size_bytes`, or is about to."""
-        if self._is_full and not self.submitted.is_small(session, size_bytes):
+        if self.is_over_share(session, size_bytes):
             self._conns_over_share.add(session.conn)
             self.stop(session)
 

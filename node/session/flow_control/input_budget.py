@@ -129,13 +129,18 @@ class InputBudget:
                     session.fail(self._stall_error(session))
                 while self._next_within_share() and (largest := self._largest_overdrawn_client()):
                     largest.fail(self._stall_error(largest))
+        for session in filter(self._is_backpressured, self._holders()):
+            session.received_bytes = session.partial_bytes + BYTES_PER_CHECK_MIN  # it has no full interval
         if self.budget.size_bytes <= self.budget.bytes_max and (modest := self._next_within_share()):
             self._admit(modest)
 
     def _next_within_share(self) -> ClientConnection | None:
         """The first that waits for nothing but the budget, and whose user is within its share."""
-        is_within_share, is_over = self.budget.is_within_share, self._pressure.is_over
-        return next((each for each in self.waiting if is_within_share(each) and not is_over(each)), None)
+        pressure = self._pressure
+        for session in filter(self.budget.is_within_share, self.waiting):
+            if not (pressure.is_over(session) or pressure.is_over_share(session, session.core.partial_bytes)):
+                return session
+        return None
 
     def _largest_overdrawn_client(self) -> ClientConnection | None:
         """The largest holder of an overdrawn budget, unless its socket is read."""
