@@ -205,8 +205,8 @@ def _notes_on_unused(unused: list[ConfEntry], rabbitmq: Sources) -> Iterator[str
                 f"{entry.source}: Warren does not run static shovels, so these move nothing: {entry.value}; "
                 "add them to the definitions, or with `warren links add-shovel` (docs/operations/links.md)"
             )
-            continue
-        names.setdefault(entry.source or "variables", {})[entry.name] = None
+        elif not warning_for(entry):
+            names.setdefault(entry.source or "variables", {})[entry.name] = None
     for source, each in names.items():
         yield f"{source}: no effect in Warren: {', '.join(each)}"
     yield from filter(None, map(warning_for, unused))
