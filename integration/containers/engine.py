@@ -151,6 +151,7 @@ class Containers(Cluster):
         self._image = image
         self._lock, base = claim_ports(3)
         self.nodes, self.storage_nodes, self._is_relayed = [], [], False
+        self.former_nodes = []
         self._volumes: list[Any] = []
         self._network = client.networks.create(self._prefix, driver="bridge", check_duplicate=True)
         try:
