@@ -63,6 +63,16 @@ class Release:
     def pods(self) -> dict[str, Json]:
         return {pod["metadata"]["name"]: pod for pod in self.get("pods", SELECTOR)["items"]}
 
+    def delete_pods(self, *names: str) -> None:
+        """Wait until they are gone. kubectl's own wait can go on for ever, if a new pod takes the name at once."""
+
+        def uids() -> set[str]:
+            return {pod["metadata"]["uid"] for name, pod in self.pods().items() if name in names}
+
+        deleted = uids()
+        self.kubectl("delete", "pod", *names, "--wait=false")
+        self.kubernetes.wait_until("the pods are gone", lambda: not deleted & uids())
+
     def ready(self) -> set[str]:
         """The pods that are ready, and are not being deleted."""
         pods = self.pods().items()

@@ -81,7 +81,7 @@ def test_backup_to_s3_is_restored_into_another_size(blank: Release, s3: dict[str
     print(blank.kubectl("logs", PODS[0], "--container=restore"), end="")
     assert take_all(blank) == MESSAGES
     blank.kubectl("delete", "pvc", f"data-{PODS[0]}", "--wait=false")
-    blank.kubectl("delete", "pod", PODS[0])
+    blank.delete_pods(PODS[0])
     blank.wait_healthy()
     assert "nothing is restored" in blank.kubectl("logs", PODS[0], "--container=restore")
     assert take_all(blank) == []

@@ -19,6 +19,6 @@ def test_chart_works_on_ipv6_alone(release: Release) -> None:
     ] * 3
     with release.traffic("ipv6") as figures:
         assert "one message" in release.helm("test", "--logs")
-        release.kubectl("delete", "pod", PODS[0])
+        release.delete_pods(PODS[0])
         release.wait_healthy()
     assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)

@@ -69,7 +69,7 @@ def test_recovery_from_a_lost_majority(blank: Release) -> None:
     blank.warren("publish", "orders", "order-1")
     blank.wait_healthy()
     blank.kubectl("delete", "pvc", *(f"data-{pod}" for pod in lost), "--wait=false")
-    blank.kubectl("delete", "pod", *lost)
+    blank.delete_pods(*lost)
     recover = ("exec", survivor, "--", "warren", "recover", "--lost", ",".join(lost), "--yes")
 
     def has_recovered() -> bool:

@@ -89,7 +89,7 @@ def test_one_link_broken(release: Release) -> None:
 @pytest.mark.long
 def test_pod_deleted(release: Release) -> None:
     with scene(release, "pod-deleted") as figures:
-        release.kubectl("delete", "pod", PODS[1])
+        release.delete_pods(PODS[1])
     assert figures.reconnects >= 2
 
 
@@ -107,7 +107,7 @@ def test_volume_lost(release: Release) -> None:
     before = release.get("pvc", claim)["spec"]["volumeName"]
     with scene(release, "volume-lost"):
         release.kubectl("delete", "pvc", claim, "--wait=false")
-        release.kubectl("delete", "pod", PODS[2])
+        release.delete_pods(PODS[2])
     assert release.get("pvc", claim)["spec"]["volumeName"] != before
 
 
@@ -127,7 +127,7 @@ def test_drain(release: Release) -> None:
 def test_all_pods_deleted(release: Release) -> None:
     before = identities(release)
     with scene(release, "all-pods-deleted"):
-        release.kubectl("delete", "pod", SELECTOR)
+        release.delete_pods(*release.pods())
     assert identities(release) & before == set()
 
 

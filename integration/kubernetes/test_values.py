@@ -67,7 +67,7 @@ def test_upgrade_from_the_chart_of_a_release(
     notes = release.deploy("--reuse-values")
     assert ("Restart all pods together" in notes) == must_restart_together
     assert release.get("statefulset", FULL_NAME)["spec"]["updateStrategy"]["rollingUpdate"]["partition"] == 0
-    release.kubectl("delete", "pod", "--all")
+    release.delete_pods(*release.pods())
     release.wait_healthy()
     assert [len(release.status(pod)["shards"]) for pod in release.pods().values()] == [1 + 8] * 3
     release.helm("uninstall")
