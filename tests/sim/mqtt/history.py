@@ -78,7 +78,6 @@ class Receiver:
     qos_owed: int = 2
     arrivals: Counter[Message] = field(default_factory=Counter)
     last: dict[str, Message] = field(default_factory=dict)
-    newest: dict[str, int] = field(default_factory=dict)  # by topic: the highest number of a live message
     stored: dict[str, Message] = field(default_factory=dict)  # by topic: the last value from the store
     births: dict[str, int] = field(default_factory=dict)  # by topic: the newest connection
 
@@ -177,7 +176,6 @@ class MqttHistory:
         receiver.arrivals[message] += 1
         require(receiver.arrivals[message] <= message.copies, "twice", where)
         receiver.last[message.topic] = message
-        receiver.newest[message.topic] = max(receiver.newest.get(message.topic, 0), message.number)
         if not receiver.is_ordered:
             return
         born = receiver.births.get(message.topic, 0)
@@ -223,7 +221,7 @@ class MqttHistory:
         if message.is_stray or message.connection:
             return
         receiver.stored[message.topic] = message
-        is_stale = message.number < receiver.newest.get(message.topic, 0)
+        is_stale = any(_supersedes(live, count, message) for live, count in receiver.arrivals.items())
         require(not is_stale, "stale retained value", f"{message} at {receiver.name} follows a newer one")
         if span is not None and span in self.spans and receiver.qos:
             for later in self._streams[message.stream]:
@@ -263,3 +261,16 @@ class MqttHistory:
 
 def _is_owed(message: Message, receiver: Receiver) -> bool:
     return any(span.receiver is receiver for span in message.owed)
+
+
+def _supersedes(live: Message, arrival_count: int, stored: Message) -> bool:
+    """Whether `live`, which has arrived so often, was published after `stored`.
+
+    At QoS 1 a repeat is a publication of its own: after 1, 2 and the repeat of 1, the retained value is 1.
+    """
+    if live.topic != stored.topic or live.number <= stored.number:
+        return False
+    if stored.copies == 1:
+        return True
+    (_, live_ms), (_, repeated_ms) = live.sendings[arrival_count - 1], stored.sendings[-1]
+    return live_ms >= repeated_ms

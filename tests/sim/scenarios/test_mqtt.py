@@ -1,6 +1,8 @@
 """MQTT under faults: a few of its random runs, and the races that they have shown."""
 
 import json
+from collections import Counter
+from contextlib import nullcontext
 
 import pytest
 
@@ -11,7 +13,9 @@ from node.protocols.mqtt.session.subscribing.interest import Announcement
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Fleet
 from tests.sim import workloads
+from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimMqttClient
+from tests.sim.mqtt.history import MqttHistory, Receiver
 
 
 @pytest.mark.long
@@ -62,6 +66,31 @@ def test_an_old_value_in_the_queue_does_not_hide_the_retained_one() -> None:
     (second,) = reader.send(wire.ack("PUBACK", first.packet_id))
     rest = reader.send(wire.ack("PUBACK", second.packet_id))
     assert [each.payload for each in (first, second, *rest)] == [b"first", b"waits", b"stored"]
+
+
+@pytest.mark.parametrize(
+    ("qos", "old_sent_ms", "new_sent_ms", "new_arrivals", "is_stale"),
+    [
+        pytest.param(1, [1], [2], 1, True, id="no repeat"),
+        pytest.param(1, [1, 3], [2, 3], 1, False, id="repeated after the newer one"),
+        pytest.param(1, [1, 2], [2], 1, True, id="repeated before the newer one"),
+        pytest.param(1, [1, 3], [2, 3], 2, True, id="the repeat of the newer one has arrived"),
+        pytest.param(2, [1, 3], [2, 3], 1, True, id="repeated at QoS 2"),
+    ],
+)
+def test_only_a_later_repeat_at_qos_1_may_bring_a_retained_value_back(
+    qos: int, old_sent_ms: list[int], new_sent_ms: list[int], new_arrivals: int, *, is_stale: bool
+) -> None:
+    history, reader = MqttHistory(Fleet(1).cluster, Counter()), Receiver("reader", qos)
+    old, new = [history.new_message("t", qos, "writer", is_retained=True) for _ in range(2)]
+    for message, times in ((old, old_sent_ms), (new, new_sent_ms)):
+        for sent_ms in times:
+            history.send(message)
+            message.sendings.append((1, sent_ms))
+    for _ in range(new_arrivals):
+        history.arrive(reader, new, is_current=True)
+    with pytest.raises(Violation, match="stale retained value") if is_stale else nullcontext():
+        history.arrive_retained(reader, old, None)
 
 
 def at_home_in(fleet: Fleet, node: int) -> str:
