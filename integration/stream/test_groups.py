@@ -17,6 +17,11 @@ pytestmark = [pytest.mark.long, pytest.mark.alone, pytest.mark.timeout(900)]
 
 PARTITIONS = [f"java.live-{index}" for index in range(4)]
 MEMBERS = 3
+JVM_OPTIONS = f"-XX:ActiveProcessorCount={len(PARTITIONS)}"
+"""stream-client 1.13.1 has a recovery thread for each processor, from 2 to 4, and needs one for each partition.
+
+With fewer, all can wait for the connection's thread, while that waits in a ConsumerUpdate for one of them. A Subscribe
+then times out, and the client forgets that subscription without ending it."""
 
 
 def turns(node: Node) -> Counter[tuple[str, bool]]:
@@ -24,19 +29,30 @@ def turns(node: Node) -> Counter[tuple[str, bool]]:
     return Counter((each["queue"]["name"], each["active"]) for each in node.api("GET", "stream/consumers"))
 
 
+def describe_subscriptions(node: Node) -> str:
+    return "\n".join(
+        sorted(
+            f"{each['queue']['name']}: id {each['subscription_id']} of {each['connection_details']['name']} "
+            f"on {each['connection_details']['node']}, {each['activity_status']}, {each['credits']} credits"
+            for each in node.api("GET", "stream/consumers")
+        )
+    )
+
+
 def wait_whole(load: Load, node: Node) -> None:
     """Wait until all members are back, one is active in each partition, and they have missed no number."""
     goal = max(load.confirmed, default=0) + PROGRESS
     numbers = set(range(1, goal))
     assert wait_for(lambda: numbers <= set(load.received), READY_S_MAX), (
-        f"{min(numbers - set(load.received))} is missed; confirmed {len(load.confirmed)}; {turns(node)}"
+        f"{min(numbers - set(load.received))} is missed; confirmed {len(load.confirmed)}\n"
+        f"{describe_subscriptions(node)}"
     )
     whole = {
         (name, is_active): 1 if is_active else MEMBERS - 1
         for name in PARTITIONS
         for is_active in (True, False)
     }
-    assert wait_for(lambda: turns(node) == whole, READY_S_MAX, every_s=0.5), turns(node)
+    assert wait_for(lambda: turns(node) == whole, READY_S_MAX, every_s=0.5), describe_subscriptions(node)
 
 
 @pytest.mark.parametrize("end", [Node.kill, Node.stop])
@@ -46,7 +62,8 @@ def test_each_partition_gets_an_active_consumer_again_and_nothing_is_missed(
     library, load = installed("java"), Load("java")
     with behind_haproxy(tmp_path) as cluster:
         nodes = cluster.nodes
-        with library.running("group", {"NAME": load.name, "PORT": str(cluster.port)}) as process:
+        variables = {"NAME": load.name, "PORT": str(cluster.port), "JDK_JAVA_OPTIONS": JVM_OPTIONS}
+        with library.running("group", variables) as process:
             threading.Thread(target=load.read, args=(process.stdout,), daemon=True).start()
             wait_whole(load, nodes[0])
             for node, other in zip(nodes, nodes[1:] + nodes[:1], strict=True):

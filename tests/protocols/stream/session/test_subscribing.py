@@ -162,6 +162,15 @@ def test_partition_is_handed_on_after_the_answer_and_the_offset_of_its_member(br
     assert second.code(f.subscribe, 1, "s", properties=MEMBER) is Code.PRECONDITION_FAILED
 
 
+def test_repeated_subscribe_adds_no_member(peer: Peer) -> None:
+    """Java's client repeats a Subscribe that has timed out."""
+    codes = [peer.code(f.subscribe, 0, "s", properties=MEMBER) for _ in range(3)]
+    assert codes == [OK, Code.SUBSCRIPTION_EXISTS, Code.SUBSCRIPTION_EXISTS]
+    other = Peer(peer.broker)
+    assert (other.code(f.subscribe, 0, "s", properties=MEMBER), other.frames) == (OK, [])
+    assert (peer.code(f.unsubscribe, 0), try_admit_in_order(other)) == (OK, [True])
+
+
 def test_member_needs_a_name(peer: Peer) -> None:
     assert (
         peer.code(f.subscribe, 0, "s", properties={"single-active-consumer": "true"})
