@@ -30,7 +30,7 @@ def amqp10_drain_does_not_ask_the_group(patch: Patch) -> None:
 @needs({"AMQP 1.0"})
 def amqp10_released_counts_as_accepted(patch: Patch) -> None:
     original = session.Settle
-    patch.setattr(session, "Settle", lambda link, _outcome, deliveries: original(link, ACKED, deliveries))
+    patch.setattr(session, "Settle", lambda link, _outcome, *rest: original(link, ACKED, *rest))
 
 
 @needs({"STOMP"})
