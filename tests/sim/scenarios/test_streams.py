@@ -27,7 +27,7 @@ COVERED = {
     "snapshots of a merged stream",
     "member changes of a merged stream",
     "restores of a merged stream",
-    "aborted moves of a stream",
+    "queues moved with a stream's messages",
 }
 
 
