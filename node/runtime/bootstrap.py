@@ -312,7 +312,7 @@ class Bootstrap:
             try:
                 with ThreadPoolExecutor(1) as pool:  # it replays the journal, which can take seconds
                     self._adopt_store(await asyncio.wrap_future(pool.submit(self._open, report, stop.is_set)))
-            except rebuild.Stopped:
+            except rebuild.RebuildCancelled:
                 return False
             except DiskFull as error:
                 if self._directory_history.member_of is None:

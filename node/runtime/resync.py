@@ -35,14 +35,14 @@ from node.storage.errors import DamagedStore, DiskFull, ReadError, StoreError
 from node.storage.log_store import LmdbStore
 from node.storage.quarantine import (
     CLUSTER_LABEL_FILE,
+    clear_at_risk,
     cluster_of,
     discard,
-    mark_at_risk,
     protect_from_deletion,
     protect_if_at_risk,
     quarantine,
     quarantined,
-    unmark_at_risk,
+    record_at_risk,
 )
 from node.storage.salvage import salvage
 from node.system.restart import restart
@@ -126,17 +126,17 @@ class ResyncTask:
             return True
         except KeyError:  # it is given up, or nothing in it is live
             return False
-        unmark_at_risk(self._store_directory, gid, index)
+        clear_at_risk(self._store_directory, gid, index)
         return False
 
     def _on_risk_of_loss(self, gid: int, index: int) -> None:
-        """Blocks until the mark is durable: once its messages are dropped, a lost entry looks like a consumed one."""
+        """Blocks until the record is durable: once its messages are dropped, a lost entry looks like a consumed one."""
         if (directory := self._unrepaired.get((gid, index))) is None:
             return
         group = self._replicas.groups[gid]
         if index > group.applied or group.machine.is_counting or index in group.machine.live():
             try:
-                mark_at_risk(directory, gid, index)
+                record_at_risk(directory, gid, index)
             except OSError:
                 protect_from_deletion(self._store_directory)  # this needs no space
 
@@ -232,14 +232,14 @@ def rebuild_store(
 
     Raises:
         StartupError: the request stays. A later start would rebuild a store that lacks the promises of this one.
-        rebuild.Stopped: `must_stop` has returned True.
+        rebuild.RebuildCancelled: `must_stop` has returned True.
     """
     done_bytes, reported_s = Counter[str](), time.monotonic()
 
     def progress(step: str, size_bytes: int) -> None:
         nonlocal reported_s
         if must_stop():
-            raise rebuild.Stopped
+            raise rebuild.RebuildCancelled
         done_bytes[step] += size_bytes
         if time.monotonic() - reported_s >= PROGRESS_INTERVAL_S:
             reported_s = time.monotonic()
@@ -250,7 +250,7 @@ def rebuild_store(
         try:
             first = partial(first_configuration_of, roster)
             rebuilt = rebuild.rebuild(directory, store, open_copy, first, progress=progress)
-        except rebuild.Stopped:
+        except rebuild.RebuildCancelled:
             logger.info("the rebuild from %s is stopped, and begins again at the next start", directory)
             raise
         except Exception as error:  # damaged pages can cause any error, and the peers have the data

@@ -62,14 +62,14 @@ def protect_from_deletion(store: Path) -> None:
             fsync.remove(target / CLUSTER_LABEL_FILE)
 
 
-def mark_at_risk(target: Path, group: int, index: int) -> None:
+def record_at_risk(target: Path, group: int, index: int) -> None:
     """Record durably that a quarantined store may have the last copy of an entry. Raises OSError."""
-    if not (mark := _at_risk_file(target, group, index)).exists():
-        mark.touch()
+    if not (file := _at_risk_file(target, group, index)).exists():
+        file.touch()
         fsync.sync_directory(target)
 
 
-def unmark_at_risk(store: Path, group: int, index: int) -> None:
+def clear_at_risk(store: Path, group: int, index: int) -> None:
     for target in quarantined(store):
         with contextlib.suppress(OSError):  # then the store is only kept longer
             _at_risk_file(target, group, index).unlink()

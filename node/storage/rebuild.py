@@ -61,7 +61,7 @@ Progress = Callable[[str, int], None]
 """Gets the name of a step, and the bytes that it has handled since the last call."""
 
 
-class Stopped(Exception):
+class RebuildCancelled(Exception):
     """A `Progress` raises it to end a rebuild. The next start begins again, so no store may serve until then."""
 
 
@@ -124,7 +124,7 @@ def rebuild(
             environment.close_and_drop_journal(environment.mark)
         write_file(quarantine / DAMAGED_ENTRIES, json.dumps(rebuilt.damaged_entries))
         fsync.rename(copy, store)
-    except Stopped:
+    except RebuildCancelled:
         is_stopped = True
         _uncount_attempt(quarantine / REQUEST)
         raise
