@@ -164,7 +164,11 @@ class ResyncTask:
     def _end_quarantines(self, unrecovered: int) -> None:
         record = self._cluster_records.bootstrap_record
         assert record is not None
-        protect_if_at_risk(self._store_directory)
+        try:
+            protect_if_at_risk(self._store_directory)
+        except OSError as error:
+            logger.warning("the stores in quarantine are kept: %s; check the disk", error)
+            return
         for directory in quarantined(self._store_directory):
             if not may_delete_quarantined(cluster_of(directory), record, unrecovered):
                 logger.warning(

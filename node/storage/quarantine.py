@@ -76,12 +76,17 @@ def clear_at_risk(store: Path, group: int, index: int) -> None:
 
 
 def protect_if_at_risk(store: Path) -> None:
-    """Keep the stores in quarantine if an entry is still marked. The marks go, or they would keep later stores too."""
-    if marks := [mark for target in quarantined(store) for mark in target.glob(f"{AT_RISK_PREFIX}*")]:
-        protect_from_deletion(store)
-        with contextlib.suppress(OSError):
-            for mark in marks:
-                mark.unlink()
+    """Keep the stores in quarantine if an entry is still at risk. Its file goes, or it would keep later stores too.
+
+    Raises:
+        OSError: no store may be deleted now.
+    """
+    targets = quarantined(store)
+    if files := [file for each in targets for file in each.iterdir() if file.name.startswith(AT_RISK_PREFIX)]:
+        for target in targets:
+            fsync.remove(target / CLUSTER_LABEL_FILE)
+        for file in files:
+            file.unlink(missing_ok=True)
 
 
 def _at_risk_file(target: Path, group: int, index: int) -> Path:

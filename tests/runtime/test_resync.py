@@ -10,7 +10,7 @@ import pytest
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.repair.entry_repair import GIVE_UP_MS
 from node.runtime.resync import ResyncTask
-from node.storage.quarantine import quarantine
+from node.storage.quarantine import quarantine, record_at_risk
 from node.storage.rebuild import DAMAGED_ENTRIES
 from tests.cluster.multiraft.test_host import ListMachine
 from tests.cluster.repair.test_entry_repair import GROUP, Damaged, KeepingMachine
@@ -79,3 +79,16 @@ def test_quarantine_goes_if_its_entry_is_consumed(monkeypatch: pytest.MonkeyPatc
     monkeypatch.setattr(KeepingMachine, "live", ListMachine.live)
     cluster.start_task().poll()
     assert not cluster.quarantine.exists()
+
+
+def test_quarantine_stays_if_the_disk_refuses_once_to_protect_it(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    cluster = Resyncing(monkeypatch, tmp_path)
+    record_at_risk(cluster.quarantine, GROUP, cluster.index)
+    monkeypatch.setattr(KeepingMachine, "live", ListMachine.live)
+    with monkeypatch.context() as failing:
+        failing.setattr("node.storage.fsync.remove", Mock(side_effect=OSError))
+        cluster.start_task().poll()
+    cluster.start_task().poll()
+    assert (cluster.quarantine / DAMAGED_ENTRIES).exists()
