@@ -24,7 +24,7 @@ class ProgressLine:
         return self
 
     def __exit__(self, *_: object) -> None:
-        self._erase()
+        self.erase()
 
     def begin(self, step: str, total: int) -> None:
         self._step_name, self._total, self._done, self._begun_at = step, total, 0, time.monotonic()
@@ -47,13 +47,13 @@ class ProgressLine:
         self.show(text + "\n" * is_wide)
 
     def show(self, text: str) -> None:
-        self._erase()
+        self.erase()
         print(text, end="" if self._is_terminal else "\n", file=sys.stderr, flush=True)
 
     def note(self, text: str) -> None:
-        self._erase()
+        self.erase()
         print_note(text)
 
-    def _erase(self) -> None:
+    def erase(self) -> None:
         if self._is_terminal:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)

@@ -114,8 +114,12 @@ def describe_scrub(scrub: Item) -> str:
         last = f"the last scrub ended {format_span(max(0, int(time.time() - scrub['ended_ms'] / 1000)))} ago"
     if scrub["state"] == "idle":
         return last if scrub["ended_ms"] is None else f"{last}, and found {scrub['outcome']}"
-    percent = min(99, 100 * scrub["checked_bytes"] // max(1, scrub["total_bytes"]))
-    return f"a scrub is at {percent} %, and has found {scrub['outcome']}; {last}"
+    return f"a scrub is at {scrub_percent(scrub)} %, and has found {scrub['outcome']}; {last}"
+
+
+def scrub_percent(scrub: Item) -> int:
+    """Stays below 100, because the store can grow during a pass."""
+    return min(99, int(100 * scrub["checked_bytes"] / max(1, scrub["total_bytes"])))
 
 
 def _memory_lines(status: Json) -> list[str]:

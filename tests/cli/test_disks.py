@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from node.cli import api_client
+from node.cli import api_client, progress_line
 from node.cli.main import main
 from node.cli.status import describe_scrub
 from node.management.scrubs import ScrubStatus
@@ -52,10 +52,13 @@ def test_scrub_reports_its_progress_and_its_end(
     peer: type[Peer], capsys, monkeypatch, *, last, code, text
 ) -> None:
     monkeypatch.setattr(api_client, "POLL_S", 0)
-    peer.responses += [(200, json.dumps([each.row("n1")])) for each in (ScrubStatus("running", 1, 4), last)]
+    monkeypatch.setattr(progress_line, "LOG_INTERVAL_S", 0)
+    running = [ScrubStatus("running", checked, 4) for checked in (1, 1, 1, 2)]
+    peer.responses += [(200, json.dumps([each.row("n1")])) for each in (*running, last)]
     assert main(["disks", "scrub"]) == code
     out, err = capsys.readouterr()
-    assert out.startswith("n1: a scrub is at 25 %") and text in out + err
+    assert err.startswith("scrubbing: n1 25 %\nscrubbing: n1 50 %\n") and text in out + err
+    assert "%" not in out
 
 
 def test_progress_makes_sense_although_the_store_has_grown_and_the_clock_was_set_back() -> None:

@@ -10,7 +10,8 @@ from node.cli.http_client import RequestError
 from node.cli.listing import show_fields
 from node.cli.moves import REPORT_S
 from node.cli.output import Item, print_line, print_note
-from node.cli.status import describe_scrub
+from node.cli.progress_line import ProgressLine
+from node.cli.status import describe_scrub, scrub_percent
 
 _SIZE_FIELDS = ("allocated", "used", "reclaimable")
 _COLUMNS = {field.upper(): field for field in ("name", *_SIZE_FIELDS, "shrink", "error")}
@@ -87,7 +88,8 @@ def _scrub(api: ApiClient, options: argparse.Namespace) -> None:
                 print_line(f"{row['name']} has begun: its `warren status` shows the progress")
     else:
         try:
-            rows = _wait_for_scrubs(api, rows)
+            with ProgressLine() as progress:
+                rows = _wait_for_scrubs(api, rows, progress)
         except KeyboardInterrupt:
             print_note("the nodes go on: run this again to see the progress")
             raise
@@ -95,21 +97,21 @@ def _scrub(api: ApiClient, options: argparse.Namespace) -> None:
         raise RequestError("; ".join(failures))
 
 
-def _wait_for_scrubs(api: ApiClient, begun: list[Item]) -> list[Item]:
+def _wait_for_scrubs(api: ApiClient, begun: list[Item], progress: ProgressLine) -> list[Item]:
     """Returns the last row of each node."""
-    running, ended, due_s = {row["name"] for row in begun}, [], 0.0
-    for rows in chain([begun], api.poll("cluster", "disks", "scrub", report=print_note)):
-        if is_due := time.monotonic() >= due_s:
-            due_s = time.monotonic() + REPORT_S
+    running, ended = {row["name"]: 0 for row in begun}, []
+    for rows in chain([begun], api.poll("cluster", "disks", "scrub", report=progress.note)):
         watched = [row for row in rows if row["name"] in running]
         for row in watched:
             if row["state"] == "idle" and row["ended_ms"] is None:
                 row["error"] = "it has restarted or has a new store: see its log, and run this again"
-            elif row["state"] == "idle" or (row["state"] == "running" and is_due):
+            elif row["state"] == "idle":
+                progress.erase()
                 print_line(f"{row['name']}: {describe_scrub(row)}")
         ended += [row for row in watched if row["state"] != "running"]
-        if not (running := {row["name"] for row in watched if row["state"] == "running"}):
+        if not (running := {row["name"]: scrub_percent(row) for row in watched if row["state"] == "running"}):
             break
+        progress.update("scrubbing: " + ", ".join(f"{name} {percent} %" for name, percent in running.items()))
     return ended
 
 
