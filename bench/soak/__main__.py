@@ -42,6 +42,7 @@ CROWD_S = 7
 ACHIEVED_SHARE_MIN = 0.95
 """Of the rounds that the pace asks for. A plateau under less churn proves less."""
 SAMPLE_S = 10
+PROGRESS_S = 300
 BACKLOG_S = 8
 """How long the publishers go on without consumers, before the standby takes over."""
 FAULTS_PER_BACKUP = 3
@@ -75,7 +76,9 @@ class Soak:
             if isinstance(self._primary, Primary):
                 self._disturb(self._primary, seconds, fault_s, clients)
             else:
-                self._sample_until(seconds, clients)
+                while self._elapsed_s() < seconds:
+                    self._sample_until(min(self._elapsed_s() + PROGRESS_S, seconds), clients)
+                    self._print_progress(f"{self._errors.total()} errors")
             self._stop.set()
             _join(churners)
             print(plain(CREATED.table(self._elapsed_s())), flush=True)
@@ -144,10 +147,13 @@ class Soak:
             self._calm_from_s = self._elapsed_s() + TIMEOUT_S
             if number % FAULTS_PER_BACKUP == 0:
                 succeed(self._primary.nodes[number % 2], "backup", self._backups, "--keep", "2")
-            memory = ", ".join(f"{each.private_bytes / MIB:.0f}" for each in self.samples[-4:])
-            confirmed = sum(flow.confirmed for flow in self._flows)
-            done = f"{fault.__name__} {node.name}; {confirmed:,} confirmed; memory {memory} MiB"
-            print(f"{self._elapsed_s() / 60:5.1f} minutes: {done}", flush=True)
+            self._print_progress(f"{fault.__name__} {node.name}")
+
+    def _print_progress(self, event: str) -> None:
+        memory = ", ".join(f"{each.private_bytes / MIB:.0f}" for each in self.samples[-4:])
+        confirmed = sum(flow.confirmed for flow in self._flows)
+        done = f"{event}; {confirmed:,} confirmed; memory {memory} MiB"
+        print(f"{self._elapsed_s() / 60:5.1f} minutes: {done}", flush=True)
 
     def _sample_until(self, end_s: float, clients: list[Future[None]]) -> None:
         while self._elapsed_s() < end_s:
