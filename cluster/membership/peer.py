@@ -1,13 +1,13 @@
 """What a node knows of another node."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from cluster.replication.envelope import Envelope, HealthReport
+from cluster.replication.envelope import Envelope, HealthReport, PeerMessage
 
 
 @dataclass(slots=True)
 class Peer:
-    """Another node. All times are those of this node's clock, but for `clock_ms`."""
+    """Another node. All times are those of this node's clock, unless they say otherwise."""
 
     boot: int = 0
     # The highest high-water mark of its store; if a lower one comes later, the store has lost something.
@@ -23,6 +23,8 @@ class Peer:
     clock_ms: int = 0  # its own clock in its newest envelope
     contact_ms: int = 0  # it is known to have received from this node at this time or later
     report: HealthReport | None = None  # its newest one; None: there was none yet, or its release makes none
+    # By type and group: its own clock when it sent the newest of its `STATE_REPORTS`.
+    report_clocks_ms: dict[tuple[type, int], int] = field(default_factory=dict)
 
     def record_envelope(self, envelope: Envelope, now_ms: int) -> bool:
         """Returns whether the envelope has the newest reading of its clock. One from the bulk lane may be old."""
@@ -34,4 +36,12 @@ class Peer:
         if not envelope.clock_ms or envelope.clock_ms < self.clock_ms:
             return False
         self.clock_ms = envelope.clock_ms
+        return True
+
+    def record_report(self, report: PeerMessage, clock_ms: int) -> bool:
+        """Returns whether it is the newest of its kind. Envelopes without one may overtake it on the other lane."""
+        key = (report.__class__, getattr(report, "group", 0))
+        if clock_ms < self.report_clocks_ms.get(key, 0):
+            return False
+        self.report_clocks_ms[key] = clock_ms
         return True

@@ -37,6 +37,7 @@ from cluster.repair.snapshot_receivers import SnapshotReceivers
 from cluster.repair.snapshot_senders import SnapshotSenders
 from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.envelope import (
+    STATE_REPORTS,
     Batch,
     Envelope,
     Expect,
@@ -457,7 +458,9 @@ class Host:
         for each in envelope.peer_messages:
             if each.__class__ not in ROUTINE_MESSAGES:
                 self.idle_mode.last_active_tick = self.clock.ticks
-            if validator.admits(each):
+            if validator.admits(each) and (
+                each.__class__ not in STATE_REPORTS or peer.record_report(each, envelope.clock_ms)
+            ):
                 self.messenger.receive(node, each)
         if self.windows.waiting:
             self.windows.wake_next()
@@ -525,7 +528,7 @@ class Host:
     def _peer_restarted(self, node: int, boot: int) -> None:
         peer = self.peers[node]
         peer.boot, peer.ended, peer.version = boot, False, 0
-        peer.report, peer.clock_ms = None, 0
+        peer.report, peer.clock_ms, peer.report_clocks_ms = None, 0, {}
         self.quiescence.drop_peer(node)
         self.transients.note_owner_boot(self.transients.proxies[transient_group_of(node)], boot)
         self.senders.drop_peer(node)

@@ -384,6 +384,9 @@ PIGGYBACKED: dict[type, Callable[[Any, Any], PeerMessage]] = {
 """These are not worth an envelope. They wait for the next one to their peer, at most until its next health report.
 Meanwhile the function makes one message out of two of the same type and group."""
 
+STATE_REPORTS = frozenset({HealthReport, StoredBytes, UsageReport, DiskReport, MemoryReport})
+"""Each replaces the last one of its type and group. So the receiver drops one that a newer one has overtaken."""
+
 
 @dataclass(slots=True)
 class Envelope:

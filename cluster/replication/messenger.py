@@ -4,6 +4,7 @@ A message is as reliable as its envelope: it may be lost, late or doubled. Whoev
 
 To add a peer message:
 1. Add a `NamedTuple` to `PeerMessage` in envelope.py, and to `PIGGYBACKED` if it is not worth an envelope of its own.
+   If only the newest one counts, add it to `STATE_REPORTS` too.
 2. Add a message with the same field names to proto/cluster/wire/peer.proto, and a row to cluster/transport/codec.py.
    Run "make proto". A large message belongs in `BULK_MESSAGE_TYPES`, so that no vote waits behind it.
 3. Refuse what no correct peer sends in cluster/membership/peer_validation.py.

@@ -5,7 +5,7 @@ from functools import partial
 import pytest
 
 from cluster.membership.availability import Readiness
-from cluster.replication.envelope import Health
+from cluster.replication.envelope import Health, HealthReport
 from node.session.frontend import CUT_OFF_TEXT
 from tests.amqp_client import Confirmed, ConnectionGone, ConnectionReady, Received
 from tests.management.test_status import status_of
@@ -271,6 +271,22 @@ def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, ala
     assert publish(cluster, client, "q") == []
     cluster.cores[2].host.health.set_shortage(Health(0))
     assert publish(cluster, client, "q") == [True, True]
+
+
+def test_late_report_does_not_end_a_shortage():
+    """Found by seed 91 of the workload `fixed`, in the mode `liveness`."""
+    cluster, received = started(), []
+    cluster.world.on_receive.append(lambda sim, envelope: received.append((sim.id, envelope)))
+    wait(cluster, 1_000)
+    late = next(
+        envelope
+        for node, envelope in received
+        if (envelope.sender, node) == (2, 1) and HealthReport in map(type, envelope.peer_messages)
+    )
+    cluster.cores[2].host.health.set_shortage(Health.LOW_ON_DISK)
+    wait(cluster, 1_000)
+    cluster.cores[1].receive(late)
+    assert cluster.cores[1].host.health.detector.shortages() == {2: Health.LOW_ON_DISK}
 
 
 def test_shortage_ends_with_its_node():
