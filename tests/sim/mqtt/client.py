@@ -69,7 +69,7 @@ class MqttClient:
         self._acks: deque[tuple[str, int]] = deque()  # that are due
         self._in_flight: set[int] = set()  # deliveries of this connection
         self._received: dict[int, bytes] = {}  # at QoS 2, until PUBREL
-        self._delivered: set[tuple[int, bytes]] = set()
+        self._delivered: set[tuple[int, bytes, bool]] = set()
         part.clients.append(self)
         self.run.world.after(self.rng.randint(0, 50), self._act)
 
@@ -295,13 +295,15 @@ class MqttClient:
     def _on_publish(self, packet: Packet) -> None:
         message = self.history.message_of(packet.topic, packet.payload)
         packet_id, where = packet.packet_id, f"{message} at {self.name}"
-        is_repeated = packet.dup and (packet_id, packet.payload) in self._delivered
+        # A message may come as the stored value and then live, and both deliveries may get the same id.
+        delivery = (packet_id, packet.payload, packet.retain)
+        is_repeated = packet.dup and delivery in self._delivered
         if packet.qos:
             require(packet_id not in self._in_flight, "packet id in use", where)
             self._in_flight.add(packet_id)
             require(len(self._in_flight) <= self._receive_max, "Receive Maximum exceeded", where)
             self._acks.append(("PUBACK" if packet.qos == 1 else "PUBREC", packet_id))
-            self._delivered.add((packet_id, packet.payload))
+            self._delivered.add(delivery)
         if packet.qos == 2:
             if packet_id in self._received:
                 require(self._received[packet_id] == packet.payload, "packet id in use", where)

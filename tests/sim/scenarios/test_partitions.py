@@ -274,7 +274,6 @@ def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, ala
 
 
 def test_late_report_does_not_end_a_shortage():
-    """Found by seed 91 of the workload `fixed`, in the mode `liveness`."""
     cluster, received = started(), []
     cluster.world.on_receive.append(lambda sim, envelope: received.append((sim.id, envelope)))
     wait(cluster, 1_000)
