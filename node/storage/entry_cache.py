@@ -1,7 +1,8 @@
 """A FIFO cache of log entries, bounded in bytes. Invariant: no entry is evicted before its write is durable.
 
 A message that is consumed soon after it was published is read from here, and never from the disk. Entries that
-nobody will read leave early, so that a storm of logins or acks does not fill the cache.
+nobody will read leave early, so that a storm of logins or acks does not fill the cache. The others leave after about a
+minute, or what streams retain would make the memory of a quiet node grow for hours.
 """
 
 from collections import deque
@@ -14,8 +15,8 @@ ENTRY_OVERHEAD_BYTES = 460
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
 PRUNE_SCAN_MAX = 4096
 """New entries that one call of `prune_unneeded` looks at, and old ones."""
-RECHECKS_PER_KEPT_ENTRY = 4
-"""More than one, so that the entries of consumed messages leave faster than others come."""
+AGE_PRUNES_MAX = 60
+"""A durable entry stays for so many calls of `prune_unneeded`, if it was needed."""
 
 EntryKey = tuple[int, int]
 _Place = tuple[int, EntryKey]  # with the number of its write
@@ -30,8 +31,8 @@ class EntryCache(SelfSizing):
         self._entries: dict[EntryKey, tuple[int, Entry]] = {}
         self._eviction_order: deque[_Place] = deque()
         self._kept_after_prune: deque[_Place] = deque()  # they come before `_eviction_order`
-        self._rechecked: deque[_Place] = deque()  # and these before `_kept_after_prune`
-        self._durable_write_number = self._prunable_write_number = 0
+        self._durable_write_number = 0
+        self._durable_at_prunes = deque([0], AGE_PRUNES_MAX)  # that number at each of the last calls
 
     def put(self, group: int, entry: Entry, write: int) -> None:
         """Keep an entry at least until `settle(write)`. The numbers of writes rise from call to call."""
@@ -65,35 +66,22 @@ class EntryCache(SelfSizing):
             self._evict(self.bytes_max)
 
     def prune_unneeded(self, is_needed: Callable[[int, int], bool]) -> None:
-        """Drop the entries that were durable at the last call, unless they are needed.
-
-        Those that stay are asked about again, in turn, as others join them. So an idle node has no work.
-        """
+        """Drop the entries that were durable at the last call, unless they are needed, and all old ones."""
         order, kept = self._eviction_order, self._kept_after_prune
-        prunable, self._prunable_write_number = self._prunable_write_number, self._durable_write_number
-        old_count = len(kept)
+        expired, prunable = self._durable_at_prunes[0], self._durable_at_prunes[-1]
+        self._durable_at_prunes.append(self._durable_write_number)
+        for _ in range(PRUNE_SCAN_MAX):
+            if not kept or kept[0][0] > expired:
+                break
+            self._release(*kept.popleft())
         for _ in range(PRUNE_SCAN_MAX):
             if not order or order[0][0] > prunable:
                 break
-            self._keep_or_drop(order.popleft(), kept, is_needed)
-        new_count = len(kept) - old_count
-        recheck_count = min(old_count, RECHECKS_PER_KEPT_ENTRY * new_count, PRUNE_SCAN_MAX)
-        for _ in range(recheck_count):
-            self._keep_or_drop(kept.popleft(), self._rechecked, is_needed)
-        if recheck_count == old_count:
-            self._rechecked += kept
-            self._kept_after_prune, self._rechecked = self._rechecked, deque()
-
-    def _keep_or_drop(
-        self, place: _Place, kept: deque[_Place], is_needed: Callable[[int, int], bool]
-    ) -> None:
-        write, key = place
-        if key in self._entries and self._entries[key][0] == write:
-            if is_needed(*key):
+            write, key = place = order.popleft()
+            if key in self._entries and self._entries[key][0] == write and is_needed(*key):
                 kept.append(place)
-                return
-            self.drop(*key)
-        self.bytes -= ENTRY_OVERHEAD_BYTES
+            else:
+                self._release(write, key)
 
     def drop_durable(self) -> None:
         self._evict(0)
@@ -102,17 +90,16 @@ class EntryCache(SelfSizing):
         sizes.add(Holder.LOG, self.bytes)
 
     def _evict(self, bytes_max: int) -> None:
-        entries = self._entries
-        while self.bytes > bytes_max and (
-            order := self._rechecked or self._kept_after_prune or self._eviction_order
-        ):
-            write, key = order[0]
-            if write > self._durable_write_number:
+        while self.bytes > bytes_max and (order := self._kept_after_prune or self._eviction_order):
+            if order[0][0] > self._durable_write_number:
                 return
-            order.popleft()
-            self.bytes -= ENTRY_OVERHEAD_BYTES
-            cached = entries.get(key)
-            # A later write may have put the same index here again. It has its own place in the order.
-            if cached is not None and cached[0] == write:
-                del entries[key]
-                self.bytes -= len(cached[1].data)
+            self._release(*order.popleft())
+
+    def _release(self, write: int, key: EntryKey) -> None:
+        """A place has left its order."""
+        self.bytes -= ENTRY_OVERHEAD_BYTES
+        cached = self._entries.get(key)
+        # A later write may have put the same index here again. It has its own place in the order.
+        if cached is not None and cached[0] == write:
+            del self._entries[key]
+            self.bytes -= len(cached[1].data)

@@ -1,11 +1,11 @@
-"""Entries that nobody needs leave the cache early."""
+"""Entries that are old, or that nobody needs, leave the cache early."""
 
 import tracemalloc
 
 import pytest
 
 from cluster.types import Entry
-from node.storage.entry_cache import ENTRY_OVERHEAD_BYTES, EntryCache
+from node.storage.entry_cache import AGE_PRUNES_MAX, ENTRY_OVERHEAD_BYTES, EntryCache
 from tests.storage.conftest import entry
 
 ENTRY_BYTES = 10 + ENTRY_OVERHEAD_BYTES
@@ -33,24 +33,35 @@ def test_sifting_spares_what_is_needed_new_or_not_durable_and_keeps_the_order() 
     assert cache.bytes == 0
 
 
-def test_entries_that_were_needed_for_a_while_do_not_fill_the_cache() -> None:
-    cache, needed = EntryCache(1000 * ENTRY_BYTES), {0}
-    for index in range(500):
+def test_entries_that_stay_needed_leave_when_they_are_old() -> None:
+    cache = EntryCache(1000 * ENTRY_BYTES)
+    for index in range(1, 200):
         cache.put(1, entry(index, bytes(10)), index)
         cache.settle(index)
-        needed.add(index)
-        if index > 20:
-            needed.remove(index - 20)
-        cache.prune_unneeded(lambda _group, each: each in needed)
-        assert all(cache.get(1, each) for each in needed)
-        assert cache.bytes <= 30 * ENTRY_BYTES
+        cache.prune_unneeded(lambda _group, _index: True)
+        young = list(range(1, index + 1))[-AGE_PRUNES_MAX:]
+        assert [each for each in range(200) if cache.get(1, each)] == young
+        assert cache.bytes == len(young) * ENTRY_BYTES
 
 
-def test_rechecked_entries_are_evicted_oldest_first() -> None:
+def test_idle_cache_keeps_only_what_is_not_durable() -> None:
+    cache = EntryCache(1000 * ENTRY_BYTES)
+    for write, index in enumerate([1, 2], 1):
+        cache.put(1, entry(index, bytes(10)), write)
+    cache.settle(2)
+    for _ in range(2):
+        cache.prune_unneeded(lambda _group, _index: True)
+    cache.put(1, entry(2, bytes(10)), 3)
+    for _ in range(2 * AGE_PRUNES_MAX):
+        cache.prune_unneeded(lambda _group, _index: True)
+    assert (cached(cache), cache.bytes) == ([2], ENTRY_BYTES)
+
+
+def test_needed_entries_are_evicted_oldest_first() -> None:
     cache = EntryCache(20 * ENTRY_BYTES)
     for index in range(100):
-        cache.put(1, entry(index, bytes(10)), index)
-        cache.settle(index)
+        cache.put(1, entry(index, bytes(10)), index + 1)
+        cache.settle(index + 1)
         cache.prune_unneeded(lambda _group, _index: True)
         assert [each for each in range(100) if cache.get(1, each)] == list(range(index + 1))[-20:]
 
