@@ -38,7 +38,7 @@ class Peer:
         self.clock_ms = envelope.clock_ms
         return True
 
-    def record_report(self, report: PeerMessage, clock_ms: int) -> bool:
+    def accept_if_newest(self, report: PeerMessage, clock_ms: int) -> bool:
         """Returns whether it is the newest of its kind. Envelopes without one may overtake it on the other lane."""
         key = (report.__class__, getattr(report, "group", 0))
         if clock_ms < self.report_clocks_ms.get(key, 0):

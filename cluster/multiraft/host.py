@@ -459,7 +459,7 @@ class Host:
             if each.__class__ not in ROUTINE_MESSAGES:
                 self.idle_mode.last_active_tick = self.clock.ticks
             if validator.admits(each) and (
-                each.__class__ not in STATE_REPORTS or peer.record_report(each, envelope.clock_ms)
+                each.__class__ not in STATE_REPORTS or peer.accept_if_newest(each, envelope.clock_ms)
             ):
                 self.messenger.receive(node, each)
         if self.windows.waiting:

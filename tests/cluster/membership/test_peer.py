@@ -8,13 +8,13 @@ from cluster.replication.envelope import Envelope, MemoryReport, StoredBytes
 
 def test_report_counts_unless_a_newer_one_has_come():
     peer = Peer()
-    counted = [peer.record_report(MemoryReport(1, 1), clock_ms) for clock_ms in (20, 10, 19, 20, 21)]
+    counted = [peer.accept_if_newest(MemoryReport(1, 1), clock_ms) for clock_ms in (20, 10, 19, 20, 21)]
     assert counted == [True, False, False, True, True]
 
 
 def test_report_counts_although_other_envelopes_types_and_groups_have_overtaken_it():
     peer = Peer()
     peer.record_envelope(Envelope(2, 1, 1, clock_ms=40), 0)
-    assert peer.record_report(MemoryReport(1, 1), 30)
-    assert peer.record_report(StoredBytes(1, Counter()), 20)
-    assert peer.record_report(StoredBytes(2, Counter()), 10)
+    assert peer.accept_if_newest(MemoryReport(1, 1), 30)
+    assert peer.accept_if_newest(StoredBytes(1, Counter()), 20)
+    assert peer.accept_if_newest(StoredBytes(2, Counter()), 10)
