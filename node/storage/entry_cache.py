@@ -1,7 +1,7 @@
 """A FIFO cache of log entries, bounded in bytes. Invariant: no entry is evicted before its write is durable.
 
 A message that is consumed soon after it was published is read from here, and never from the disk. Entries that
-nobody will read leave early, so that a storm of logins or acks does not fill the cache. The others leave after about a
+nobody will read leave early, so that a storm of logins or acks does not fill the cache. The others leave within a
 minute, or what streams retain would make the memory of a quiet node grow for hours.
 """
 
@@ -15,8 +15,11 @@ ENTRY_OVERHEAD_BYTES = 460
 """What an entry costs beside its data: tuples, keys and places in the containers (measured, rounded up)."""
 PRUNE_SCAN_MAX = 4096
 """New entries that one call of `prune_unneeded` looks at, and old ones."""
-AGE_PRUNES_MAX = 60
-"""A durable entry stays for so many calls of `prune_unneeded`, if it was needed."""
+AGE_PRUNES_MAX = 10
+"""A durable entry stays for so many calls of `prune_unneeded`, if it was needed.
+
+The calls come once a second, and every five seconds on a deeply idle node.
+"""
 
 EntryKey = tuple[int, int]
 _Place = tuple[int, EntryKey]  # with the number of its write
@@ -44,6 +47,11 @@ class EntryCache(SelfSizing):
         self.bytes += len(entry.data) + ENTRY_OVERHEAD_BYTES
         if self.bytes > self.bytes_max:
             self._evict(self.bytes_max)
+
+    def put_durable(self, group: int, entry: Entry) -> None:
+        """Keep an entry that was read from the disk. A cache takes either these or those of `put`."""
+        self._durable_write_number += 1
+        self.put(group, entry, self._durable_write_number)
 
     def get(self, group: int, index: int) -> Entry | None:
         cached = self._entries.get((group, index))

@@ -169,7 +169,7 @@ class GroupLog:
         )
         if entry is None:
             raise KeyError(f"group {group} index {index}: no row")
-        self._read_cache.put(group, entry, 0)
+        self._read_cache.put_durable(group, entry)
         return tuple.__new__(UncachedEntry, entry) if is_nowait else entry
 
     def unchecked_range(self, index: int, start: int, end: int, prefetcher: Prefetcher) -> bytes:

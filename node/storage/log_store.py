@@ -7,6 +7,7 @@ and `flushed` when they are in LMDB.
 
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
+from itertools import islice
 
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
@@ -26,6 +27,8 @@ READ_CACHE_BYTES_MAX = 4 << 20
 """Entries that were read back for delivery. A run is delivered in several slices, but read and checked only once."""
 CACHED_TIMESTAMPS_MAX = 20_000
 """Times of entries in memory, some 4 MB. Each listing of the queues reads the same ones."""
+TIMESTAMP_SCAN_MAX = 64
+"""Cached times that one call of `prune_cache` looks at."""
 
 
 class LmdbStore:
@@ -132,6 +135,11 @@ class LmdbStore:
     def prune_cache(self, is_needed: Callable[[int, int], bool]) -> None:
         """See `EntryCache.prune_unneeded`. `is_needed` takes a group and an index. Call this about once a second."""
         self._cache.prune_unneeded(is_needed)
+        self._read_cache.prune_unneeded(is_needed)
+        for key in list(islice(self._timestamp_cache, TIMESTAMP_SCAN_MAX)):
+            ts = self._timestamp_cache.pop(key)
+            if is_needed(*key):
+                self._timestamp_cache[key] = ts  # at the end, so that the next call looks at others
 
     def drop_caches(self) -> None:
         """Free what can be read from the disk again."""

@@ -4,9 +4,11 @@ import tracemalloc
 
 import pytest
 
+from cluster.interfaces import GroupWrite
 from cluster.types import Entry
 from node.storage.entry_cache import AGE_PRUNES_MAX, ENTRY_OVERHEAD_BYTES, EntryCache
-from tests.storage.conftest import entry
+from node.storage.log_store import TIMESTAMP_SCAN_MAX
+from tests.storage.conftest import entries, entry
 
 ENTRY_BYTES = 10 + ENTRY_OVERHEAD_BYTES
 
@@ -58,12 +60,12 @@ def test_idle_cache_keeps_only_what_is_not_durable() -> None:
 
 
 def test_needed_entries_are_evicted_oldest_first() -> None:
-    cache = EntryCache(20 * ENTRY_BYTES)
+    cache = EntryCache(5 * ENTRY_BYTES)
     for index in range(100):
         cache.put(1, entry(index, bytes(10)), index + 1)
         cache.settle(index + 1)
         cache.prune_unneeded(lambda _group, _index: True)
-        assert [each for each in range(100) if cache.get(1, each)] == list(range(index + 1))[-20:]
+        assert [each for each in range(100) if cache.get(1, each)] == list(range(index + 1))[-5:]
 
 
 def test_full_cache_takes_the_memory_that_it_counts() -> None:
@@ -77,3 +79,27 @@ def test_full_cache_takes_the_memory_that_it_counts() -> None:
     finally:
         tracemalloc.stop()
     assert taken_bytes == pytest.approx(cache.bytes, rel=0.15)
+
+
+def test_entry_that_was_read_back_leaves_when_it_is_old(harness) -> None:
+    store = harness.store
+    harness.write(GroupWrite(1, entries=entries(1, 2)))
+    store.drop_caches()
+    first = store.entry(1, 1)
+    for _ in range(AGE_PRUNES_MAX + 1):
+        assert store.entry(1, 1) is first
+        store.prune_cache(lambda _group, _index: True)
+    again = store.entry(1, 1)
+    assert again == first
+    assert again is not first
+
+
+def test_times_of_consumed_entries_leave_though_needed_ones_come_before_them(harness) -> None:
+    store, end = harness.store, 3 * TIMESTAMP_SCAN_MAX
+    harness.write(GroupWrite(1, entries=entries(1, end)))
+    for index in range(1, end):
+        store.time(1, index)
+    needed = range(1, 2 * TIMESTAMP_SCAN_MAX)
+    for _ in range(3):
+        store.prune_cache(lambda _group, index: index in needed)
+    assert store._timestamp_cache == {(1, index): entry(index).ts for index in needed}
