@@ -66,6 +66,7 @@ class SlowConsumer(Consumer):
         super().__init__(feature.run, name, feature.name)
         self.feature = feature
         self.asked_ts: dict[str, dict[int, int]] = {}  # by consumer tag and group
+        self.moves_before: dict[str, int] = {}  # by consumer tag: how often the queue had moved
         self.given_ts: dict[Message, int] = {}  # not earlier, by the time of the group
         self.uncertain: dict[Message, int] = {}  # settled and not known to be applied: when it may be taken
         self.left: dict[int, Message] = {}  # by delivery tag: of a consumer that has ended
@@ -76,10 +77,15 @@ class SlowConsumer(Consumer):
         super().consume()
         groups = self.run.model.groups
         self.asked_ts[f"c{self.number}"] = {group: model.ts for group, model in groups.items()}
+        self.moves_before[f"c{self.number}"] = len(self.run.homes[self.queue]) - 1
 
     def since_ts(self, consumer_tag: str) -> int:
-        """When it was asked for, by the time of the queue's group. A move takes it to a group with another time."""
-        return self.asked_ts[consumer_tag].get(self.run.groups[self.queue], 0)
+        """When it was asked for, by the earliest time of the groups that have had the queue since.
+
+        A message that arrives after a move may have been assigned before it, by the time of the old group.
+        """
+        homes = self.run.homes[self.queue][self.moves_before[consumer_tag] :]
+        return min(self.asked_ts[consumer_tag].get(group, 0) for group in homes)
 
     def act(self) -> None:
         current = f"c{self.number}" if self.is_consuming else ""
