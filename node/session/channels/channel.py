@@ -271,7 +271,10 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.session.context.moves.diversions.submit_close((self.id,), group, close, tuple(leaving))
 
     def evict_holders(self) -> None:
-        """Drop the holders of ended consumers, except those for which an ack is waiting or still to come."""
+        """Drop the holders of ended consumers, except those for which an ack is waiting or still to come.
+
+        Call this only after a reply of a group. While a read is handled, its later acks are parsed but not yet waiting.
+        """
         if len(self.holders) <= self._holder_eviction_threshold:
             return
         kept = self.unacked_holders()

@@ -10,6 +10,7 @@ from node.broker.metadata import changes
 from node.config.settings import Config
 from node.protocols.amqp091.wire import methods as m
 from node.runtime.protocols.amqp091 import amqp_session_factory
+from node.session.channels.channel import SPARE_HOLDERS_MIN
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
@@ -176,6 +177,22 @@ def test_acks_sent_while_a_cancel_waits_still_count() -> None:
     client.publish("q", b"1")
     client.take()
     client.send(1, m.BasicCancel("t"), m.BasicAck(1))
+    broker.tick(50)
+    assert dict(broker.machines[broker.place("/", "q")].live()) == {}
+
+
+def test_ack_of_an_ended_consumer_counts_behind_a_get_in_the_same_read() -> None:
+    """The last get brings the channel's holders over the threshold of their eviction."""
+    broker = Loopback()
+    client = ready(broker)
+    client.call(m.BasicConsume(queue="q", consumer_tag="t"), m.BasicConsumeOk)
+    client.publish("q", b"1")
+    client.take()
+    client.call(m.BasicCancel("t"), m.BasicCancelOk)
+    for number in range(SPARE_HOLDERS_MIN - 1):
+        client.call(m.QueueDeclare(queue=f"other{number}", durable=True), m.QueueDeclareOk)
+        client.call(m.BasicGet(queue=f"other{number}"), m.BasicGetEmpty)
+    client.send(1, m.BasicGet(queue="q"), m.BasicAck(1))
     broker.tick(50)
     assert dict(broker.machines[broker.place("/", "q")].live()) == {}
 
