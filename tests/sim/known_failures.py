@@ -27,7 +27,6 @@ KNOWN_FAILURES: dict[Case, KnownFailure] = {
     Case("swarm", "safety", 632): KnownFailure(
         "stale metadata", "a node that has missed the upgrade to release 1.0 takes mere contact for a promise"
     ),
-    Case("swarm", "safety", 719): KnownFailure("replay miscounted", "the cause is not found yet"),
 }
 
 

@@ -145,7 +145,9 @@ class Ledger(Reference):
             self._account.allowed, self._account.owed = set(), set()
         released = self._observe()
         if kind in (CommandKind.SETTLE, CommandKind.SETTLE_MANY):
-            self._account.acked |= dict.fromkeys(released, meta.ts)
+            # The times of a history never fall, although a move can take it to a shard with a slower clock.
+            acked_ts = max([meta.ts, *self._account.acked.values()])
+            self._account.acked |= dict.fromkeys(released, acked_ts)
 
     def _start(self, count: int | Rejection, period: Period, now: int) -> None:
         if isinstance(count, Rejection):
