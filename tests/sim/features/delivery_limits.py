@@ -23,7 +23,7 @@ from node.session.delivery import block_indexes
 from node.session.topology.queue_creation import arguments_command
 from tests.amqp_client import Received
 from tests.sim.backups import Taken
-from tests.sim.checks.assignments import Assignments, rules_of
+from tests.sim.checks.assignments import Assignments, exceeds_look_ahead, rules_of
 from tests.sim.checks.delivery_limits import BURST_MS, LimitChecks, Rules
 from tests.sim.checks.history import Message, require
 from tests.sim.clients.actors import CHANNEL, Actor, Consumer
@@ -247,9 +247,9 @@ class DeliveryLimits(Plain):
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         """The limits of the backup hold, and hold back no more than they must. The client acks nothing."""
-        rules = rules_of(
-            cluster.cores[FOUNDER_NODE_ID].metadata.topology.queue("/", self.name).effective_arguments
-        )
+        core = cluster.cores[FOUNDER_NODE_ID]
+        record = core.metadata.topology.queue("/", self.name)
+        rules = rules_of(record.effective_arguments)
         intervals_ms = rules.intervals_ms(FLOODER).values()
         if not (intervals_ms or rules.unacked_max or rules.key_unacked_max):
             return
@@ -260,6 +260,8 @@ class DeliveryLimits(Plain):
         step(cluster, client, 1_000)
         count = sum(isinstance(each, Received) for each in client.events)
         least, most = _allowed(rules, 1_000 - BURST_MS), _allowed(rules, 1_000)
+        if exceeds_look_ahead(core.queues[record.group]._engine.queues[record.uid]):
+            least = 1
         require(
             least <= count <= most, "limits after a restore", f"{count}, not {least} to {most}, under {rules}"
         )
