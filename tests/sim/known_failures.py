@@ -17,9 +17,6 @@ class KnownFailure(NamedTuple):
 
 
 KNOWN_FAILURES: dict[Case, KnownFailure] = {
-    Case("swarm", "safety", 561): KnownFailure(
-        "uncounted memory", "a deduplication window without ids counts 0 bytes, but takes 284"
-    ),
     Case("swarm", "safety", 632): KnownFailure(
         "stale metadata", "a node that has missed the upgrade to release 1.0 takes mere contact for a promise"
     ),

@@ -77,16 +77,17 @@ def _compared_alone(core: NodeCore, scale: "Scale") -> Iterator[tuple[str, int, 
         for queue in machine._engine.stored.values():
             sizes.by_holder.clear()
             count_queue_memory(queue, sizes)
+            id_limits = queue.dedup_window.limits  # they stay when the ids go, so they count as the queue's
             for holder, tables in _tables_of(queue).items():
                 empty_bytes = sum([_empty_bytes(type(table)) for table in tables])
-                real_bytes = scale.weigh(tables) - empty_bytes
+                real_bytes = scale.weigh(tables, without=[id_limits]) - empty_bytes
                 yield (
                     f"{holder} of queue {queue.uid}",
                     real_bytes,
                     sizes.by_holder.pop(holder, 0),
                     TABLE_SLACK_BYTES,
                 )
-            real_bytes = scale.weigh([queue], without=[queue.observer]) + _empty_tables_bytes(queue)
+            real_bytes = scale.weigh([queue, id_limits], without=[queue.observer]) + _empty_tables_bytes(queue)
             yield f"queue {queue.uid}", real_bytes, sizes.by_holder.total(), SLACK_BYTES
         mqtt = machine.state_of(MqttState)
         for name, state in (("MQTT sessions", mqtt.sessions), ("retained messages", mqtt.retained)):
