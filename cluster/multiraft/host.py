@@ -501,7 +501,7 @@ class Host:
             return
         if boot > peer.boot:
             self._peer_restarted(node, boot)
-        peer.up, peer.ended, peer.version = True, False, version
+        peer.up, peer.ended, peer.version = True, False, max(version, FIRST)
         peer.heard_ms = peer.since_ms = peer.contact_ms = self.clock.now_ms
         self.health.detector.make_report_due(node)
         self.relay.drop_peer(node)

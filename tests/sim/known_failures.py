@@ -16,11 +16,7 @@ class KnownFailure(NamedTuple):
     cause: str
 
 
-KNOWN_FAILURES: dict[Case, KnownFailure] = {
-    Case("swarm", "safety", 632): KnownFailure(
-        "stale metadata", "a node that has missed the upgrade to release 1.0 takes mere contact for a promise"
-    ),
-}
+KNOWN_FAILURES: dict[Case, KnownFailure] = {}
 
 
 def surprise(case: Case, failure: str) -> str:
