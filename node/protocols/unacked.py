@@ -47,10 +47,6 @@ class UnackedWindow:
         """The first tag that is not acknowledged; the next one if there is none."""
         return self._runs[self._head][0] if self.count else self.next_tag
 
-    def consumers(self) -> set[int]:
-        """Those with a delivery that is not acknowledged."""
-        return {consumer for _, _, consumer, _ in self._runs[self._head :]}
-
     def begin(self) -> None:
         """Begin a transaction. If there was one before, it is committed."""
         self._uncommitted = []

@@ -46,9 +46,6 @@ class ToyChannel(ClientChannel):
                 self.wire.send(b"msg", record.routing_key.encode(errors="replace"), record.body)
             )
 
-    def unacked_holders(self) -> set[int]:
-        return {holder for holder, _ in self.wire.unacked}
-
 
 class ToySession(SessionWithChannels[ToyChannel, Login]):
     core: ToyCore

@@ -185,9 +185,6 @@ class _Channel(ClientChannel):
     def send_returned(self, count: int, packed: bytes) -> None:  # noqa: ARG002 - the caller has the message
         self.wire.is_routed = False
 
-    def unacked_holders(self) -> set[int]:
-        return set(self.holders)
-
 
 class _Session(SessionWithChannels[_Channel, Login]):
     core: _Connection

@@ -146,10 +146,6 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def _subject(self) -> str:
         """The queue, exchange or consumer of the running request, as error texts name it."""
 
-    @abstractmethod
-    def unacked_holders(self) -> set[int]:
-        """At least the holders of the deliveries for which no `Settle` has come."""
-
     @property
     def header_bytes_max(self) -> int:
         """The largest content header that the client takes. 0: any."""
@@ -271,19 +267,18 @@ class ClientChannel(Sequencer[ChannelEvent]):
         self.session.context.moves.diversions.submit_close((self.id,), group, close, tuple(leaving))
 
     def evict_holders(self) -> None:
-        """Drop the holders of ended consumers, except those for which an ack is waiting or still to come.
+        """Drop the holders of ended consumers and getters that have no unsettled delivery.
 
-        Call this only after a reply of a group. While a read is handled, its later acks are parsed but not yet waiting.
+        A delivery counts until its settlement is executed, so it does not matter where an ack waits meanwhile.
         """
         if len(self.holders) <= self._holder_eviction_threshold:
             return
-        kept = self.unacked_holders()
-        kept.update(consumer.id for consumer in self.consumers.values())
-        kept.update(getter.id for getter in self.getters.values())
-        for event in (*self._waiting, *(self.transaction.settled.get(self, ()) if self.transaction else ())):
-            if isinstance(event, Settle):
-                kept.update(holder for holder, _, _ in event.deliveries)
-        self.holders = {number: holder for number, holder in self.holders.items() if number in kept}
+        active = {each.id for each in self.consumers.values()} | {each.id for each in self.getters.values()}
+        self.holders = {
+            number: holder
+            for number, holder in self.holders.items()
+            if number in active or holder.progress.batches
+        }
         self._holder_eviction_threshold = 2 * len(self.holders) + SPARE_HOLDERS_MIN
 
     def return_read_ahead(self) -> None:

@@ -390,7 +390,6 @@ def _get_message(
         if result is None and (result := getter.take()) is None:
             getter.request(channel.request(record.group))
             value = yield
-            channel.evict_holders()
             if isinstance(value, Rejection):
                 raise rejection_error(session, value, record.name)
             if not isinstance(value, GetResult):
@@ -454,6 +453,7 @@ def _getter_of(channel: ClientChannel, record: QueueRecord) -> Getter:
     channel.holders[getter.id] = Holder(
         record.group, record.uid, name, traffic, ConsumerOptions({}), getter.progress, getter
     )
+    channel.evict_holders()
     return getter
 
 

@@ -98,9 +98,6 @@ class Channel(ClientChannel):
     def _subject(self):
         return "s"
 
-    def unacked_holders(self):
-        return set()
-
 
 def test_duplicates_are_confirmed_and_the_last_id_is_queried(broker):
     writer(broker)

@@ -87,7 +87,9 @@ def _compared_alone(core: NodeCore, scale: "Scale") -> Iterator[tuple[str, int, 
                     sizes.by_holder.pop(holder, 0),
                     TABLE_SLACK_BYTES,
                 )
-            real_bytes = scale.weigh([queue, id_limits], without=[queue.observer]) + _empty_tables_bytes(queue)
+            real_bytes = scale.weigh([queue, id_limits], without=[queue.observer]) + _empty_tables_bytes(
+                queue
+            )
             yield f"queue {queue.uid}", real_bytes, sizes.by_holder.total(), SLACK_BYTES
         mqtt = machine.state_of(MqttState)
         for name, state in (("MQTT sessions", mqtt.sessions), ("retained messages", mqtt.retained)):

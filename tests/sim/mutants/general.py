@@ -34,6 +34,7 @@ from node.broker.queues.fifo import kind as fifo
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import consumer
 from node.broker.queues.state.queue import Queue
+from node.protocols.amqp091.session.channel import AmqpChannel
 from node.session.channels.channel import ClientChannel
 from node.session.flow_control.held_input import HeldInput
 from node.session.publishing.receipt import Receipt
@@ -431,7 +432,7 @@ def cancel_forgets_who_waits(patch: Patch) -> None:
 
     def forget_and_drop(channel: Any, consumer: Any) -> None:
         original(channel, consumer)
-        if not channel.unacked_holders():
+        if isinstance(channel, AmqpChannel) and not channel.wire.unacked.count:
             channel.holders.pop(consumer.id, None)
 
     patch.setattr(ClientChannel, "remove_consumer", forget_and_drop)

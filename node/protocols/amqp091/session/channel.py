@@ -134,9 +134,6 @@ class AmqpChannel(ClientChannel):
 
     # Deliveries
 
-    def unacked_holders(self) -> set[int]:
-        return self.wire.unacked.consumers()
-
     @property
     def header_bytes_max(self) -> int:
         return max(

@@ -65,7 +65,3 @@ class LinkChannel(ClientChannel):
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
         """Only a link with a consumer needs it."""
         raise NotImplementedError
-
-    def unacked_holders(self) -> set[int]:
-        """A link has at most one holder."""
-        return set(self.holders)

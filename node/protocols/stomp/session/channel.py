@@ -192,16 +192,6 @@ class StompChannel(ClientChannel):
 
     # Deliveries
 
-    def unacked_holders(self) -> set[int]:
-        holders: set[int] = set()
-        for subscription in self.subscriptions.by_prefix.values():
-            holders |= subscription.unacked.consumers()
-        for event in self._waiting:
-            match event:
-                case Request(method=FrameAction(Commit(_, settled))):
-                    holders.update(holder for each in settled for holder, _, _ in each.deliveries)
-        return holders
-
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:
         subscription, count = self.subscriptions.by_prefix[head], piece.count
         unacked, template = subscription.unacked, subscription.template

@@ -35,9 +35,6 @@ class StreamChannel(ClientChannel):
     def _subject(self) -> str:
         return f"a stream in vhost '{self.session.vhost}'"
 
-    def unacked_holders(self) -> set[int]:
-        return set()
-
 
 def log_refusal(session: ClientSession, error: AmqpError) -> AmqpError:
     """Log a refusal, because the client gets only a code. Returns the error whose code that is.
