@@ -84,19 +84,7 @@ class Scene:
         self.publisher.flush()
 
     def withhold_metadata(self, ms: int) -> None:
-        """The publisher's node gets all but the entries of the metadata."""
-        world, node = self.fleet.world, self.node
-        ends_ms = world.now_ms + ms
-
-        def drop(sim, envelope):
-            if sim.id == node and world.now_ms < ends_ms:
-                envelope.messages = [
-                    (gid, message)
-                    for gid, message in envelope.messages
-                    if gid != METADATA_GROUP or not getattr(message, "entries", ())
-                ]
-
-        world.on_receive.append(drop)
+        self.fleet.withhold_metadata(self.node, ms)
 
     def cut(self, *others: int) -> None:
         for other in others:

@@ -111,6 +111,21 @@ class Fleet:
         self.world.wake(self.world.nodes[1])
         self.wait(400)
 
+    def withhold_metadata(self, node: int, ms: int) -> None:
+        """A node gets all but the entries of the metadata."""
+        world = self.world
+        ends_ms = world.now_ms + ms
+
+        def drop(sim, envelope):
+            if sim.id == node and world.now_ms < ends_ms:
+                envelope.messages = [
+                    (gid, message)
+                    for gid, message in envelope.messages
+                    if gid != METADATA_GROUP or not getattr(message, "entries", ())
+                ]
+
+        world.on_receive.append(drop)
+
     def kill(self, node: int) -> None:
         self.cluster.crash(node)
         self.wait(3 * GRACE_MS)
