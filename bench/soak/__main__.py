@@ -134,7 +134,13 @@ class Soak:
             scenario(host, number)
         except (OSError, Refused) as error:
             if began_s > self._calm_from_s:
-                self._errors[f"{scenario.__name__}: {error}"] += 1
+                self._count_error(f"{scenario.__name__}: {error}")
+
+    def _count_error(self, text: str) -> None:
+        """Show each kind when it first occurs, because the report comes hours later."""
+        self._errors[text] += 1
+        if self._errors[text] == 1 and len(self._errors) <= ERRORS_SHOWN:
+            self._print_progress(text)
 
     def _disturb(self, primary: Primary, seconds: float, fault_s: float, clients: list[Future[None]]) -> None:
         """Inject the faults. The first of every three is followed by a backup."""
@@ -167,7 +173,7 @@ class Soak:
                 except (FileNotFoundError, lmdb.Error):
                     continue
                 except TimeoutError:
-                    self._errors[f"the metrics of n{number} have timed out"] += 1
+                    self._count_error(f"the metrics of n{number} have timed out")
             time.sleep(SAMPLE_S)
 
     def _switch_with_backlog(self, consumers: list[Future[None]], publishers: list[Future[None]]) -> None:
