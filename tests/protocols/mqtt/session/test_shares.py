@@ -4,7 +4,7 @@ import pytest
 
 from node.broker.topics.subscriptions import share_queue_name
 from tests.protocols.mqtt import client as wire
-from tests.protocols.mqtt.session.fleet import Fleet
+from tests.protocols.mqtt.session.fleet import Fleet, kinds
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 
 SHARE = "$share/g/t/+"
@@ -65,6 +65,23 @@ def test_it_ends_with_its_last_member(fleet: Fleet) -> None:
     fleet.kill(2)
     fleet.wait(3_000)
     assert fleet.queue_names() == []
+
+
+@pytest.mark.parametrize("lag_ms", [300, 1_200])
+@pytest.mark.parametrize("node", [2, 3])
+def test_member_at_a_node_that_has_missed_the_end_gets_a_new_queue(
+    fleet: Fleet, node: int, lag_ms: int
+) -> None:
+    """With the longer lag, the leader deletes the orphan while the member still waits."""
+    last, late, publisher = fleet.subscriber(SHARE), fleet.connect(node=node), fleet.connect()
+    fleet.withhold_metadata(node, lag_ms)
+    last.drop()
+    assert fleet.queue_names() == []
+    late.socket.send(wire.subscribe(1, (SHARE, 0)))
+    fleet.wait(lag_ms + 3_000)
+    assert kinds(late.take()) == [("SUBACK", 0)]
+    publisher.publish("t/1")
+    assert late.messages() == [("t/1", b"x")]
 
 
 def test_absent_kept_member_keeps_its_messages(fleet: Fleet) -> None:

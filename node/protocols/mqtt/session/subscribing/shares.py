@@ -26,13 +26,14 @@ DELETION_WAIT_MS_MAX: Final = 500
 class Shares:
     """A `HoldingSession`. `groups` are the shards that may hold something for the connection."""
 
-    __slots__ = ("_ended_consumers", "_outbound", "_session", "by_filter", "groups")
+    __slots__ = ("_attaching", "_ended_consumers", "_outbound", "_session", "by_filter", "groups")
 
     def __init__(self, outbound: Outbound) -> None:
         self._session = outbound.session
         self._outbound = outbound
         self.by_filter: dict[str, ShareConsumer] = {}
         self.groups: dict[int, None] = {}
+        self._attaching: ShareConsumer | None = None
         # Ended ones, whose messages the client may still acknowledge.
         self._ended_consumers: list[ShareConsumer] = []
 
@@ -60,13 +61,9 @@ class Shares:
         while share not in self.by_filter:
             record = yield from self._declare(share)
             consumer = ShareConsumer(self._outbound, record, self._on_cancel, subscription)
-            self.join(record.group)
-            self.by_filter[share] = consumer
-            session.context.queue_creator.ensure(record)
-            rejection = yield from session.script.ask(
-                record.group, commands.attach, session.id, consumer.id, record.uid,
-                prefetch=consumer.capped_window, no_ack=False, exclusive=False, priority=0,
-            )  # fmt: skip
+            self.by_filter[share] = self._attaching = consumer
+            rejection = yield from self._attach(consumer, record)
+            self._attaching = None
             if rejection is not None:
                 self.by_filter.pop(share).end()
                 if rejection is not Rejection.NO_QUEUE:
@@ -74,6 +71,25 @@ class Shares:
                 if session.node.metadata.topology.queue_by_uid(record.uid) is not None:
                     yield from session.script.wait(session.service.metadata_changed, DELETION_WAIT_MS_MAX)
         yield from session.service.interest.await_metadata(session.script)
+
+    def _attach(self, consumer: ShareConsumer, record: QueueRecord) -> Generator[None, Any, Rejection | None]:
+        """`NO_QUEUE`: the queue has ended.
+
+        Nobody is answered for that end, so the lease does not cover it. A node that has missed it creates the queue
+        in its shard again, as an orphan. Only a read barrier after the attach tells that from the real queue.
+        """
+        session = self._session
+        self.join(record.group)
+        session.context.queue_creator.ensure(record)
+        rejection: Rejection | None = yield from session.script.ask(
+            record.group, commands.attach, session.id, consumer.id, record.uid,
+            prefetch=consumer.capped_window, no_ack=False, exclusive=False, priority=0,
+        )  # fmt: skip
+        if rejection is not None:
+            return rejection
+        yield from session.script.barrier()
+        is_declared = session.node.metadata.topology.queue_by_uid(record.uid) is not None
+        return None if is_declared and consumer.writer is not None else Rejection.NO_QUEUE
 
     def _declare(self, share: str) -> Generator[None, Any, QueueRecord]:
         session, service = self._session, self._session.service
@@ -105,6 +121,8 @@ class Shares:
             session.service.queue_expiry.suspect(consumer.uid)
 
     def _on_cancel(self, consumer: QueueConsumer) -> None:
+        if consumer is self._attaching:
+            return  # `subscribe` tries again
         text = f"queue '{consumer.queue}' of a shared subscription is deleted, or a delivery has timed out"
         self._session.log(text)
         self._session.leave(Refusal(Reason.ADMINISTRATIVE_ACTION, text))
@@ -120,5 +138,6 @@ class Shares:
             session.service.queue_expiry.suspect(consumer.uid)
         self.by_filter.clear()  # each refers to this object
         self._ended_consumers.clear()
+        self._attaching = None
         for group in self.groups:
             diversions.submit_close((session.id,), group, commands.close_session(0, session.id))
