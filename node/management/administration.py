@@ -90,18 +90,20 @@ class Administration:
         return Caller(
             user,
             tuple(dict.fromkeys(record.tags + tags)) if record is not None else (),
-            stale_accounts_version=None if self._core.lease.is_valid else metadata.accounts_version,
+            stale_change_count=None if self._core.lease.is_valid else metadata.accounts.change_count,
         )
 
     async def _confirm_permissions(self, caller: Caller) -> None:
         """A node without its lease lets users in by what it knows, so that a cluster without quorum stays visible.
 
-        They change nothing until the lease proves that their permissions have not changed.
+        They change nothing until the lease proves that their own accounts have not changed. A node that is merely
+        busy also lacks its lease now and then, so changes of other users must not count.
         """
-        if caller.stale_accounts_version is not None:
+        if caller.stale_change_count is not None:
             if not await self.await_metadata(REQUEST_TIMEOUT_MS / 1000):
                 raise UnansweredError(NO_LEASE_TEXT)
-            if caller.stale_accounts_version != self._core.metadata.accounts_version:
+            changed = self._core.metadata.accounts.users_changed_since(caller.stale_change_count)
+            if changed is None or caller.name in changed:
                 raise UnansweredError(ACCOUNTS_CHANGED_TEXT)
         self.check_not_retired(caller)
 

@@ -265,8 +265,7 @@ class Caller(NamedTuple):
 
     Args:
         grant: what its token or a server allows; None: the stored permissions apply.
-        stale_accounts_version: the `accounts_version` by which it was let in, if the node lacked its lease on the
-            metadata.
+        stale_change_count: `Accounts.change_count` when it was let in, if the node lacked its lease on the metadata.
         address: of its HTTP request; empty if it has made none.
         is_refused_if_retired: a retired cluster refuses its request.
     """
@@ -274,7 +273,7 @@ class Caller(NamedTuple):
     name: str
     tags: tuple[str, ...]
     grant: Grant | RemoteGrant | None = None
-    stale_accounts_version: object = None
+    stale_change_count: int | None = None
     address: str = ""
     is_refused_if_retired: bool = False
 

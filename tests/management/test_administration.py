@@ -1,6 +1,7 @@
 """Administrative changes go through a Raft group, and return its reply."""
 
 import asyncio
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -15,6 +16,7 @@ from node.management.administration import Administration
 from node.management.interfaces import Caller, UnansweredError
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
+from node.session.access.token_scopes import Identity
 from tests.node.single_node import SHARD, SingleNode
 
 TIMEOUT_MS = 10_000
@@ -55,6 +57,33 @@ def test_log_names_no_more_than_the_beginning_of_a_long_change(caplog: pytest.Lo
         )
     assert "x" * 100 in caplog.text
     assert len(caplog.text) < 1000
+
+
+@pytest.mark.parametrize(
+    ("missed", "is_refused"),
+    [
+        (lambda request_id: changes.delete_user(request_id, "guest"), False),
+        (lambda request_id: changes.set_permissions(request_id, "guest", "/", "", "", ""), False),
+        (lambda request_id: changes.delete_user(request_id, "admin"), True),
+        (lambda request_id: changes.set_permissions(request_id, "admin", "/", "", "", ""), True),
+    ],
+)
+def test_caller_at_a_node_that_lags_is_refused_only_if_its_own_account_has_changed(
+    missed, is_refused
+) -> None:
+    alone = SingleNode()
+    core, administration = alone.core, Administration(alone.core, alone.turn)
+
+    def change(caller, command):
+        asyncio.run(administration.submit(caller, "a change", METADATA_GROUP, command))
+
+    change(ADMIN, lambda request_id: changes.add_user(request_id, "admin", b"", b"", ("administrator",)))
+    core.lease.expect(core.lease.index + 1)
+    caller = administration.caller(Identity("admin"))
+    change(ADMIN, missed)
+    with pytest.raises(UnansweredError, match="repeat the request") if is_refused else nullcontext():
+        change(caller, lambda request_id: changes.add_vhost(request_id, "new"))
+    assert ("new" in core.metadata.vhosts.names()) != is_refused
 
 
 def test_change_without_a_quorum_times_out() -> None:

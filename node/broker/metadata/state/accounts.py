@@ -253,6 +253,7 @@ class Accounts(MetadataPart):
         for names in self._users_by_algorithm.values():
             names.discard(record.name)
         self._drop_standby_tag(record.name)
+        self._count_change(record.name)
         self._context.rows.drop(RowKind.USER, record.uid)
 
     def adopt(self, other: Self) -> None:
