@@ -139,7 +139,11 @@ class Assignments:
         self._note_rules(queue, notes)
         if queue is None or not (queue.ready_count and queue.consumers.with_credit):
             return
-        if queue.uid not in machine._engine.unfinished and not exceeds_look_ahead(queue):
+        rules = rules_of(queue.config.arguments)
+        is_out_of_sight = (
+            rules.is_ordered and not rules.is_fair and len(queue.base.returned) > selection.LOOK_AHEAD_RUNS
+        )
+        if queue.uid not in machine._engine.unfinished and not is_out_of_sight:
             places = _places(queue, machine)
             notes.append(lambda: self._checks.check_idle(self._contents(gid, places)))
 
@@ -159,12 +163,6 @@ class Assignments:
 @lru_cache(256)
 def rules_of(arguments: bytes) -> Rules:
     return Rules.of(decode_table(arguments) if arguments else {})
-
-
-def exceeds_look_ahead(queue: Queue) -> bool:
-    """Whether a free key may wait, because more runs were returned than an ordered queue searches."""
-    rules = rules_of(queue.config.arguments)
-    return rules.is_ordered and not rules.is_fair and len(queue.base.returned) > selection.LOOK_AHEAD_RUNS
 
 
 def _places(queue: Queue, machine: QueueMachine) -> Places:

@@ -15,7 +15,8 @@ from cluster.backup.restore import FOUNDER_NODE_ID
 from cluster.types import METADATA_GROUP, UncachedEntry
 from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
-from node.broker.queues.ordering import fair_order, limits
+from node.broker.queues.ordering import fair_order, limits, selection
+from node.broker.queues.ordering.selection import LOOK_AHEAD_RUNS
 from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -23,7 +24,7 @@ from node.session.delivery import block_indexes
 from node.session.topology.queue_creation import arguments_command
 from tests.amqp_client import Received
 from tests.sim.backups import Taken
-from tests.sim.checks.assignments import Assignments, exceeds_look_ahead, rules_of
+from tests.sim.checks.assignments import Assignments, rules_of
 from tests.sim.checks.delivery_limits import BURST_MS, LimitChecks, Rules
 from tests.sim.checks.history import Message, require
 from tests.sim.clients.actors import CHANNEL, Actor, Consumer
@@ -247,21 +248,23 @@ class DeliveryLimits(Plain):
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         """The limits of the backup hold, and hold back no more than they must. The client acks nothing."""
-        core = cluster.cores[FOUNDER_NODE_ID]
-        record = core.metadata.topology.queue("/", self.name)
-        rules = rules_of(record.effective_arguments)
+        rules = rules_of(
+            cluster.cores[FOUNDER_NODE_ID].metadata.topology.queue("/", self.name).effective_arguments
+        )
         intervals_ms = rules.intervals_ms(FLOODER).values()
         if not (intervals_ms or rules.unacked_max or rules.key_unacked_max):
             return
         for tenant in list(range(TENANTS)) * 12:
             client.amqp.publish(CHANNEL, "", self.name, b"", _of_tenant(tenant))
         step(cluster, client, 500)
-        client.amqp.consume(CHANNEL, self.name, self.name)
-        step(cluster, client, 1_000)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(
+                selection, "LOOK_AHEAD_RUNS", LOOK_AHEAD_RUNS
+            )  # a seed's shorter one hides free keys
+            client.amqp.consume(CHANNEL, self.name, self.name)
+            step(cluster, client, 1_000)
         count = sum(isinstance(each, Received) for each in client.events)
         least, most = _allowed(rules, 1_000 - BURST_MS), _allowed(rules, 1_000)
-        if exceeds_look_ahead(core.queues[record.group]._engine.queues[record.uid]):
-            least = 1
         require(
             least <= count <= most, "limits after a restore", f"{count}, not {least} to {most}, under {rules}"
         )
