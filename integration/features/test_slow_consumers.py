@@ -2,7 +2,8 @@
 
 import json
 import time
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager
 from typing import Any
 
 import pika
@@ -16,8 +17,12 @@ pytestmark = pytest.mark.filterwarnings("ignore:BlockingConnection is deprecated
 JOBS_S = {"healthy": 0.02, "slow": 1.5, "stuck": None}
 
 
-def _work(cluster: Cluster, prefix: str, until: dict[str, str]) -> dict[str, Any]:
-    """Runs the workers, each at a node of its own, until they have these states. Returns their rows by name."""
+@contextmanager
+def _workers(cluster: Cluster, prefix: str, until: dict[str, str]) -> Iterator[dict[str, Any]]:
+    """Runs the workers, each at a node of its own, until they have these states. Yields their rows by name.
+
+    Read their times before they close: pika then rejects what it has not dispatched, and a rejection is timed too.
+    """
     with ExitStack() as stack:
         workers = []
         for node, (name, job_s) in zip(cluster.nodes, JOBS_S.items(), strict=True):
@@ -56,14 +61,15 @@ def _work(cluster: Cluster, prefix: str, until: dict[str, str]) -> dict[str, Any
 
         wait_for(look, STUCK_MS / 1000 + 60)
         listed = json.loads(cluster.nodes[0].command("consumers", "--json").stdout)
-        return {row["client_name"]: row for row in listed}
+        yield {row["client_name"]: row for row in listed}
 
 
 def test_workers_are_timed_at_each_node(cluster: Cluster) -> None:
     """Within a minute, one that acks nothing is only slow."""
-    rows = _work(cluster, "quick", {"healthy": "healthy", "slow": "slow", "stuck": "slow"})
+    with _workers(cluster, "quick", {"healthy": "healthy", "slow": "slow", "stuck": "slow"}) as rows:
+        healthy = cluster.nodes[0].api("GET", "queues/%2F/quick.healthy")
+        slow = cluster.nodes[0].api("GET", "queues/%2F/quick.slow")
     assert (rows["stuck"]["ack_rate"], rows["stuck"]["oldest_unacked_ms"] >= 1_000) == (0, True)
-    healthy, slow = [cluster.nodes[0].api("GET", f"queues/%2F/quick.{name}") for name in ("healthy", "slow")]
     assert healthy["time_at_consumer"]["mean_ms"] >= 19
     assert slow["time_at_consumer"]["mean_ms"] >= 1_499
     assert slow["time_in_queue"]["p99_ms"] > 1_000
@@ -71,5 +77,5 @@ def test_workers_are_timed_at_each_node(cluster: Cluster) -> None:
 
 @pytest.mark.long
 def test_stuck_worker_comes_first(cluster: Cluster) -> None:
-    rows = _work(cluster, "long", {name: name for name in JOBS_S})
-    assert (next(iter(rows)), rows["stuck"]["state_reason"]) == ("stuck", "no_acks")
+    with _workers(cluster, "long", {name: name for name in JOBS_S}) as rows:
+        assert (next(iter(rows)), rows["stuck"]["state_reason"]) == ("stuck", "no_acks")
