@@ -4,7 +4,7 @@ Numbered messages flow between all protocols, while other clients and their queu
 takes over with a backlog. The exit status is 0 if nothing was lost, nothing has grown, the backups are intact, and
 no client has failed except around a fault. samples.csv grows during the run; curves.svg is drawn at its end.
 
-With --churn, ten times as many clients come and go for two hours, and so do users, vhosts, streams and subscriptions.
+With --churn, ten times as many clients come and go for 140 minutes, and so do users, vhosts, streams and subscriptions.
 There are no faults, because a restart would hide a leak. The memory of each node must reach a plateau.
 """
 
@@ -34,7 +34,8 @@ from integration.backup import commands
 from integration.harness import HOST, READY_S_MAX, wait_for
 
 USUAL = {"minutes": 90, "rate": 20, "pace": 2}
-CHURN = {"minutes": 120, "rate": 1, "pace": 20}
+CHURN = {"minutes": 140, "rate": 1, "pace": 20}
+"""Only the second half is judged, and CPython enlarges its table of interned strings just after minute 60."""
 NAMES_PACE_SHARE = 0.05
 """Of the pace, for each scenario of `name_churn`."""
 CROWD_S = 7
@@ -232,7 +233,7 @@ def _join(futures: list[Future[None]]) -> None:
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m bench.soak", description=__doc__)
     parser.add_argument("--churn", action="store_true", help="ten times the churn, and no faults")
-    parser.add_argument("--minutes", type=float, help="how long (90; with --churn 120)")
+    parser.add_argument("--minutes", type=float, help="how long (90; with --churn 140)")
     parser.add_argument("--fault-minutes", type=float, default=10 / 3, help="between two faults (3.3)")
     parser.add_argument("--rate", type=float, help="messages a second of each of six flows (20; 1)")
     parser.add_argument("--pace", type=float, help="passing clients a second of AMQP, and of MQTT (2; 20)")
