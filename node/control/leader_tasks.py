@@ -13,12 +13,16 @@ from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
 from node.session.context import SessionContext
 from node.session.forwarding.dead_lettering import DeadLetterForwarder
+from node.session.forwarding.send_windows import SendWindows
 from node.session.pending_requests import Script
 
 
 def dead_letter_jobs(context: SessionContext) -> JobKind:
+    windows = SendWindows()
+
     def forward(job: Job, uid: int) -> Script:
-        forwarder = DeadLetterForwarder(context, job.group, uid, partial(job.machine.trace_flags_of, uid))
+        trace_flags_of = partial(job.machine.trace_flags_of, uid)
+        forwarder = DeadLetterForwarder(context, windows, job.group, uid, trace_flags_of)
         return forwarder.run(job, partial(job.machine.dead_letters, uid), job.pause)
 
     return JobKind(lambda machine: machine.with_dead_letters, forward)

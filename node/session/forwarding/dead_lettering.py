@@ -34,6 +34,7 @@ from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
+from node.session.forwarding.send_windows import SendWindows, window_of
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script, Task
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
@@ -157,11 +158,15 @@ class DeadLetterForwarder:
     def __init__(
         self,
         context: SessionContext,
+        windows: SendWindows,
         group: int,
         uid: int,
         trace_flags_of: Callable[[DeadLetter], commands.TraceFlags],
     ) -> None:
         self._context = context
+        self._windows = windows
+        self._awaited_window: int | None = None  # it has stopped the last `forward`
+        self._granted_window: int | None = None  # the present `forward` has waited for it
         self._trace_flags_of = trace_flags_of
         self._group = group
         self._uid = uid
@@ -189,13 +194,17 @@ class DeadLetterForwarder:
                         # A binding made on another node may not be here yet. Slowness is no reason to drop a message.
                         yield from task.barrier()
                         self._synced_through_seq = self._last_unroutable_seq
-                    yield from next_turn()
+                    if self._awaited_window is None:
+                        yield from next_turn()
+                    else:
+                        yield from self._windows.wait(self._awaited_window, next_turn)
         finally:
             self._sender.restart()
 
     def forward(self, outbox: Outbox) -> None:
         """Send the dead letters that were not sent yet, within the in-flight limits."""
         sender = self._sender
+        self._granted_window, self._awaited_window = self._awaited_window, None
         if not sender.sent:
             # The creation of a target may be lost with a batch, and only `_make_template` repeats it.
             self._cache.clear()
@@ -271,10 +280,13 @@ class DeadLetterForwarder:
             except NoPlanYet:  # the next tick tries again
                 more = False
                 break
-            if self._context.throttles.copies.active and not self._sender.admit(plan, len(packed)):
+            is_in_batch = batch is not None and batch.plan is plan and batch.options == options
+            if not (is_in_batch or self._may_begin_batch(plan)) or (
+                self._context.throttles.copies.active and not self._sender.admit(plan, len(packed))
+            ):
                 more = False
                 break
-            if batch is None or batch.plan is not plan or batch.options != options:
+            if batch is None or not is_in_batch:
                 self._submit(batch, low)
                 batch = DeadLetterBatch(number, plan, options, is_moved=dead_letter.target > 0)
             if (record_number := first_record + number - first) in trace_flags:
@@ -287,6 +299,14 @@ class DeadLetterForwarder:
                 self._context.taps.observe_records(record.vhost, [(1, packed)])
         self._submit(batch, low)
         return more and is_whole
+
+    def _may_begin_batch(self, plan: RoutePlan) -> bool:
+        """If not, `run` waits for the window of its targets."""
+        window = window_of(plan.groups)
+        if not plan.groups or self._windows.is_open(window, has_waited=window == self._granted_window):
+            return True
+        self._awaited_window = window
+        return False
 
     def _is_full(self, batch: DeadLetterBatch | None) -> bool:
         return (
@@ -408,8 +428,12 @@ class DeadLetterForwarder:
                 self._in_flight.clear()
             self._in_flight.append(batch)
             self._sender.send(
-                partial(self._enqueue, batch, low), last=batch.last, size_bytes=batch.size_bytes
+                partial(self._send_batch, batch, low), last=batch.last, size_bytes=batch.size_bytes
             )
+
+    def _send_batch(self, batch: DeadLetterBatch, low: int, task: Task) -> BatchScript:
+        with self._windows.in_flight(window_of(batch.plan.groups), batch.size_bytes):
+            return (yield from self._enqueue(batch, low, task))
 
     def _enqueue(self, batch: DeadLetterBatch, low: int, task: Task) -> BatchScript:
         priority, ttl_ms, bcc = batch.options
