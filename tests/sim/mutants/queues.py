@@ -67,7 +67,7 @@ def dead_letters_of_another_leader_are_dropped(patch: Patch) -> None:
         patch,
         DeadLetterForwarder,
         "__init__",
-        lambda forwarder, context, group, uid, *_, **__: queues.update(
+        lambda forwarder, context, _windows, group, uid, *_, **__: queues.update(
             {forwarder: (context.node, group, uid)}
         ),
     )
