@@ -138,6 +138,9 @@ class MemoryStatus(NamedTuple):
         advice = [each.advice for each in self.largest]
         if self.unexplained_bytes > self.holders[0].bytes:
             advice.append("restart the node to free what is unexplained")
+        if self.freed_bytes > self.holders[0].bytes:
+            freed = _format_mib(self.freed_bytes)
+            advice.append(f"if the alarm stays, restart the node: Python keeps {freed} that were freed")
         return f"{'; '.join(advice)}; or give the node more memory"
 
 

@@ -73,6 +73,13 @@ def test_alarm_names_the_largest_holders_and_ends_with_their_advice(api: ApiDriv
     )
 
 
+def test_advice_names_freed_memory_only_if_it_exceeds_each_holder():
+    holders = [HolderUsage(Holder.CONNECTIONS, "connections", 23 * MIB, "close them")]
+    status = MemoryStatus("n1", 240 * MIB, 80 * MIB, 86 * MIB, 0, holders)
+    assert "restart the node: Python keeps 86 MiB that were freed" in status.advice()
+    assert "restart" not in status._replace(freed_bytes=20 * MIB).advice()
+
+
 def test_status_lists_the_holders_and_what_is_unexplained(
     api: ApiDriver, monkeypatch: pytest.MonkeyPatch
 ) -> None:
