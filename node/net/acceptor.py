@@ -4,6 +4,7 @@ The event loop's own server accepts one client in a turn, and closes a refused o
 """
 
 import asyncio
+import contextlib
 import socket
 import time
 from collections.abc import Callable, Iterable
@@ -28,11 +29,20 @@ ALARM_DURATION_S: Final = 60.0
 
 
 class Acceptor:
-    """The listening sockets for clients."""
+    """The listening sockets for clients.
+
+    While the node `is_cut_off`, a client is closed as it is accepted. The front end would take several passes of the
+    event loop to refuse it, and a starved node takes seconds for each.
+    """
 
     def __init__(
-        self, rejections: RejectionLog, pacer: Pacer, now_s: Callable[[], float] = time.monotonic
+        self,
+        rejections: RejectionLog,
+        pacer: Pacer,
+        is_cut_off: Callable[[], bool],
+        now_s: Callable[[], float] = time.monotonic,
     ) -> None:
+        self._is_cut_off = is_cut_off
         self._rejection_log = rejections
         self._pacer = pacer
         self._now_s = now_s
@@ -68,7 +78,7 @@ class Acceptor:
 
     def _on_ready(self, listening: socket.socket, factory: ProtocolFactory) -> None:
         """New clients stay in the kernel's backlog until those that wait in the node have been served."""
-        if self._pacer.waiting:
+        if self._pacer.waiting and not self._is_cut_off():
             asyncio.get_running_loop().remove_reader(listening.fileno())
             self._pacer.defer(partial(self._resume, listening, factory))
         else:
@@ -93,6 +103,9 @@ class Acceptor:
                 loop.remove_reader(listening.fileno())
                 loop.call_later(BACKOFF_S, self._add_reader, listening, factory)
                 return
+            if self._is_cut_off():
+                _turn_away(client)
+                continue
             if client.fileno() >= shares.reserve_from:
                 client.close()
                 reason = f"of {shares.limit} file descriptors, only the node's reserve is left: {REMEDY}"
@@ -105,6 +118,12 @@ class Acceptor:
     def _refuse(self, who: str, reason: str) -> None:
         self._last_refusal_reason, self._alarm_until_s = reason, self._now_s() + ALARM_DURATION_S
         self._rejection_log.log(who, reason)
+
+
+def _turn_away(client: socket.socket) -> None:
+    """The client reads an orderly end. A close alone would be a reset if its first bytes have arrived."""
+    with client, contextlib.suppress(OSError):
+        client.shutdown(socket.SHUT_WR)
 
 
 async def _open(client: socket.socket, peer: tuple[str, int], factory: ProtocolFactory) -> None:

@@ -119,7 +119,7 @@ class Listener:
         self._fault_log = RateLimitedLog(logger, "internal errors", FAULT_LOG_PERIOD_S, level=logging.ERROR)
         self.pacer = pacer = pacer or Pacer()
         self._pacing = Pacing(pacer, LoginAdmission(pacer, overload or Overload(), frontend))
-        self._acceptor = Acceptor(self._refused_client_log, pacer)
+        self._acceptor = Acceptor(self._refused_client_log, pacer, lambda: frontend.is_cut_off)
         self._proxies = TrustedProxies(proxies, self._refused_client_log)
         frontend.watch_sockets(self._client_backlog, self._has_pending_input)
 

@@ -89,7 +89,6 @@ class Frontend:
         "_context",
         "_fanouts",
         "_held",
-        "_is_cut_off",
         "_is_retired",
         "_lease",
         "_node",
@@ -100,6 +99,7 @@ class Frontend:
         "_unleased_groups",
         "_withheld_output",
         "effect_handlers",
+        "is_cut_off",
         "is_draining",
         "lag_control",
         "left_over",
@@ -133,7 +133,7 @@ class Frontend:
             self._context.closes.waiting,
         )
         self.services: tuple[Service, ...] = ()
-        self._is_cut_off = self._is_retired = False
+        self.is_cut_off = self._is_retired = False
         self._unleased_groups: Collection[int] = ()
         self.is_draining = False  # the node leaves its cluster, and takes no new clients
 
@@ -166,7 +166,7 @@ class Frontend:
             self._undecided_clients[conn] = UndecidedClient(new_session, certified_user)
         if refusal := self._context.memory.take(session, charges.CONNECTION):
             self._context.outputs.append(RequestRefused(conn, refusal))
-        is_away = (self._is_cut_off or self.is_draining) and not session.is_internal
+        is_away = (self.is_cut_off or self.is_draining) and not session.is_internal
         if refusal or is_away or self._is_retired:
             # Before the handshake: some clients take an end during the login for a wrong password, and give up.
             self.disconnect(conn)
@@ -358,10 +358,10 @@ class Frontend:
 
     def set_cut_off(self, *, is_cut_off: bool) -> None:
         """While the node is cut off from its cluster, it has no clients: they are closed with 320, or refused."""
-        if is_cut_off and not self._is_cut_off:
+        if is_cut_off and not self.is_cut_off:
             self._revoke_withheld()
             self._report_closes(self._sessions.values(), "cut_off", CUT_OFF_TEXT)
-        self._is_cut_off = is_cut_off
+        self.is_cut_off = is_cut_off
         if is_cut_off and self._sessions:
             self.lag_control.release_all()
             self._force_close(self._sessions.values(), CUT_OFF_TEXT)

@@ -40,6 +40,7 @@ class Recorder:
         self.states: dict[int, State] = {}
         self.modest: set[int] = set()
         self.overdraft_bytes = 0
+        self.is_cut_off = False
 
     def is_within_share(self, conn: int) -> bool:
         return conn in self.modest
@@ -287,6 +288,26 @@ async def _reserve_is_kept_from_clients() -> None:
     server.listener.close()
 
 
+async def _node_that_is_cut_off_closes_a_client_in_the_pass_that_accepts_it() -> None:
+    """It needs no turn, and does not wait for other work: a starved node takes seconds for each pass."""
+    server = Server()
+    await server.start([server.socket])
+    pacer, server.frontend.is_cut_off = server.listener.pacer, True
+    pacer.is_catching_up = True
+    pacer.defer(lambda: None)
+    with socket.create_connection(("127.0.0.1", server.port), timeout=30) as client:
+        client.sendall(b"hello")
+        for _ in range(2):
+            await asyncio.sleep(0)
+        assert client.recv(1) == b""
+    assert (server.frontend.calls, server.wakes, len(pacer.waiting)) == ([], 0, 1)
+    pacer.waiting.clear()
+    server.frontend.is_cut_off = False
+    with socket.create_connection(("127.0.0.1", server.port)):
+        await server.until(lambda: bool(server.frontend.calls))
+    server.listener.close()
+
+
 async def _client_waits_while_the_system_cannot_accept_it() -> None:
     """As when the whole machine is out of descriptors. The listener goes on afterwards."""
 
@@ -415,6 +436,7 @@ SCENARIOS = [
     _user_beyond_its_share_pauses_longer_the_fuller_the_node_is,
     _connections_are_bounded,
     _reserve_is_kept_from_clients,
+    _node_that_is_cut_off_closes_a_client_in_the_pass_that_accepts_it,
     _client_waits_while_the_system_cannot_accept_it,
 ]
 
