@@ -411,6 +411,7 @@ class Host:
         self.balancer.avoid_broken_links(self.clock.now_ms)
         self.balancer.rebalance(self.roster, self.clock.now_ms)
         self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.health.shortage)
+        self.receivers.drop_outdated()
         self.consistency_check.tick()
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:

@@ -5,13 +5,14 @@
    everywhere, and the member can store each part as it comes.
 3. The sender sends the rows of the state. When all parts are there, the member hands the position to Raft.
 
-The sender reads the rows when it begins, so the transfer does not depend on later checkpoints. It leaves out entries
-whose messages have gone since the checkpoint. Nobody reads these at the member: committed entries have removed their
-messages, and the member applies those before it serves a client or leads.
+The sender reads each row when it sends it, so the checkpoint must not change meanwhile. If it has to, the sender first
+reads the rest ahead. It leaves out entries whose messages have gone since the checkpoint. Nobody reads these at the
+member: committed entries have removed their messages, and the member applies those before it serves a client or leads.
 
 snapshot_senders.py and snapshot_receivers.py run the transfers of a node.
 """
 
+from collections import deque
 from collections.abc import Callable, Generator, Iterable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
@@ -28,7 +29,7 @@ PART_BYTES_MAX = 128 * 1024
 """The last entry of a part may exceed it. Each part is read, sent and written beside the data that clients wait for."""
 PARTS_IN_FLIGHT_MAX = 2
 READ_ROWS_MAX = 2_048
-"""Rows of the checkpoint that a sender reads in one turn."""
+"""Rows of the checkpoint that a sender reads for one part, or ahead in one turn."""
 PART_INDEXES_MAX = 1024
 """Rows that are looked at for one part. Millions of dead ones may wait for their trims."""
 
@@ -39,8 +40,11 @@ def rate_limit(bytes_per_s_max: int) -> TokenBucket:
 
 
 def part_bytes(part: SnapshotPart) -> int:
-    entries = sum([len(entry.data) for entry in part.entries])
-    return entries + sum([len(key) + len(value) for key, value in part.rows])
+    return sum([len(entry.data) for entry in part.entries]) + _row_bytes(part)
+
+
+def _row_bytes(part: SnapshotPart) -> int:
+    return sum([len(key) + len(value) for key, value in part.rows])
 
 
 @dataclass(slots=True)
@@ -59,10 +63,9 @@ class SnapshotSender:
     finished: bool = False  # the last part was sent
     awaits_repair: bool = False  # the next part waits for an entry that must come from another member first
     is_follow_up: bool = False  # the member stands where its last snapshot has left it
-    unread: Iterator[tuple[bytes, bytes]] | None = (
-        None  # the checkpoint must not change until this is None again
-    )
-    _rows: list[tuple[bytes, bytes]] = field(default_factory=list)
+    is_reading_ahead: bool = False  # its pin waits to go until all rows are read
+    _unread_rows: Iterator[tuple[bytes, bytes]] | None = None
+    _rows_read_ahead: deque[tuple[bytes, bytes]] = field(default_factory=deque)
     _parts: Iterator[SnapshotPart | None] | None = None
     _in_flight_max: int = PARTS_IN_FLIGHT_MAX  # nothing follows a large part until it has arrived
 
@@ -70,22 +73,36 @@ class SnapshotSender:
         """The member wants the state, and has the entries up to `applied`. `entry` raises as `EntryRepair.entry`."""
         if self._parts is None:
             indexes = store.stored_below(self.group, self.meta.index, applied)
-            self._parts = self._make_parts(indexes, entry, self._rows)
-            self.unread = iter(store.rows(self.group))
-            self.read_rows()
+            self._parts = self._make_parts(indexes, entry)
+            self._unread_rows = iter(store.rows(self.group))
 
-    def read_rows(self) -> None:
-        self._rows += (rows := list(islice(self.unread or (), READ_ROWS_MAX)))
-        if len(rows) < READ_ROWS_MAX:
-            self.unread = None
+    def read_ahead(self) -> None:
+        """Take some rows into memory. Call this in each turn while it `is_reading_ahead`."""
+        self._rows_read_ahead += (rows := list(islice(self._unread_rows or (), READ_ROWS_MAX)))
+        self.is_reading_ahead = len(rows) == READ_ROWS_MAX
+        if not self.is_reading_ahead:
+            self._unread_rows = None
+
+    def _next_row(self) -> tuple[bytes, bytes] | None:
+        if self._rows_read_ahead:
+            return self._rows_read_ahead.popleft()
+        if (row := next(self._unread_rows or iter(()), None)) is None:
+            self._unread_rows = None
+        return row
 
     def close(self) -> None:
         """Free the rows and entries now. The generator refers to this sender, so they would wait for a full GC."""
-        self._parts, self._rows = None, []
+        self._parts = self._unread_rows = None
+        self._rows_read_ahead.clear()
 
     @property
     def has_begun(self) -> bool:
-        return self._parts is not None and self.unread is None
+        return self._parts is not None
+
+    @property
+    def needs_checkpoint(self) -> bool:
+        """Whether it has yet to read rows of the checkpoint that it offered."""
+        return not self.has_begun or self._unread_rows is not None
 
     def next_parts(self) -> list[SnapshotPart]:
         parts: list[SnapshotPart] = []
@@ -106,7 +123,7 @@ class SnapshotSender:
         return parts
 
     def _make_parts(
-        self, indexes: Iterable[int], read: Callable[[int, int], Entry], state: list[tuple[bytes, bytes]]
+        self, indexes: Iterable[int], read: Callable[[int, int], Entry]
     ) -> Iterator[SnapshotPart | None]:
         """Yields None as long as the next part is not complete."""
         number = size = 0
@@ -120,10 +137,10 @@ class SnapshotSender:
                 yield self._build_part(number, tuple(entries), (), last=False)
                 number, size, entries = number + 1, 0, []
         rows: list[tuple[bytes, bytes]] = []
-        for key, value in state:
+        for key, value in iter(self._next_row, None):
             rows.append((key, value))
             size += len(key) + len(value)
-            if size >= PART_BYTES_MAX:
+            if size >= PART_BYTES_MAX or len(rows) >= READ_ROWS_MAX:
                 yield self._build_part(number, tuple(entries), tuple(rows), last=False)
                 number, size, entries, rows = number + 1, 0, [], []
         yield self._build_part(number, tuple(entries), tuple(rows), last=True)
@@ -157,7 +174,9 @@ class SnapshotReceiver:
     transfer: int
     start_after: int = 0  # this node needs no entry up to this index
     is_follow_up: bool = False  # this node stands where its last snapshot has left it
+    moved_at_ms: int = 0
     parts: int = 0
+    row_bytes: int = 0
     complete: bool = False
     rows: list[tuple[bytes, bytes]] = field(default_factory=list)
     entries: list[Entry] = field(default_factory=list)  # not handed to the store yet
@@ -179,6 +198,7 @@ class SnapshotReceiver:
             return False
         self.parts += 1
         self.rows.extend(part.rows)
+        self.row_bytes += _row_bytes(part)
         self.entries.extend(part.entries)
         self.complete = part.last
         return True

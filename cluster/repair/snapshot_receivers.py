@@ -4,6 +4,7 @@ A sender has only a few parts in flight, so a receiver slows it down by deferrin
 durable, and while the rate limit is exceeded. That bounds the sum over all senders, whatever release they run.
 A follow-up snapshot has no rate limit (snapshot_senders.py).
 
+The rows of a state stay in memory until it is installed, so large states take turns: the replies to all but one wait.
 A complete snapshot is loaded in steps, beside the old state. The reply to its last part waits for that.
 """
 
@@ -16,7 +17,7 @@ from cluster.interfaces import DamagedRow, GroupWrite, LogStore
 from cluster.raft import catch_up_throttle
 from cluster.raft.rpc import InstallSnapshot
 from cluster.repair.snapshot import SnapshotReceiver, part_bytes, rate_limit
-from cluster.repair.snapshot_senders import STALLED_MS_MAX
+from cluster.repair.snapshot_senders import NO_PROGRESS_GRACE_MS, STALLED_MS_MAX
 from cluster.replication.checkpoint import StagedCheckpoint
 from cluster.replication.envelope import (
     PeerProtocolError,
@@ -33,7 +34,9 @@ from cluster.roster import Roster
 from cluster.types import Entry
 
 KEEPALIVE_MS = STALLED_MS_MAX // 5
-"""How often a sender that waits for the rate limit or a load gets the accept again, so that it does not give up."""
+"""How often a sender that waits for this node gets the accept again, so that it does not give up."""
+SMALL_STATE_BYTES_MAX = 512 << 10
+"""Each transfer may bring so many bytes of rows, whatever the others do."""
 
 
 @dataclass(slots=True)
@@ -78,6 +81,7 @@ class SnapshotReceivers:
         # By group: the index of the last snapshot that came whole.
         self._completed_indexes: dict[int, int] = {}
         self._loads: dict[int, _SnapshotLoad] = {}  # by group; the first one is running
+        self._large_state_group: int | None = None  # the one whose turn it is
         # By group: the sender of a snapshot that has failed to load.
         self._malformed_senders: dict[int, int] = {}
         self._answers_awaiting_write: deque[_DeferredReply] = deque()
@@ -96,6 +100,12 @@ class SnapshotReceivers:
         self._receivers.pop(gid, None)
         self._completed_indexes.pop(gid, None)
         self._loads.pop(gid, None)
+
+    def drop_outdated(self) -> None:
+        """Free the rows of transfers from an earlier term. The next leader may need no snapshot to replace them."""
+        for gid, receiver in list(self._receivers.items()):
+            if receiver.term < self._groups[gid].raft.term:
+                del self._receivers[gid]
 
     def _receive_offer(self, node: int, offer: SnapshotOffer) -> None:
         group = self._groups[offer.group]
@@ -133,6 +143,7 @@ class SnapshotReceivers:
             group.throttle.back_off()
             self._messenger.send(node, reply._replace(ok=False))
             return
+        receiver.moved_at_ms = self._clock.now_ms
         self.received_bytes += (size_bytes := part_bytes(part))
         if not receiver.is_follow_up:
             self._rate_limit.take(size_bytes, self._clock.now_ms)
@@ -209,7 +220,8 @@ class SnapshotReceivers:
         is_exceeded = not self._rate_limit.has_refilled(0, now_ms)
         answers, self._throttled_answers = self._throttled_answers, []
         for answer in answers:
-            if is_exceeded and self._may_throttle(answer):
+            if self._must_wait(answer, is_rate_exceeded=is_exceeded):
+                answer.receiver.moved_at_ms = now_ms  # it waits for this node alone
                 self._throttled_answers.append(answer)
             else:
                 self._messenger.send(answer.receiver.sender, answer.message)
@@ -220,9 +232,21 @@ class SnapshotReceivers:
             for gid, receiver in {answer.message.group: answer.receiver for answer in waiting}.items():
                 self._messenger.send(receiver.sender, receiver.accept(gid))
 
-    def _may_throttle(self, answer: _DeferredReply) -> bool:
+    def _must_wait(self, answer: _DeferredReply, *, is_rate_exceeded: bool) -> bool:
         """Only replies within a running transfer wait. So a small snapshot never waits for large ones."""
-        is_running = self._receivers.get(answer.message.group) is answer.receiver
-        return (
-            is_running and not answer.receiver.is_follow_up and isinstance(answer.message, SnapshotPartReply)
-        )
+        gid, receiver = answer.message.group, answer.receiver
+        if self._receivers.get(gid) is not receiver or not isinstance(answer.message, SnapshotPartReply):
+            return False
+        if receiver.row_bytes > SMALL_STATE_BYTES_MAX:
+            if self._large_state_group is None or not self._keeps_turn(self._large_state_group):
+                self._large_state_group = gid
+            if self._large_state_group != gid:
+                return True
+        return is_rate_exceeded and not receiver.is_follow_up
+
+    def _keeps_turn(self, gid: int) -> bool:
+        """Whether a large state still arrives, loads or is written. One from a stuck sender holds up no other."""
+        if (receiver := self._receivers.get(gid)) is not None:
+            is_moving = self._clock.now_ms - receiver.moved_at_ms <= NO_PROGRESS_GRACE_MS
+            return is_moving and receiver.row_bytes > SMALL_STATE_BYTES_MAX
+        return gid in self._loads or (gid in self._groups and bool(self._groups[gid].staged))

@@ -2,9 +2,9 @@
 
 A group is pinned from the offer until the member has caught up, so that the member finds the log after the snapshot.
 But a pinned log only grows. So the pin goes when the log is too long or the disk is low, and the transfer goes on
-without it. The member then needs another snapshot, which brings only the live entries after the first one. Such
-a follow-up stands in for the log, and like the log it has no rate limit. Publishers who outrun even that are slowed
-(node/control/copy_pacing.py).
+without it, with the rows of the checkpoint in memory. The member then needs another snapshot, which brings only the
+live entries after the first one. Such a follow-up stands in for the log, and like the log it has no rate limit.
+Publishers who outrun even that are slowed (node/control/copy_pacing.py).
 """
 
 from collections.abc import Callable, Mapping
@@ -108,15 +108,11 @@ class SnapshotSenders:
         now_ms = self._clock.now_ms
         is_exceeded = not self.limit.has_refilled(0, now_ms)
         for sender in self.transfers.values():
-            if sender.unread is not None:
-                group = self._groups[sender.group]
-                if (
-                    not group.installing and group.compactor.checkpoint is sender.meta
-                ):  # or it no longer leads
-                    sender.read_rows()
-                    sender.moved_at_ms = now_ms
-                    group.touch()
+            if self._has_lost_checkpoint(sender):
                 continue
+            if sender.is_reading_ahead:
+                sender.read_ahead()
+                self._groups[sender.group].touch()
             if is_exceeded and not sender.is_follow_up:
                 if sender.has_begun and sender.received == sender.sent:
                     sender.moved_at_ms = now_ms  # it waits for this node alone
@@ -128,6 +124,11 @@ class SnapshotSenders:
                 self._messenger.send(sender.peer, part)
             if sender.awaits_repair:
                 damaged_entries.on_snapshot_unavailable(self._groups[sender.group].raft)
+
+    def _has_lost_checkpoint(self, sender: SnapshotSender) -> bool:
+        """Whether a snapshot from a later leader has replaced rows that the sender has yet to read."""
+        group = self._groups[sender.group]
+        return sender.needs_checkpoint and (group.installing or group.compactor.checkpoint is not sender.meta)
 
     def _receive_accept(self, node: int, accept: SnapshotAccept) -> None:
         sender = self.transfers.get((accept.group, node))
@@ -194,9 +195,12 @@ class SnapshotSenders:
     def _keeps_pin(self, key: TransferKey, *, is_low_on_disk: bool) -> bool:
         group, sender = self._groups[key[0]], self.transfers.get(key)
         if sender is not None and not sender.has_begun:
-            return True  # it has yet to read the rows of the checkpoint that it offered
+            return True
         if is_low_on_disk or group.compactor.checkpoints_due(group.applied) > SKIPPED_CHECKPOINTS_MAX:
-            return False
+            if sender is None or self._has_lost_checkpoint(sender):
+                return False
+            sender.read_ahead()
+            return sender.needs_checkpoint
         pin, raft, peer = self._pins[key], group.raft, key[1]
         progress = raft.progress.get(peer)
         if (

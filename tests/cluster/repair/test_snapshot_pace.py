@@ -57,6 +57,8 @@ class BacklogMachine(CountingMachine):
 class Copy:
     """Nodes 1 and 2 have a backlog in some shards, and a compacted log. `rates` has the limits, by node."""
 
+    MACHINE = BacklogMachine
+
     def __init__(self, rates: Mapping[int, int], shards: Iterable[int] = (1,), entries: int = 100) -> None:
         self._rates = rates
         self.hosts: dict[int, Host] = {}
@@ -78,7 +80,7 @@ class Copy:
         self.run(1000)
 
     def _start(self, world: World, sim: SimNode) -> Host:
-        machines: Any = {group: BacklogMachine() for group in (0, *SHARDS, TRANSIENT_GROUP_BASE + sim.id)}
+        machines: Any = {group: self.MACHINE() for group in (0, *SHARDS, TRANSIENT_GROUP_BASE + sim.id)}
         rate = self._rates.get(sim.id, 0)
         options = HostOptions(sim.id, roster_of(3, len(SHARDS)), sim.boot, 10, copy_bytes_per_s_max=rate)
         self.hosts[sim.id] = Host(
