@@ -1,15 +1,19 @@
 """A stream takes any number of names, and never reads all of them at once."""
 
 import random
+import tracemalloc
 
 import pytest
 
+from cluster.packed_rows import PackedRows
 from node.broker.queues import commands
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.legacy import name_limits
+from node.broker.queues.machine import QueueMachine
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import forgetting, names
+from node.broker.queues.streams.stream import StoredOffset
 from tests.broker.queues.driver import config, replies
 from tests.broker.queues.test_stream_publishers import with_saved_names
 from tests.broker.queues.test_streams import FIRST, UID, Scene
@@ -23,6 +27,22 @@ def test_each_command_takes_a_name_beyond_the_limit_of_1_0(monkeypatch):
     scene.do(streams.store_last_offset(9, UID, b"c", 0))
     scene.do(streams.declare_publisher(9, UID, b"p"))
     assert (set(scene.stream.offsets), set(scene.stream.publishing_ids)) == ({b"a", b"b", b"c"}, {b"p"})
+
+
+def test_rows_of_names_are_freed_as_they_are_restored():
+    scene = Scene()
+    for number in range(2_000):
+        scene.stream.offsets.restore(b"%0255d" % number, StoredOffset(number, 0))
+    rows, restored = PackedRows.of(scene.machine.checkpoint(full=True)), QueueMachine(1)
+    restored.version = scene.machine.version
+    tracemalloc.start()
+    try:
+        restored.restore(rows)
+        kept_bytes, peak_bytes = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert len(restored.stream(UID).offsets) == 2_000
+    assert peak_bytes < 1.3 * kept_bytes
 
 
 def test_a_reader_uses_its_name_although_it_finds_nothing_to_read():

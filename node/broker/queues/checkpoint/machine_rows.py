@@ -140,13 +140,13 @@ def serialize_state(queues: Mapping[int, Queue], expired: Mapping[int, object]) 
 
 
 def restore(
-    rows: Iterable[tuple[bytes, bytes]],
+    rows: list[tuple[bytes, bytes]],
     kind_for: header.KindFor,
     *,
     in_blocks: bool,
     decoder: RunDecoder | None = None,
 ) -> Steps[tuple[dict[int, Queue], list[int]]]:
-    """Return the queues by uid, and the uids of expired queues.
+    """Return the queues by uid, and the uids of expired queues. It empties `rows`, so each is freed as it is decoded.
 
     Args:
         in_blocks: the group is at a version with blocks. Some queues may still have older rows.
@@ -159,7 +159,9 @@ def restore(
     expired: list[int] = []
     decoder = decoder or RunDecoder()
     # In key order, a queue comes before its runs, and a consumer before its deliveries.
-    for number, (key, value) in enumerate(sorted(rows)):
+    rows.sort(reverse=True)
+    for number in range(len(rows)):
+        key, value = rows.pop()
         if not number:
             if key != VERSION_KEY or value != bytes((ROW_VERSION,)):
                 raise ValueError(f"rows of a queue machine of version {value!r}, this is {ROW_VERSION}")
