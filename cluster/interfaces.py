@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from cluster.packed_rows import NO_ROWS, PackedRows
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 
 MARK_MAX = (1 << 63) - 1
@@ -94,7 +95,7 @@ class GroupWrite:
 
     group: int
     install: SnapshotMeta | None = None
-    install_rows: list[tuple[bytes, bytes]] = field(default_factory=list)
+    install_rows: PackedRows = NO_ROWS
     install_applied: int = 0
     truncate_from: int | None = None
     entries: list[Entry] = field(default_factory=list)

@@ -56,6 +56,7 @@ HOLDER_BY_MODULE: Final = {
     "cluster.backup": Holder.COPIES,
     "cluster.driver": Holder.OTHER,
     "cluster.membership": Holder.OTHER,
+    "cluster.packed_rows": Holder.COPIES,
     "cluster.repair": Holder.COPIES,
     "cluster.replication.cut_changes": Holder.COPIES,
     "node.broker.metadata": Holder.DEFINITIONS,

@@ -19,6 +19,7 @@ from itertools import islice
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import LogStore, ReadPending, RepairPending
+from cluster.packed_rows import PackedRows
 from cluster.replication.envelope import SnapshotAccept, SnapshotPart
 from cluster.token_bucket import UNLIMITED, TokenBucket
 from cluster.types import GUARANTEED_INFLIGHT_BYTES, Entry, SnapshotMeta
@@ -40,11 +41,8 @@ def rate_limit(bytes_per_s_max: int) -> TokenBucket:
 
 
 def part_bytes(part: SnapshotPart) -> int:
-    return sum([len(entry.data) for entry in part.entries]) + _row_bytes(part)
-
-
-def _row_bytes(part: SnapshotPart) -> int:
-    return sum([len(key) + len(value) for key, value in part.rows])
+    entries = sum([len(entry.data) for entry in part.entries])
+    return entries + sum([len(key) + len(value) for key, value in part.rows])
 
 
 @dataclass(slots=True)
@@ -178,8 +176,12 @@ class SnapshotReceiver:
     parts: int = 0
     row_bytes: int = 0
     complete: bool = False
-    rows: list[tuple[bytes, bytes]] = field(default_factory=list)
     entries: list[Entry] = field(default_factory=list)  # not handed to the store yet
+    _rows_by_part: list[PackedRows] = field(default_factory=list)
+
+    @property
+    def rows(self) -> PackedRows:
+        return PackedRows.chain(self._rows_by_part)
 
     def accept(self, group: int) -> SnapshotAccept:
         return SnapshotAccept(group, self.term, self.meta.index, self.start_after)
@@ -197,8 +199,9 @@ class SnapshotReceiver:
         if self.complete or part.number != self.parts:
             return False
         self.parts += 1
-        self.rows.extend(part.rows)
-        self.row_bytes += _row_bytes(part)
+        if part.rows:
+            self._rows_by_part.append(rows := PackedRows.of(part.rows))
+            self.row_bytes += rows.size_bytes
         self.entries.extend(part.entries)
         self.complete = part.last
         return True

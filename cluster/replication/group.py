@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from cluster.cluster_time import TICK_MS
 from cluster.interfaces import GroupWrite, LogStore
+from cluster.packed_rows import NO_ROWS, PackedRows
 from cluster.raft import membership, quiescence, recovering
 from cluster.raft.catch_up_throttle import CatchUpThrottle
 from cluster.raft.core import Raft
@@ -94,7 +95,7 @@ class Group:
         self._barriers = ReadBarriers(raft, pipeline)
         self._store = store
         self._newest_version = newest
-        self.staged: list[tuple[bytes, bytes]] = []  # rows of a snapshot that has arrived completely
+        self.staged = NO_ROWS  # rows of a snapshot that has arrived completely
         self.loaded = loaded  # the state that they describe
         self.installing = False  # the rows in `staged` are on their way to the disk
         self.installs = 0  # how often this replica has installed a snapshot
@@ -676,9 +677,7 @@ class Group:
             else:
                 self.compactor.request()
 
-    def stage(
-        self, message: InstallSnapshot, rows: list[tuple[bytes, bytes]], loaded: StagedCheckpoint
-    ) -> None:
+    def stage(self, message: InstallSnapshot, rows: PackedRows, loaded: StagedCheckpoint) -> None:
         """If Raft takes the position of a snapshot, its next Ready has the snapshot, and the group writes the rows."""
         self.raft.step(message)
         if self.raft.log.pending_snapshot is message.meta:
@@ -689,7 +688,7 @@ class Group:
 
     def installed(self, output: GroupOutput) -> None:
         """A snapshot is durably installed in the store: load it."""
-        self.staged, self.installing = [], False
+        self.staged, self.installing = NO_ROWS, False
         self.installs += 1
         self._load()
         self.raft.on_applied(self.applied)

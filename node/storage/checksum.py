@@ -18,6 +18,14 @@ def checksum(*parts: Buffer) -> int:
     return value
 
 
+def checksum_of_joined(pieces: Iterable[Buffer], *, after: int) -> int:
+    """What `checksum` gives if one more part follows those whose checksum is `after`. That part is in pieces."""
+    state = xxhash.xxh3_64(seed=after)
+    for piece in pieces:
+        state.update(piece)
+    return state.intdigest() & _MASK
+
+
 def matches(value: int, *parts: Buffer) -> bool:
     """Verify a stored checksum. Rows of format 4 and below have a CRC-32, which is accepted too."""
     return value == checksum(*parts) or value == _crc32(*parts)

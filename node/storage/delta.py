@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 
 from cluster.interfaces import GroupWrite
+from cluster.packed_rows import NO_ROWS, PackedRows
 from cluster.types import HardState, SnapshotMeta
 from node.storage.journal.record import Journaled, RowLocation
 
@@ -21,6 +22,7 @@ class GroupDelta:
         is_deleted: the replica was deleted, so all rows that LMDB has in its log and beside it go first.
         truncate_from: log rows from this index on are deleted.
         replaces_rows: all rows of the snapshot are deleted first.
+        installed_rows: of a snapshot that has replaced them. `rows` come later.
         entries: new log rows, by index. There may be gaps where entries were trimmed.
         trims: rows to delete from the log and from beside it, if they are there.
         skipped: trimmed rows that never came into the log in LMDB. They may still have to be deleted beside it.
@@ -31,6 +33,7 @@ class GroupDelta:
     is_deleted: bool = False
     truncate_from: int | None = None
     replaces_rows: bool = False
+    installed_rows: PackedRows = NO_ROWS
     entries: dict[int, RowLocation] = field(default_factory=dict)
     hard_state: HardState | None = None
     snapshot: SnapshotMeta | None = None
@@ -72,7 +75,7 @@ class GroupDelta:
         if not meta.index:
             self.is_deleted, self.trims, self.skipped, self.live_rows = True, [], [], {}
             self.replaced = []
-        self.replaces_rows, self.rows = True, dict(write.install_rows)
+        self.replaces_rows, self.installed_rows, self.rows = True, write.install_rows, {}
         self.snapshot = meta
         self.compacted = meta.index, meta.term
 
@@ -122,7 +125,8 @@ class UnflushedDeltas:
 
     def count_closed_segment_rows(self) -> int:
         """The rows of checkpoints in all deltas but the newest, whose segment is still written."""
-        return sum([len(each.rows) for delta in list(self._deltas)[:-1] for each in delta.groups.values()])
+        closed = [each for delta in list(self._deltas)[:-1] for each in delta.groups.values()]
+        return sum([len(each.installed_rows) + len(each.rows) for each in closed])
 
     def has_delta_ending_by(self, sequence: int) -> bool:
         """Whether the oldest delta ends with this record, or with an earlier one."""

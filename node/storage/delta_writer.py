@@ -243,7 +243,7 @@ class DeltaWriter:
             self._put_group_state(group, schema.HARD, schema.encode_hard_state(group, changes.hard_state))
         if changes.snapshot is not None:
             self._put_group_state(group, schema.SNAPSHOT, schema.encode_snapshot(group, changes.snapshot))
-        for key, value in changes.rows.items():
+        for key, value in chain(changes.installed_rows, changes.rows.items()):
             delete_row(self._txn, self._tables, group, key)
             if value is not None:
                 self._put_row(group, key, value)

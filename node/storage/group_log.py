@@ -9,7 +9,7 @@ import heapq
 import sys
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Container, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property, partial
 from heapq import merge
 from io import BytesIO
@@ -76,7 +76,7 @@ class GroupLog:
         self._unflushed_truncations: deque[tuple[int, int]] = deque()
         self._install_write_number = 0  # the write that replaces all rows of the snapshot; 0: none is pending
         self._delete_write_number = 0  # the same for the write that deletes all rows beside the log
-        self._unindexed_rows: list[tuple[int, Sequence[tuple[bytes, bytes | None]]]] = []  # by write
+        self._unindexed_rows: list[tuple[int, Iterable[tuple[bytes, bytes | None]]]] = []  # by write
         self._unflushed_rows: dict[bytes, tuple[int, bytes | None]] = {}
         # Bounds of their numbers: they can be too many to look at.
         self._oldest_rows_write = self._newest_rows_write = 0
@@ -294,7 +294,7 @@ class GroupLog:
         """The rows that LMDB lacks."""
         while self._unindexed_rows:
             number, rows = self._unindexed_rows.pop()
-            for key, value in reversed(rows):
+            for key, value in dict(rows).items():
                 if key not in self._unflushed_rows or self._unflushed_rows[key][0] < number:
                     self._unflushed_rows[key] = (number, value)
             self._oldest_rows_write = min(self._oldest_rows_write, number)

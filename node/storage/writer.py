@@ -226,5 +226,5 @@ class Writer:
 
 def _bytes(write: GroupWrite) -> int:
     size = sum(len(entry.data) for entry in write.entries) + sum(len(entry.data) for entry in write.live_rows)
-    size += sum(len(value) for _, value in write.install_rows)
+    size += sum(map(len, write.install_rows.blocks))
     return size + sum(len(value) for _, value in write.checkpoint_rows if value is not None)

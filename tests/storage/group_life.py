@@ -3,6 +3,7 @@
 import random
 
 from cluster.interfaces import GroupWrite
+from cluster.packed_rows import PackedRows
 from cluster.types import Entry, HardState, SnapshotMeta
 from node.storage.log_store import LmdbStore
 from tests.sim.disk import Disk
@@ -97,7 +98,7 @@ class GroupLife:
             e for e in self._entries(self.applied + 1, index - self.applied) if self.random.random() < 0.5
         ]
         write = GroupWrite(GROUP, install=SnapshotMeta(index, self.term, index, FIRST, 1))
-        write.install_rows = [(b"k%d" % i, b"new") for i in range(self.random.randrange(9))]
+        write.install_rows = PackedRows.of([(b"k%d" % i, b"new") for i in range(self.random.randrange(9))])
         write.install_applied = self.applied
         write.hard_state = HardState(self.term, 0, index)
         self.live |= {entry.index for entry in fresh}

@@ -1,6 +1,7 @@
 """Writes are merged to what LMDB must become; what was trimmed meanwhile is not part of it."""
 
 from cluster.interfaces import GroupWrite
+from cluster.packed_rows import PackedRows
 from cluster.types import HardState, SnapshotMeta
 from node.storage.delta import Delta, UnflushedDeltas
 from node.storage.journal.record import Journaled, locate
@@ -93,10 +94,13 @@ def test_install_replaces_rows_and_keeps_what_is_applied() -> None:
     journal = Journal()
     write = GroupWrite(1, entries=entries(1, 10), checkpoint=snapshot(4), checkpoint_rows=[(b"old", b"1")])
     journal.add(write, segment=0)
-    write = GroupWrite(1, install=snapshot(20), install_rows=[(b"new", b"2")], install_applied=5)
+    write = GroupWrite(
+        1, install=snapshot(20), install_rows=PackedRows.of([(b"new", b"2")]), install_applied=5
+    )
     journal.add(write, segment=0)
     (delta,) = journal.taken()
     group = delta.groups[1]
-    assert (group.truncate_from, group.replaces_rows, group.rows) == (6, True, {b"new": b"2"})
+    assert (group.truncate_from, group.replaces_rows, group.rows) == (6, True, {})
+    assert list(group.installed_rows) == [(b"new", b"2")]
     assert list(group.entries) == [1, 2, 3, 4, 5]
     assert (group.snapshot, group.compacted) == (snapshot(20), (20, 1))

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from cluster.interfaces import BeyondLogEnd, Compacted, GroupWrite
+from cluster.packed_rows import PackedRows
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore
@@ -226,7 +227,7 @@ def test_install_replaces_the_state_and_keeps_applied_rows(harness: Harness, set
     harness.write(write)
     harness.write(GroupWrite(1, live_rows=[entry(15, b"live")]))
     rows = [(b"new", b"2" * 100_000)]
-    write = GroupWrite(1, install=snapshot(20, 3), install_rows=rows, install_applied=5)
+    write = GroupWrite(1, install=snapshot(20, 3), install_rows=PackedRows.of(rows), install_applied=5)
     write.hard_state = HardState(3, 0, 20)
     number = harness.note(write)
     if settled:
@@ -251,8 +252,9 @@ def test_install_replaces_the_state_and_keeps_applied_rows(harness: Harness, set
 
 def test_an_install_takes_no_step_for_each_row_and_lies_below_later_checkpoints(harness: Harness) -> None:
     rows = [(b"%04d" % number, b"old") for number in range(1_000)]
+    install = GroupWrite(1, install=snapshot(20), install_rows=PackedRows.of(rows))
     with counted() as work:
-        harness.note(GroupWrite(1, install=snapshot(20), install_rows=rows))
+        harness.note(install)
     assert work.lines < 200
     harness.note(GroupWrite(1, checkpoint=snapshot(20), checkpoint_rows=[(b"0000", None), (b"0001", b"new")]))
     assert (

@@ -75,7 +75,7 @@ def killed_legacy(path: Path, *, torn: int = 0) -> None:
     seed = convert_to_legacy(path, "5", journal="7")
     for sequence in (8, 9, 10):
         body = record.encode([GroupWrite(1, entries=entries(sequence - 4, sequence - 3))])
-        data = b"".join([record.header(sequence, body, seed), body.meta, *body.rows])
+        data = b"".join([record.header(sequence, body, seed), *body.meta, *body.rows])
         (path / f"journal.{sequence % SEGMENTS}").write_bytes(data[:-1] if sequence == torn else data)
 
 

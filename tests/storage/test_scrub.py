@@ -12,6 +12,7 @@ import lmdb
 import pytest
 
 from cluster.interfaces import GroupWrite
+from cluster.packed_rows import PackedRows
 from cluster.types import HardState, SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.lmdb import schema
@@ -199,7 +200,7 @@ def random_write(harness: Harness, draw: random.Random) -> GroupWrite:
         return GroupWrite(1, install=SnapshotMeta(0, 0, 0, FIRST, 0))
     if chance < 0.05:
         meta = SnapshotMeta(last + 5, 1, 1, FIRST, 1)
-        return GroupWrite(1, install=meta, install_rows=[*rows.items()], install_applied=last)
+        return GroupWrite(1, install=meta, install_rows=PackedRows.of([*rows.items()]), install_applied=last)
     if chance < 0.15 and last > first:
         return GroupWrite(1, truncate_from=last)
     if chance < 0.3 and last > first:

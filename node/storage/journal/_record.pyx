@@ -2,7 +2,7 @@
 """Encodes a record of the journal, and locates its rows. The functions of the same names in record.py specify it.
 
 Nearly all writes have only entries and a hard state. Any other is left to `record.encode_write`, but for the rows of
-its snapshot, which may be hundreds of thousands.
+its checkpoint, which may be hundreds of thousands.
 """
 
 from cpython.bytes cimport PyBytes_FromStringAndSize
@@ -60,14 +60,19 @@ cdef inline uint32_t checksum(part, uint32_t before) except? 0:
 def encode(writes):
     cdef list meta = [], rows = []
     cdef Py_ssize_t rows_bytes = 0
+    cdef bint has_install = False
     for write in writes:
         if is_plain(write):
             rows_bytes += encode_plain(write, meta, rows)
         else:
             rows_bytes += record.encode_write(write, meta, rows, _encode_rows)
+            has_install |= write.install is not None
+    if has_install:
+        return record.body_of(meta, rows, rows_bytes)
     cdef bytes joined = b"".join(meta)
     body = new_object(Body)
-    body.meta, body.rows, body.length = joined, rows, HEADER_BYTES + len(joined) + rows_bytes
+    body.meta, body.meta_bytes = [joined] if meta else [], len(joined)
+    body.rows, body.length = rows, HEADER_BYTES + len(joined) + rows_bytes
     return body
 
 
@@ -189,7 +194,9 @@ cdef int add_hard_state(uint32_t group, state, list meta) except -1:
 
 def header(uint64_t sequence, body, seed):
     cdef Packed packed
-    meta = body.meta
+    if len(body.meta) != 1:
+        return record.header(sequence, body, seed)
+    meta = body.meta[0]
     cdef uint32_t rows_bytes = body.length - HEADER_BYTES - len(meta)
     cdef uint32_t meta_bytes = <object>len(meta)  # the conversion checks the range
     packed.size = 0

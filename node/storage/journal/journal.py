@@ -186,8 +186,8 @@ class Journal:
             self._extend_segment(segment, offset + length)
         self.sequence += 1
         head = codec.header(self.sequence, body, self._checksum_seed)
-        rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + len(body.meta)
-        self._in_flight = segment, (head, body.meta, *body.rows), length, offset, rows_at
+        rows_at = offset // BLOCK_BYTES * DATA_BYTES + record.HEADER_BYTES + body.meta_bytes
+        self._in_flight = segment, (head, *body.meta, *body.rows), length, offset, rows_at
         self.is_appending = True
         self._filled[segment] = offset + length
         self.unflushed_bytes += length

@@ -12,10 +12,12 @@ has in the log table, too. So each byte is checksummed only once, and each row c
 import struct
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Any, NamedTuple
 
 from cluster.interfaces import GroupWrite
-from node.storage.checksum import checksum, matches
+from cluster.packed_rows import PackedRows
+from node.storage.checksum import checksum, checksum_of_joined, matches
 from node.storage.lmdb import schema
 
 MAGIC = b"wjr1"
@@ -41,7 +43,9 @@ _LIVE_ROW = struct.Struct(">QI")  # index, length
 _LENGTH = struct.Struct(">I")
 
 SnapshotRow = tuple[bytes, bytes | None]
-EncodeRows = Callable[[Sequence[SnapshotRow], list[bytes]], None]
+MetaPart = bytes | memoryview
+"""A view is a block of a snapshot's rows. It is never copied: all of them together are as large as a group's state."""
+EncodeRows = Callable[[Sequence[SnapshotRow], list[MetaPart]], None]
 _new = tuple.__new__  # a NamedTuple's own constructor is a call in Python
 
 
@@ -72,27 +76,37 @@ class Journaled:
 
 @dataclass(slots=True)
 class Body:
-    """The content of a record, to be written behind a header. `length` is that of the whole record."""
+    """The content of a record, in parts, to be written behind a header. `length` is that of the whole record."""
 
-    meta: bytes
+    meta: list[MetaPart]
+    meta_bytes: int
     rows: list[bytes]
     length: int
 
 
 def encode(writes: Iterable[GroupWrite]) -> Body:
-    meta: list[bytes] = []
+    meta: list[MetaPart] = []
     rows: list[bytes] = []
     rows_bytes = 0
     for write in writes:
         rows_bytes += encode_write(write, meta, rows)
-    joined = b"".join(meta)
-    return Body(joined, rows, HEADER_BYTES + len(joined) + rows_bytes)
+    return body_of(meta, rows, rows_bytes)
+
+
+def body_of(meta: list[MetaPart], rows: list[bytes], rows_bytes: int) -> Body:
+    joined: list[MetaPart] = []
+    for kind, parts in groupby(meta, type):
+        if kind is memoryview:
+            joined += parts
+        else:
+            joined.append(b"".join(parts))
+    meta_bytes = sum(map(len, joined))
+    return Body(joined, meta_bytes, rows, HEADER_BYTES + meta_bytes + rows_bytes)
 
 
 def header(sequence: int, body: Body, seed: bytes) -> bytes:
-    meta_bytes = len(body.meta)
-    head = _HEADER.pack(MAGIC, sequence, meta_bytes, body.length - HEADER_BYTES - meta_bytes)
-    return head + _CHECKSUM.pack(checksum(seed, head, body.meta))
+    head = _HEADER.pack(MAGIC, sequence, body.meta_bytes, body.length - HEADER_BYTES - body.meta_bytes)
+    return head + _CHECKSUM.pack(checksum_of_joined(body.meta, after=checksum(seed, head)))
 
 
 def locate(writes: Iterable[GroupWrite], segment: int, offset: int) -> list[Journaled]:
@@ -159,7 +173,7 @@ def decode(
 # -- one write -----------------------------------------------------------------------------------------
 
 
-def _encode_rows(rows: Sequence[SnapshotRow], meta: list[bytes]) -> None:
+def _encode_rows(rows: Sequence[SnapshotRow], meta: list[MetaPart]) -> None:
     meta.append(_LENGTH.pack(len(rows)))
     for key, value in rows:
         meta += (
@@ -170,7 +184,7 @@ def _encode_rows(rows: Sequence[SnapshotRow], meta: list[bytes]) -> None:
 
 
 def encode_write(
-    write: GroupWrite, meta: list[bytes], rows: list[bytes], encode_rows: EncodeRows = _encode_rows
+    write: GroupWrite, meta: list[MetaPart], rows: list[bytes], encode_rows: EncodeRows = _encode_rows
 ) -> int:
     """Add a write to the parts of a record. Returns the length of the rows that it has added."""
     group, fields, rows_bytes = write.group, 0, 0
@@ -181,8 +195,9 @@ def encode_write(
         meta += (
             _length_prefixed(schema.encode_snapshot(group, write.install)),
             _INDEX.pack(write.install_applied),
+            _LENGTH.pack(len(write.install_rows)),
+            *[memoryview(block) for block in write.install_rows.blocks],
         )
-        encode_rows(write.install_rows, meta)
     if write.truncate_from is not None:
         fields |= TRUNCATE
         meta.append(_INDEX.pack(write.truncate_from))
@@ -254,7 +269,7 @@ def _decode_write(reader: _Reader, segment: int, offset: int) -> Journaled:
     if fields & INSTALL:
         write.install = schema.decode_snapshot(group, reader.blob() or b"")
         write.install_applied = reader.number(_INDEX)
-        write.install_rows = [(key, value or b"") for key, value in reader.rows()]
+        write.install_rows = PackedRows.of([(key, value or b"") for key, value in reader.rows()])
     if fields & TRUNCATE:
         write.truncate_from = reader.number(_INDEX)
     if fields & ENTRIES:

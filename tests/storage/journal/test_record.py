@@ -6,6 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from cluster.interfaces import GroupWrite
+from cluster.packed_rows import PackedRows
 from cluster.types import Configuration, Entry, HardState, SnapshotMeta
 from node.storage.journal import codec, record
 from node.storage.journal.record import Journaled
@@ -29,7 +30,7 @@ def writes(draw: st.DrawFn) -> GroupWrite:
     write = GroupWrite(draw(u32))
     if draw(st.booleans()):
         write.install = draw(positions)
-        write.install_rows = draw(st.lists(st.tuples(row_keys, payload), max_size=3))
+        write.install_rows = PackedRows.of(draw(st.lists(st.tuples(row_keys, payload), max_size=3)))
         write.install_applied = draw(u64)
     if draw(st.booleans()):
         write.checkpoint = draw(positions)
@@ -49,7 +50,7 @@ def writes(draw: st.DrawFn) -> GroupWrite:
 
 def joined(group_writes: list[GroupWrite], sequence: int = 1) -> bytes:
     body = record.encode(group_writes)
-    data = b"".join([record.header(sequence, body, SEED), body.meta, *body.rows])
+    data = b"".join([record.header(sequence, body, SEED), *body.meta, *body.rows])
     assert len(data) == body.length
     return data
 
@@ -110,11 +111,23 @@ def test_the_compiled_codec_agrees_on_many_rows_of_all_lengths() -> None:
     assert codec.encode([write]) == record.encode([write])
 
 
+def test_the_blocks_of_a_snapshot_are_not_copied_and_do_not_show_in_the_record() -> None:
+    rows = [(b"%d" % n, bytes([n]) * (7 * n)) for n in range(250)]
+    packed = PackedRows.chain(PackedRows.of(rows[at : at + 100]) for at in range(0, 400, 100))
+    write = GroupWrite(1, install=SnapshotMeta(1, 2, 3, Configuration((1,)), 4), install_rows=packed)
+    body = codec.encode([write, GroupWrite(2, trims=[1])])
+    kept = [part.obj for part in body.meta if isinstance(part, memoryview)]
+    assert list(map(id, kept)) == list(map(id, packed.blocks)) and len(kept) == 3
+    data = b"".join([codec.header(1, body, SEED), *body.meta])
+    assert data == joined([replace(write, install_rows=PackedRows.of(rows)), GroupWrite(2, trims=[1])])
+    assert list(decoded(memoryview(data), 0)[0].write.install_rows) == rows
+
+
 def test_the_compiled_codec_overlooks_no_field() -> None:
     """Each alone; a field that is added to a write must be added here."""
     position, rows = SnapshotMeta(1, 2, 3, Configuration((1,)), 4), [Entry(5, 1, 1, 9, b"data")]
     alone = [
-        {"install": position, "install_rows": [(b"k", b"v")], "install_applied": 1},
+        {"install": position, "install_rows": PackedRows.of([(b"k", b"v")]), "install_applied": 1},
         {"truncate_from": 0},
         {"entries": rows},
         {"hard_state": HardState(0, 0, 0)},
