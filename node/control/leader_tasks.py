@@ -12,13 +12,13 @@ from node.control.jobs import Job, JobKind, Jobs
 from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
 from node.session.context import SessionContext
+from node.session.forwarding.dead_letter_windows import DeadLetterWindows
 from node.session.forwarding.dead_lettering import DeadLetterForwarder
-from node.session.forwarding.send_windows import SendWindows
 from node.session.pending_requests import Script
 
 
 def dead_letter_jobs(context: SessionContext) -> JobKind:
-    windows = SendWindows()
+    windows = DeadLetterWindows()
 
     def forward(job: Job, uid: int) -> Script:
         trace_flags_of = partial(job.machine.trace_flags_of, uid)

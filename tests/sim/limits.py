@@ -46,7 +46,7 @@ import node.session.publishing.route_cache
 import node.session.publishing.router
 from cluster.raft.core import RaftOptions
 from node.protocols.mqtt.options import MqttOptions
-from node.session.forwarding import send_windows
+from node.session.forwarding import dead_letter_windows
 from node.session.topology import request_batcher
 
 CONSTANTS: tuple[tuple[Any, str, tuple[int, ...]], ...] = (
@@ -204,8 +204,8 @@ class Limits:
             limits.constants.append((module, name, own if rng.random() < 0.33 else rng.choice(values)))
         # In the product's proportion to a batch, or dead letters would hold up a shard for seconds.
         batch_bytes = next(value for _, name, value in limits.constants if name == "BATCH_BYTES_MAX")
-        batches = send_windows.WINDOW_BYTES // cluster.replication.origin.BATCH_BYTES_MAX
-        limits.constants.append((send_windows, "WINDOW_BYTES", batches * batch_bytes))
+        batches = dead_letter_windows.WINDOW_BYTES // cluster.replication.origin.BATCH_BYTES_MAX
+        limits.constants.append((dead_letter_windows, "WINDOW_BYTES", batches * batch_bytes))
         # By a chance of their own: which faults and features a seed has does not depend on them.
         apart = random.Random(str(rng.getstate()[1][:4]))
         limits.constants += [

@@ -33,8 +33,8 @@ from node.message.field_types import Long, cut_to_shortstr
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
 from node.message.records import Record, joined_record, pack_record, parts_of, read_record
 from node.session.context import SessionContext
+from node.session.forwarding.dead_letter_windows import DeadLetterWindows, window_of
 from node.session.forwarding.outbox_sender import BatchScript, OutboxSender, Outcome, enqueue
-from node.session.forwarding.send_windows import SendWindows, window_of
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import Script, Task
 from node.session.publishing.route_cache import NOWHERE, RoutePlan
@@ -158,7 +158,7 @@ class DeadLetterForwarder:
     def __init__(
         self,
         context: SessionContext,
-        windows: SendWindows,
+        windows: DeadLetterWindows,
         group: int,
         uid: int,
         trace_flags_of: Callable[[DeadLetter], commands.TraceFlags],

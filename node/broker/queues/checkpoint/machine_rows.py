@@ -1,6 +1,6 @@
 """Writes all rows or the changed rows of a queue machine, and restores its queues from them."""
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterator, Mapping
 from itertools import islice
 
 from cluster.replication.state_machine import Row

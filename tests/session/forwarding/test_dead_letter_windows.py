@@ -3,7 +3,7 @@
 import pytest
 
 from node.protocols.amqp091.wire import methods as m
-from node.session.forwarding import dead_lettering, send_windows
+from node.session.forwarding import dead_letter_windows, dead_lettering
 from tests.session.loopback import Loopback
 
 BODY_BYTES = 10_000
@@ -65,7 +65,7 @@ class Scene:
 @pytest.fixture
 def scene(monkeypatch):
     """A window, and the bound of one queue, hold three messages."""
-    monkeypatch.setattr(send_windows, "WINDOW_BYTES", 3 * BODY_BYTES)
+    monkeypatch.setattr(dead_letter_windows, "WINDOW_BYTES", 3 * BODY_BYTES)
     monkeypatch.setattr(dead_lettering, "IN_FLIGHT_BYTES_MAX", 3 * BODY_BYTES)
     return Scene()
 

@@ -25,7 +25,7 @@ def window_of(groups: Sequence[int]) -> int:
     return groups[0] if len(groups) == 1 else _SEVERAL_GROUPS
 
 
-class SendWindows:
+class DeadLetterWindows:
     """The windows of one node. An idle one takes no memory."""
 
     def __init__(self) -> None:
