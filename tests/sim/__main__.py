@@ -3,8 +3,10 @@
 import argparse
 import gc
 import multiprocessing
+import signal
 import sys
 import time
+import traceback
 from collections import Counter
 from collections.abc import Iterator, Sequence, Set
 from functools import partial
@@ -16,6 +18,8 @@ from tests.sim.trace import LINES_KEPT, digest, format_line
 from tests.sim.workloads import MODES, WORKLOADS, Case
 
 PROGRESS_SEEDS = 100
+SEED_CPU_S_MAX = 600.0
+"""A hundred times what a seed takes. A run that never ends would block its batch without a word."""
 SUMMED = ("steps", "published", "confirmed", "delivered", "elections", "installs")
 
 
@@ -96,12 +100,32 @@ def _run_batch(cases: list[Case], processes: int, *, is_traced: bool) -> list[Ca
 
 
 def _reports(cases: list[Case], processes: int, *, is_traced: bool) -> Iterator[Report]:
-    run = partial(Case.run, keep_trace=is_traced)
+    run = partial(_run_case, keep_trace=is_traced)
     if processes == 1:
         yield from map(run, cases)
         return
     with multiprocessing.Pool(processes) as pool:
         yield from pool.imap(run, cases)
+
+
+class _Endless(BaseException):
+    """It is no `Exception`, because the broker contains those and goes on."""
+
+
+def _run_case(case: Case, *, keep_trace: bool) -> Report:
+    def interrupt(*_: object) -> None:
+        raise _Endless
+
+    previous = signal.signal(signal.SIGVTALRM, interrupt)
+    signal.setitimer(signal.ITIMER_VIRTUAL, SEED_CPU_S_MAX)
+    try:
+        return case.run(keep_trace=keep_trace)
+    except _Endless:
+        failure = f"endless: it has not ended after {SEED_CPU_S_MAX:g} s of processor time"
+        return Report(case.seed, failure=failure, where=traceback.format_exc())
+    finally:
+        signal.setitimer(signal.ITIMER_VIRTUAL, 0)
+        signal.signal(signal.SIGVTALRM, previous)
 
 
 def _print_trace(report: Report, *, is_whole: bool) -> None:

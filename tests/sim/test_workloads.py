@@ -75,3 +75,17 @@ def test_the_coverage_names_the_pairs_that_never_met() -> None:
 def test_the_command_refuses_to_run_nothing(arguments: str) -> None:
     with pytest.raises(SystemExit, match="2"):
         main(arguments.split())
+
+
+def test_a_seed_that_never_ends_fails_and_the_batch_goes_on(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def spin(case: Case, *, keep_trace: bool) -> None:
+        while True:
+            pass
+
+    monkeypatch.setattr(Case, "run", spin)
+    monkeypatch.setattr("tests.sim.__main__.SEED_CPU_S_MAX", 0.01)
+    assert main(["--seeds", "1-2"]) == 1
+    output = capsys.readouterr().out
+    assert "seed 1: endless" in output and "seed 2: endless" in output and "in spin" in output
