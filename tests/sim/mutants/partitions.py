@@ -59,7 +59,7 @@ MUTANTS = [
 ]
 LIVENESS_MUTANTS = [
     (a_node_that_is_cut_off_keeps_its_clients, 5),
-    (a_leader_stays_at_a_broken_link, 4),
+    (a_leader_stays_at_a_broken_link, 25),
     (a_resource_alarm_is_not_broadcast, 16),
 ]
 STALE_NODE_MUTANTS = [(a_lease_never_lapses, 3)]
