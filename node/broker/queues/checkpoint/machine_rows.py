@@ -1,7 +1,7 @@
 """Writes all rows or the changed rows of a queue machine, and restores its queues from them."""
 
 from collections.abc import Iterator, Mapping
-from itertools import islice
+from itertools import islice, repeat
 
 from cluster.replication.state_machine import Row
 from cluster.replication.steps import Steps
@@ -160,8 +160,7 @@ def restore(
     decoder = decoder or RunDecoder()
     # In key order, a queue comes before its runs, and a consumer before its deliveries.
     rows.sort(reverse=True)
-    for number in range(len(rows)):
-        key, value = rows.pop()
+    for number, (key, value) in enumerate(map(list.pop, repeat(rows, len(rows)))):
         if not number:
             if key != VERSION_KEY or value != bytes((ROW_VERSION,)):
                 raise ValueError(f"rows of a queue machine of version {value!r}, this is {ROW_VERSION}")
