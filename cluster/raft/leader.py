@@ -417,7 +417,8 @@ def step_heartbeat_reply(raft: RaftState, message: HeartbeatReply) -> None:
     if progress.flow is ProgressState.PROBE:
         progress.is_paused = False
         lead.wants_broadcast = True
-    elif progress.flow is REPLICATE and progress.match_index < raft.log.last_index:
+    elif progress.flow is REPLICATE and (progress.match_index < raft.log.last_index or progress.recovering):
+        # A recovering member takes the commit index only from an append.
         progress.needs_empty_append = True
         lead.wants_broadcast = True
     if lead.transferee == progress.id:

@@ -116,3 +116,16 @@ def test_what_was_acknowledged_while_recovering_counts_once_the_recovery_has_end
     group[3].apply()
     group.settle()
     assert group[1].raft.commit == index
+
+
+def test_lazy_member_that_recovers_learns_the_last_commit() -> None:
+    """No client waits at it, no later entry brings the commit index, and it trusts none from a heartbeat."""
+    group = Network(3)
+    group.elect(1)
+    _lose_disk(group, 3)
+    group[3].raft.is_lazy = True
+    group.tick(5)
+    group[1].propose(group[3].greeting)
+    group.settle()
+    group.tick(5)
+    assert not group[3].recovering and not group[1].raft.progress[3].recovering
