@@ -88,11 +88,11 @@ class ResourceAlarms:
             self._memory_holders.restart()
         self._memory_alarm_text = shortage
         self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
-        self._store.limit_cache(self._core.frontend.context.memory.own_room.budget_bytes)
+        context = self._core.frontend.context
+        context.input_budget.set_room(self._memory_alarm.input_bytes)
+        self._store.limit_cache(context.memory.own_room.budget_bytes)
         self._report_shortage()
-        if self._oom_recovery.poll(
-            self._core.frontend.context.memory, shortage and self._memory_holders.recent()
-        ):
+        if self._oom_recovery.poll(context.memory, shortage and self._memory_holders.recent()):
             self._thread.submit(self._oom_recovery.write)
 
     @property

@@ -12,6 +12,7 @@ import resource
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -53,7 +54,10 @@ RESERVE_SHARE = 0.025
 RESERVE_BYTES_MIN = 4 << 20
 """Of each reserve of the memory guard."""
 REUSABLE_SHARE = 0.1
-"""Free memory that Python keeps counts as free up to this share of a limit, because only small objects can reuse it."""
+"""Scattered free memory counts as free up to this share of a limit, because only small blocks can reuse it."""
+SCATTERED_ALARM_SHARE = 0.875
+"""Counting that memory, the alarm begins at this share at the latest. Messages on their way need the rest."""
+LARGE_HOLE_BYTES_MIN = 512 << 10
 RECLAIM_INTERVAL_S = 2.0
 """Least time between two calls of `reclaim`. One takes some milliseconds."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
@@ -77,11 +81,12 @@ class Reusable(NamedTuple):
     """Bytes that are free inside the allocators, and that the kernel still counts.
 
     Args:
-        heap: of the C library. They are mapped, but not resident.
+        large_holes, small_holes: in the heap of the C library. They are mapped, but not resident.
         objects: of Python's allocator for small objects. They are resident.
     """
 
-    heap: int = 0
+    large_holes: int = 0
+    small_holes: int = 0
     objects: int = 0
 
 
@@ -93,7 +98,7 @@ def usage() -> Usage:
 def reclaim() -> Reusable:
     """Give free pages back to the kernel, and return what the allocators keep all the same."""
     trim()
-    return Reusable(_free_heap_bytes(), free_object_bytes())
+    return Reusable(*_hole_bytes(), free_object_bytes())
 
 
 def oom_kills() -> tuple[str, int]:
@@ -119,6 +124,7 @@ class MemoryAlarm:
 
     Attributes:
         free_bytes, reserve_bytes: for the memory guard, as of the last poll.
+        input_bytes: like `free_bytes`, without scattered memory. It is the room for unfinished messages.
     """
 
     def __init__(
@@ -138,7 +144,7 @@ class MemoryAlarm:
         self._reclaim_at_s = 0.0
         self._reusable = Reusable()
         self._alarm_reason: str | None = None
-        self.free_bytes = 0
+        self.free_bytes = self.input_bytes = 0
         self.reserve_bytes = RESERVE_BYTES_MIN
 
     def poll(self) -> str | None:
@@ -162,54 +168,69 @@ class MemoryAlarm:
         data_max, space_max = map(self._process_limit, (resource.RLIMIT_DATA, resource.RLIMIT_AS))
         # Nearly all of the address space is LMDB's map of its file. The share is of the rest.
         mapped = used.address_space - used.data
-        gauges = (
-            ("that the node may use (memory_bytes_max)", used.resident, self._limit_bytes),
-            ("that RLIMIT_DATA allows", used.data - reusable.heap, data_max),
-            ("that RLIMIT_AS leaves", used.data - reusable.heap, space_max and max(space_max - mapped, 1)),
-        )
-        levels = [
-            (name, taken - min(reusable.objects, int(limit * REUSABLE_SHARE)), limit)
-            for name, taken, limit in gauges
-            if limit
+        data, scattered = used.data - reusable.large_holes, reusable.objects + reusable.small_holes
+        gauges = [
+            _Gauge(
+                "that the node may use (memory_bytes_max)", self._limit_bytes, used.resident, reusable.objects
+            ),
+            _Gauge("that RLIMIT_DATA allows", data_max, data, scattered),
+            _Gauge("that RLIMIT_AS leaves", space_max and max(space_max - mapped, 1), data, scattered),
         ]
-        self.free_bytes = max(min([int(limit * ADMISSION_SHARE) - in_use for _, in_use, limit in levels]), 0)
-        self.reserve_bytes = max(int(min([limit for *_, limit in levels]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
-        for name, in_use, limit in levels:
-            if in_use > limit * share:
-                return f"{in_use >> 20} MiB of memory are in use, of the {limit >> 20} MiB {name}"
+        gauges = [each for each in gauges if each.limit]
+        self.free_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.in_use for each in gauges]), 0)
+        self.input_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.taken for each in gauges]), 0)
+        self.reserve_bytes = max(int(min([each.limit for each in gauges]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
+        for gauge in gauges:
+            if gauge.in_use > gauge.limit * share or gauge.taken > gauge.limit * SCATTERED_ALARM_SHARE:
+                return f"{gauge.taken >> 20} MiB of memory are in use, of the {gauge.limit >> 20} MiB {gauge.name}"
         return None
 
 
-class _HeapInfo(ctypes.Structure):
-    """`struct mallinfo2` of malloc.h."""
+class _Gauge(NamedTuple):
+    """One limit, in bytes. `taken` is of no use to a large block, although `scattered` bytes of it are free."""
 
-    _fields_ = (("before", ctypes.c_size_t * 8), ("fordblks", ctypes.c_size_t), ("keepcost", ctypes.c_size_t))
+    name: str
+    limit: int
+    taken: int
+    scattered: int
+
+    @property
+    def in_use(self) -> int:
+        return self.taken - min(self.scattered, int(self.limit * REUSABLE_SHARE))
 
 
-def _free_heap_bytes() -> int:
-    with contextlib.suppress(AttributeError):  # only glibc has it, since 2.33
-        mallinfo2 = ctypes.CDLL(None).mallinfo2
-        mallinfo2.restype = _HeapInfo
-        return int(mallinfo2().fordblks)
-    return 0
+def _hole_bytes() -> tuple[int, int]:
+    """The free bytes in the C library's heap: those in large holes, and the others."""
+    with contextlib.suppress(AttributeError):  # only glibc has it
+        text = _capture(partial(ctypes.CDLL(None).malloc_info, 0))
+        bins = [
+            (int(least), int(total))
+            for least, total in re.findall(rb'from="(\d+)" to="\d+" total="(\d+)"', text)
+        ]
+        large = sum([total for least, total in bins if least >= LARGE_HOLE_BYTES_MIN])
+        return large, sum([total for _, total in bins]) - large
+    return 0, 0
 
 
 def free_object_bytes() -> int:
     """Read CPython's statistics of its arenas: one small object that lives keeps a whole arena of 1 MiB."""
     with contextlib.suppress(AttributeError):  # the module sys has these statistics too, but only for stderr
-        write_statistics = ctypes.pythonapi._PyObject_DebugMallocStats
-        library = ctypes.CDLL(None)
-        library.fmemopen.restype = ctypes.c_void_p
-        text = ctypes.create_string_buffer(16 << 10)
-        stream = ctypes.c_void_p(library.fmemopen(text, ctypes.c_size_t(len(text) - 1), b"w"))
-        if stream.value:
-            write_statistics(stream)
-            library.fclose(stream)
-        free = re.findall(
-            rb"(?:bytes in available blocks|unused pools \* \d+ bytes) *= *([\d,]+)", text.value
-        )
+        text = _capture(ctypes.pythonapi._PyObject_DebugMallocStats)
+        free = re.findall(rb"(?:bytes in available blocks|unused pools \* \d+ bytes) *= *([\d,]+)", text)
         return sum([int(number.replace(b",", b"")) for number in free])
     return 0
+
+
+def _capture(write: Callable[[ctypes.c_void_p], object]) -> bytes:
+    """What a C function writes to the stream that it is given."""
+    library = ctypes.CDLL(None)
+    library.fmemopen.restype = ctypes.c_void_p
+    text = ctypes.create_string_buffer(16 << 10)
+    stream = ctypes.c_void_p(library.fmemopen(text, ctypes.c_size_t(len(text) - 1), b"w"))
+    if stream.value:
+        write(stream)
+        library.fclose(stream)
+    return text.value
 
 
 def tune_gc() -> None:

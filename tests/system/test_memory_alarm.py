@@ -52,9 +52,31 @@ def test_alarm_ends_when_the_allocators_keep_what_was_freed() -> None:
     """But not if the kernel is about to end the process for it."""
     process = Process({resource.RLIMIT_DATA: 200 * MIB})
     assert process.poll(82, 180)
-    process.reusable = Reusable(heap=30 * MIB, objects=40 * MIB)
+    process.reusable = Reusable(large_holes=30 * MIB, objects=40 * MIB)
     assert process.poll(82, 180) == ""
     assert process.poll(91, 180)
+
+
+def test_scattered_memory_leaves_room_for_large_blocks() -> None:
+    """Small holes and free objects share one allowance. No message on its way can use either."""
+    process = Process({resource.RLIMIT_DATA: 200 * MIB})
+    process.reusable = Reusable(small_holes=30 * MIB, objects=40 * MIB)
+    assert [bool(process.poll(10, mib)) for mib in (174, 176, 171, 169)] == [False, True, True, False]
+    assert (process.alarm.free_bytes, process.alarm.input_bytes) == (21 * MIB, 1 * MIB)
+
+
+def test_large_holes_of_a_real_heap_are_told_from_small_ones() -> None:
+    program = """
+from node.system.memory import reclaim
+blocks = [bytearray(16 << 10) for _ in range(4096)]
+del blocks[:2048:2]
+sieve = reclaim()
+assert sieve.large_holes < 4 << 20 and sieve.small_holes > 12 << 20, sieve
+del blocks[:-1]
+joined = reclaim()
+assert joined.large_holes > 56 << 20 and joined.small_holes < 4 << 20, joined
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_alarm_of_a_real_process_comes_before_its_limit_and_ends_with_scattered_survivors() -> None:

@@ -42,7 +42,16 @@ class InputBudget:
         waiting: clients that are not read until their message fits.
     """
 
-    __slots__ = ("_checked_ms", "_memory", "_pressure", "_timers", "budget", "timer_due_ms", "waiting")
+    __slots__ = (
+        "_checked_ms",
+        "_memory",
+        "_pressure",
+        "_room_bytes",
+        "_timers",
+        "budget",
+        "timer_due_ms",
+        "waiting",
+    )
 
     def __init__(
         self,
@@ -53,6 +62,7 @@ class InputBudget:
         memory: MemoryGuard,
     ) -> None:
         self.budget: Budget[ClientConnection | int] = Budget(bytes_max, sessions)
+        self._room_bytes = bytes_max
         self._pressure = pressure
         self._timers = timers
         self._memory = memory
@@ -60,6 +70,12 @@ class InputBudget:
         self._checked_ms = 0  # time of the last check; 0: nobody waited then
         self.waiting = FairQueue()
         pressure.awaiting_budget = self.waiting.owners
+
+    def set_room(self, room_bytes: int) -> None:
+        """Follow a measurement of memory. With less room than the budget, fewer large messages arrive at once."""
+        self._room_bytes = room_bytes
+        if self.waiting.owners:
+            self._admit_waiting()
 
     def reserve(self, session: ClientConnection, size_bytes: int) -> None:
         """Reserve `size_bytes` for a client in all. That may be more or less than it had before."""
@@ -175,9 +191,9 @@ class InputBudget:
         budget = self.budget
         small_bytes = budget.bytes_max // FAIR_SHARE_DIVISOR
         others_bytes = budget.size_bytes - session.partial_bytes
-        return (
-            size_bytes + (others_bytes if others_bytes > small_bytes else 0) <= budget.bytes_max - small_bytes
-        )
+        if others_bytes <= small_bytes:
+            return size_bytes <= budget.bytes_max - small_bytes
+        return size_bytes + others_bytes <= min(budget.bytes_max - small_bytes, self._room_bytes)
 
     def _fits_fair_share(self, session: ClientConnection, size_bytes: int) -> bool:
         budget, more_bytes = self.budget, size_bytes - session.partial_bytes

@@ -63,6 +63,20 @@ def test_publisher_waits_for_budget_until_another_has_finished() -> None:
     assert broker.frontend.partial_bytes == 0
 
 
+def test_large_messages_arrive_one_by_one_while_the_memory_is_less_than_the_budget() -> None:
+    broker = Loopback(budget_bytes_max=3 * LARGE + ROOM // 2)
+    budget, clients = broker.frontend.context.input_budget, [ready(broker) for _ in range(3)]
+    budget.set_room(0)
+    for client in clients:
+        _begin(client)
+    assert [client.paused for client in clients] == [False, True, True]
+    _finish(clients[0])
+    assert [client.paused for client in clients] == [False, False, True]
+    budget.set_room(3 * LARGE)
+    broker.tick(100)
+    assert not clients[2].paused
+
+
 def test_publisher_that_was_let_in_is_not_stopped_again_when_others_wait() -> None:
     """Its frames come in pieces that end anywhere."""
     broker = Loopback(budget_bytes_max=ROOM)
