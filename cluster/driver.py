@@ -248,6 +248,10 @@ class Driver:
         self._tick_due_ms = now_ms + TICK_MS
         is_idle_tick = self._core.tick(now_ms)
         self._on_tick()
+        if (
+            self.pacer.is_catching_up
+        ):  # on a starved node that takes seconds, and the tick may have closed its clients
+            self._serve_clients()
         for chore in self._periodic_tasks:
             if now_ms >= chore.due_ms:
                 chore.due_ms = now_ms + chore.period_ms - TICK_MS // 2
@@ -285,15 +289,19 @@ class Driver:
         began_s = time.perf_counter()
         try:
             # Clients go first: a consumer works on its next message while its ack goes to the groups.
-            if outputs := self._core.take_output():
-                self._execute_outputs(self._core.revoke_stale(outputs, self._clock.now_ms()))
-            if not outputs or self._core.has_pending_work():
+            if not self._serve_clients() or self._core.has_pending_work():
                 self._flush_core()
             if self._is_asleep:
                 self._plan_tick()
             self.pacer.end_turn(time.perf_counter() - began_s)
         except Exception as error:  # noqa: BLE001 - the root of a task
             self._fail(error)
+
+    def _serve_clients(self) -> bool:
+        """Carry out the outputs that need no work of the groups. Returns whether there were any."""
+        if outputs := self._core.take_output():
+            self._execute_outputs(self._core.revoke_stale(outputs, self._clock.now_ms()))
+        return bool(outputs)
 
     def _input(self, call: Callable[..., None], *args: object) -> None:
         """Give the core an input, and schedule a turn if it has brought work.

@@ -106,6 +106,23 @@ def test_inputs_of_one_pass_are_one_turn() -> None:
     assert asyncio.run(run()) == ["receive 2", "persisted 7", "up 3 9 4", "down 3 True", "flush"]
 
 
+def test_tick_closes_clients_while_the_turn_waits_for_the_peers() -> None:
+    """On a starved node that wait takes seconds, and the clients could be at another node by then."""
+
+    async def run() -> tuple[list[str], list[str]]:
+        core = RecordingCore()
+        shells = Shells(core)
+        shells.driver.pacer.is_catching_up = True
+        shells.driver.start()
+        core.outputs = ["close", "stale"]
+        while "tick" not in core.calls:
+            await asyncio.sleep(TICK_S)
+        return shells.done, core.calls
+
+    done, calls = asyncio.run(run())
+    assert done == ["carry out ['close']"] and "flush" not in calls
+
+
 def test_inputs_that_are_no_news_make_no_turn() -> None:
     """The second of two acknowledgements, or the end of a write that the majority did not wait for, costs no turn."""
 
