@@ -245,8 +245,24 @@ class FailureDetector:
 
     def can_spare_this_node(self, voters: tuple[int, ...]) -> bool:
         """Whether these voters have a quorum without this node, and without any other that is degraded."""
+        if not self.has_majority(voters):
+            return self._reports_show_quorum(voters)
         degraded = [node for node in voters if self.reports_health(node, Health.DEGRADED)]
         return self.has_quorum(voters, (self.node, *degraded))
+
+    def _reports_show_quorum(self, voters: tuple[int, ...]) -> bool:
+        """By the last reports of the peers, because a starved node is too slow to stay in contact."""
+        contacts = {
+            node: report.contacts
+            for node, peer in self.peers.items()
+            if node in voters and peer.up and (report := peer.report) is not None
+            if not report.health & (Health.DEGRADED | Health.RECOVERING)
+            if report.write_ms < STUCK_GRACE_PERIODS * self.grace_ms
+        }
+        return any(
+            (1 + sum([leader in contacts.get(other, ()) for other in others])) * 2 > len(voters)
+            for leader, others in contacts.items()
+        )
 
     def has_quorum(self, voters: tuple[int, ...], without: Container[int] = ()) -> bool:
         """Whether one of these voters could lead them now, if the nodes `without` failed.

@@ -96,7 +96,7 @@ class LeaderBalancer:
                 continue
             # This runs out if the others elect nobody: then they may need this node after all.
             raft.no_campaign_until = raft.ticks + NO_CAMPAIGN_TIMEOUTS * raft.options.election_ticks
-            if not raft.is_leader or raft.transferee:
+            if not raft.is_leader or raft.transferee in self._detector.contacts:
                 continue
             # A transfer saves an election timeout. But it needs applied entries, which may never come.
             if self.transfers.was_tried(group) or not self.transfers.begin(group, self._successor(group)):

@@ -393,6 +393,8 @@ class Host:
             self.open.send_deferred_replies()
 
     def _tick_control_loops(self) -> None:
+        if self.health.has_news:  # not a periodic task: the ticks of a starved node are seconds apart
+            self.balancer.step_down_if_degraded()
         if self.invalidations.is_busy:
             self.invalidations.tick()
             self.idle_mode.note_activity()
@@ -407,7 +409,6 @@ class Host:
     def _run_periodic_tasks(self) -> None:
         self._expire_sessions()
         self._check_own_boot(self.newest_boot(self.node))
-        self.balancer.step_down_if_degraded()
         self.balancer.avoid_broken_links(self.clock.now_ms)
         self.balancer.rebalance(self.roster, self.clock.now_ms)
         self.senders.drop_stalled(is_low_on_disk=Health.LOW_ON_DISK in self.health.shortage)

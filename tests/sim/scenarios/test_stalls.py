@@ -255,6 +255,27 @@ def test_starved_leader_is_named_and_holds_up_nobody(stop_ms: int) -> None:
     assert watched.seen_alarms == {"starved", "peer_starved"}
 
 
+@pytest.mark.parametrize(("growth_percent", "stop_ms"), [(30, 100), (90, 200), (90, 400)])
+def test_starved_leader_steps_down_although_its_ticks_are_rare_and_its_envelopes_old(
+    growth_percent: int, stop_ms: int
+) -> None:
+    """Its heartbeats are just frequent enough to keep the others from an election. Its backlog grows with the time."""
+    watched = watch(3)
+    cluster, host = watched.cluster, watched.cluster.cores[1].host
+    assert 1 in leaders(cluster)
+    share_processor(watched, 1, 99)
+    starve(watched, [1], stop_ms=stop_ms, run_ms=10)
+    degraded_ms = 0
+    for passed_ms in range(0, 30_000, 100):
+        delay_ms = passed_ms * growth_percent // (100 - growth_percent)
+        cluster.world.rules[2, 1] = cluster.world.rules[3, 1] = LinkRules((delay_ms, delay_ms))
+        watched.run(100)
+        degraded_ms += 100 * (Health.DEGRADED in host.health.stalls.health)
+        if not any(group.raft.is_leader for group in host.groups.values()):
+            break
+    assert 0 < degraded_ms <= 2_000
+
+
 def test_nodes_that_all_starve_keep_their_clients() -> None:
     watched = watch(3)
     clients, _ = with_queue(watched)
