@@ -248,9 +248,8 @@ class Driver:
         self._tick_due_ms = now_ms + TICK_MS
         is_idle_tick = self._core.tick(now_ms)
         self._on_tick()
-        if (
-            self.pacer.is_catching_up
-        ):  # on a starved node that takes seconds, and the tick may have closed its clients
+        # On a starved node the wait for the peers takes seconds, and the tick may have closed its clients.
+        if self.pacer.is_catching_up:
             self._serve_clients()
         for chore in self._periodic_tasks:
             if now_ms >= chore.due_ms:

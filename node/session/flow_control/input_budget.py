@@ -85,7 +85,7 @@ class InputBudget:
                 self._admit_waiting()
         elif (
             size_bytes <= session.partial_bytes
-            or (not self.waiting.owners and self._fits(session, size_bytes))
+            or (not self.waiting.owners and self._fits(session, size_bytes, self._room_bytes))
             or self._fits_fair_share(session, size_bytes)
         ):
             self._set_reservation(session, size_bytes)
@@ -132,6 +132,8 @@ class InputBudget:
             self._checked_ms = 0
             return
         self._timers.after(POLL_MS, self)
+        if self._room_bytes < self.budget.bytes_max:
+            self._admit_holders()
         for session in self.waiting:
             self._pressure.notify(session, "low on memory")
         is_first = not self._checked_ms
@@ -186,14 +188,14 @@ class InputBudget:
             if s.received_bytes < max(BYTES_PER_CHECK_MIN, s.partial_bytes // CHECKS_PER_MESSAGE_MAX)
         ]
 
-    def _fits(self, session: ClientConnection, size_bytes: int) -> bool:
+    def _fits(self, session: ClientConnection, size_bytes: int, room_bytes: int) -> bool:
         """The part for small holders is not for it, but what they hold of that is not in its way."""
         budget = self.budget
         small_bytes = budget.bytes_max // FAIR_SHARE_DIVISOR
         others_bytes = budget.size_bytes - session.partial_bytes
         if others_bytes <= small_bytes:
             return size_bytes <= budget.bytes_max - small_bytes
-        return size_bytes + others_bytes <= min(budget.bytes_max - small_bytes, self._room_bytes)
+        return size_bytes + others_bytes <= min(budget.bytes_max - small_bytes, room_bytes)
 
     def _fits_fair_share(self, session: ClientConnection, size_bytes: int) -> bool:
         budget, more_bytes = self.budget, size_bytes - session.partial_bytes
@@ -220,9 +222,19 @@ class InputBudget:
         while self.waiting.owners:
             session = next(iter(self.waiting))
             size_bytes = session.core.partial_bytes
-            if not (self._fits(session, size_bytes) or self._fits_fair_share(session, size_bytes)):
+            if not (
+                self._fits(session, size_bytes, self._room_bytes)
+                or self._fits_fair_share(session, size_bytes)
+            ):
                 return
             self._admit(session)
+
+    def _admit_holders(self) -> None:
+        """They free memory only by going on. So a lack of room does not keep them waiting, as a full budget does."""
+        for session in [each for each in self.waiting if each.partial_bytes]:
+            size_bytes = session.core.partial_bytes
+            if session in self.waiting.owners and self._fits(session, size_bytes, self.budget.bytes_max):
+                self._admit(session)
 
     def _admit(self, session: ClientConnection) -> None:
         size_bytes = session.core.partial_bytes
@@ -233,7 +245,8 @@ class InputBudget:
         self._pressure.resume(session)
 
     def _stall_error(self, session: ClientConnection) -> ResourceError:
+        bytes_max = min(self.budget.bytes_max, max(self._room_bytes, self.budget.size_bytes))
         return ResourceError(
-            f"unfinished messages fill the {self.budget.bytes_max} bytes that this node has for them (memory_bytes_max "
+            f"unfinished messages fill the {bytes_max} bytes that this node has for them (memory_bytes_max "
             f"sets it), and this connection holds {session.partial_bytes} and does not go on"
         )

@@ -77,6 +77,22 @@ def test_large_messages_arrive_one_by_one_while_the_memory_is_less_than_the_budg
     assert not clients[2].paused
 
 
+def test_clients_with_two_messages_under_way_are_not_closed_when_the_memory_shrinks() -> None:
+    """Each waits with the second one, so neither could finish the first."""
+    broker = Loopback(budget_bytes_max=8 * ROOM)
+    clients = [ready(broker) for _ in range(2)]
+    for client in clients:
+        client.write(method_frame(2, m.ChannelOpen()))
+        _begin(client, size=4 * LARGE)
+        _finish(client, size=4 * LARGE - PIECE)
+    broker.frontend.context.input_budget.set_room(0)
+    for client in clients:
+        _begin(client, channel=2)
+    assert all(client.paused for client in clients)
+    _pass_time(broker, 1000)
+    assert not any(client.paused or _closes(client) for client in clients)
+
+
 def test_publisher_that_was_let_in_is_not_stopped_again_when_others_wait() -> None:
     """Its frames come in pieces that end anywhere."""
     broker = Loopback(budget_bytes_max=ROOM)
