@@ -125,7 +125,7 @@ MUTANTS = [
     (numbers_are_lost_at_the_take_over_of_a_link, 1),
     (a_link_overtakes_what_a_full_queue_has_refused, 8),
     (a_checkpoint_forgets_the_numbers_of_a_link, 2),
-    (a_link_does_not_notice_a_silent_destination, 12),
+    (a_link_does_not_notice_a_silent_destination, 49),
 ]
 """Each with a seed that notices it; 0: none is known, and the hunt must search."""
 
