@@ -89,7 +89,7 @@ class ResourceAlarms:
         self._memory_alarm_text = shortage
         self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
         context = self._core.frontend.context
-        context.input_budget.set_room(self._memory_alarm.input_bytes)
+        context.input_budget.set_headroom(self._memory_alarm.input_bytes)
         self._store.limit_cache(context.memory.own_room.budget_bytes)
         self._report_shortage()
         if self._oom_recovery.poll(context.memory, shortage and self._memory_holders.recent()):

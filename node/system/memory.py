@@ -177,11 +177,13 @@ class MemoryAlarm:
             _Gauge("that RLIMIT_AS leaves", space_max and max(space_max - mapped, 1), data, scattered),
         ]
         gauges = [each for each in gauges if each.limit]
-        self.free_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.in_use for each in gauges]), 0)
+        self.free_bytes = max(
+            min([int(each.limit * ADMISSION_SHARE) - each.used_bytes for each in gauges]), 0
+        )
         self.input_bytes = max(min([int(each.limit * ADMISSION_SHARE) - each.taken for each in gauges]), 0)
         self.reserve_bytes = max(int(min([each.limit for each in gauges]) * RESERVE_SHARE), RESERVE_BYTES_MIN)
         for gauge in gauges:
-            if gauge.in_use > gauge.limit * share or gauge.taken > gauge.limit * SCATTERED_ALARM_SHARE:
+            if gauge.used_bytes > gauge.limit * share or gauge.taken > gauge.limit * SCATTERED_ALARM_SHARE:
                 return f"{gauge.taken >> 20} MiB of memory are in use, of the {gauge.limit >> 20} MiB {gauge.name}"
         return None
 
@@ -195,7 +197,7 @@ class _Gauge(NamedTuple):
     scattered: int
 
     @property
-    def in_use(self) -> int:
+    def used_bytes(self) -> int:
         return self.taken - min(self.scattered, int(self.limit * REUSABLE_SHARE))
 
 

@@ -71,7 +71,7 @@ class InputBudget:
         self.waiting = FairQueue()
         pressure.awaiting_budget = self.waiting.owners
 
-    def set_room(self, room_bytes: int) -> None:
+    def set_headroom(self, room_bytes: int) -> None:
         """Follow a measurement of memory. With less room than the budget, fewer large messages arrive at once."""
         self._room_bytes = room_bytes
         if self.waiting.owners:

@@ -66,13 +66,13 @@ def test_publisher_waits_for_budget_until_another_has_finished() -> None:
 def test_large_messages_arrive_one_by_one_while_the_memory_is_less_than_the_budget() -> None:
     broker = Loopback(budget_bytes_max=3 * LARGE + ROOM // 2)
     budget, clients = broker.frontend.context.input_budget, [ready(broker) for _ in range(3)]
-    budget.set_room(0)
+    budget.set_headroom(0)
     for client in clients:
         _begin(client)
     assert [client.paused for client in clients] == [False, True, True]
     _finish(clients[0])
     assert [client.paused for client in clients] == [False, False, True]
-    budget.set_room(3 * LARGE)
+    budget.set_headroom(3 * LARGE)
     broker.tick(100)
     assert not clients[2].paused
 
@@ -85,7 +85,7 @@ def test_clients_with_two_messages_under_way_are_not_closed_when_the_memory_shri
         client.write(method_frame(2, m.ChannelOpen()))
         _begin(client, size=4 * LARGE)
         _finish(client, size=4 * LARGE - PIECE)
-    broker.frontend.context.input_budget.set_room(0)
+    broker.frontend.context.input_budget.set_headroom(0)
     for client in clients:
         _begin(client, channel=2)
     assert all(client.paused for client in clients)
