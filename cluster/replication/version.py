@@ -19,6 +19,7 @@ RELEASE_0_5 = 19
 RELEASE_1_0 = 20
 """From this version on, a node acts on its copy of the metadata only under a lease."""
 RELEASE_1_1 = 21
+RELEASE_1_2 = 22
 UNRELEASED = dict.fromkeys(range(3, 13), 13) | dict.fromkeys(range(14, RELEASE_0_4), RELEASE_0_4)
 """The versions that only development builds wrote, each with the one that has replaced it. No log of a release has
 them, because a leader goes at once to the newest version that all programs know."""

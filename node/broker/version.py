@@ -67,6 +67,8 @@ class Behaviour(IntEnum):
     Messages that return from a dead node or after a consumer timeout are flagged as possible duplicates.
 
     The reply `Overflowed` names the queues that have rejected messages."""
+    RELEASE_1_2 = version.RELEASE_1_2
+    """It behaves like the release before."""
 
 
 NEWEST = max(Behaviour)

@@ -58,8 +58,10 @@ def test_a_run_that_is_handed_over_leads_to_the_same_state_as_one_that_is_put_an
 
 
 def test_a_follow_up_that_an_ack_skips_would_change_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
-    log, expected = read(FOLDER / f"{NEWEST}-shard.txt")
+    """The newest log is drawn anew until its release, and need not have such an ack. That of 1.1 has one."""
     settle, answers = FifoKind.settle, list[bool]()
     monkeypatch.setattr(FifoKind, "settle", lambda *values: answers.append(settle(*values)) or True)
-    assert replay(GROUPS["shard"], log) == expected
+    for version in (Behaviour.RELEASE_1_1, NEWEST):
+        log, expected = read(FOLDER / f"{version}-shard.txt")
+        assert replay(GROUPS["shard"], log) == expected
     assert False in answers
