@@ -88,11 +88,13 @@ class SharedCredit(Protocol):
 
 
 class BufferedGetter(Protocol):
-    """A `Getter` with messages in its read-ahead buffer."""
+    """A `Getter` whose group counts some of its messages as read-ahead."""
+
+    uid: int
 
     def tick(self, now_ms: int) -> None: ...
 
-    def return_read_ahead(self, *, needs_reply: bool, is_all: bool) -> None: ...
+    def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = True) -> None: ...
 
 
 class DeliveryWriter(Protocol):
@@ -276,6 +278,11 @@ class Consumers:
         """Submit the batched acks for a group. Do this before a command whose reply depends on it."""
         if settled := self.ack_batcher.take(group):
             self.node.submit(group, settled, is_deferred=is_deferred)
+
+    def recall_getters(self, uid: int) -> None:
+        """End the read-ahead of a queue's getters. Only then does its group know which messages are ready."""
+        for getter in [each for each in self.getters.values() if each.uid == uid]:
+            getter.return_read_ahead()
 
     def recall(self, group: int, effect: Recall) -> None:
         """Return messages that a consumer was not sent, because other consumers could have them, or nobody may."""

@@ -2,6 +2,8 @@
 
 If a client takes one message after the other, the getter reads ahead. So not every message needs a round
 between the nodes. Messages that the client does not take go back to the queue.
+
+The group counts the read-ahead as ready until it is told that it has ended. So it is told even if none is left.
 """
 
 from node.broker.effects import GetResult
@@ -69,6 +71,7 @@ class Getter:
     def request(self, request_id: int) -> None:
         """Request the next message from the group, and some to read ahead if the client is fast."""
         node = self._consumers.node
+        self.return_read_ahead()
         depth = self._ack_rate.target_depth(self._taken_count, node.now_ms(), node.round_ms(self.group))
         ids = (request_id, self._session, self.id, self.uid)
         if node.has_version(self.group, Behaviour.RELEASE_0_3):
@@ -114,9 +117,9 @@ class Getter:
 
     def return_read_ahead(self, *, needs_reply: bool = False, is_all: bool = True) -> None:  # noqa: ARG002 - it is always all
         """Return the messages that the client has not taken; see `ClientConsumer.return_read_ahead`."""
-        self._consumers.getters.pop(self.id, None)
+        was_reading_ahead = self._consumers.getters.pop(self.id, None) is not None
         count, first_id = self._buffer.count, self._buffer.keep(0)
-        if count or needs_reply:
+        if count or was_reading_ahead or needs_reply:
             ids = [(first_id, first_id + count - 1)] if count else []
             self._consumers.node.submit(self.group, commands.requeue_unsent(self.id, ids))
 

@@ -243,6 +243,7 @@ def _remove(
     command: Command,
 ) -> RemovalScript:
     """The shard may apply the command after the request has timed out, and the audit trail must still get it."""
+    script.session.context.consumers.recall_getters(record.uid)
     script.session.context.consumers.submit_settlements(record.group)
     return script.shield(steps, record, command, has_deadline=script.has_deadlines)
 

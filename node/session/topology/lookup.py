@@ -39,6 +39,7 @@ def query_state(script: Sequencer[Any], group: int, uid: int) -> Generator[None,
     node = script.session.node
     value: object = Rejection.MOVED
     if group >= 0:  # or it is a placeholder
+        script.session.context.consumers.recall_getters(uid)
         node.query_queue(group, uid, script.request(group))
         value = yield
     while value is Rejection.MOVED:

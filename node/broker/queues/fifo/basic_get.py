@@ -7,15 +7,18 @@ from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, FAILURES, RETURNS, Run, delivery_count_of
+from node.broker.version import Behaviour
 
 
-def take(queue: Queue, holder: Consumer, more: int, now: int) -> tuple[Slice, tuple[Slice, ...]]:
+def take(queue: Queue, holder: Consumer, more: int, engine: Engine) -> tuple[Slice, tuple[Slice, ...]]:
     """Take the next message, and up to `more` as the holder's read-ahead. The queue must have a ready message."""
-    if more or holder.read_ahead:
+    if engine.version >= Behaviour.RELEASE_1_2:
+        holder.window = 0  # or its acks of older messages would count against the read-ahead
+    elif more or holder.read_ahead:
         holder.window = holder.unacked
     first = hold(queue, holder, queue.take(1))
     ahead: list[Slice] = []
-    while more and queue.is_plain_fifo and may_read_ahead(queue, now):
+    while more and queue.is_plain_fifo and may_read_ahead(queue, engine.now):
         ahead.append(hold(queue, holder, queue.take(more)))
         more -= ahead[-1].count
     holder.read_ahead = sum([piece.count for piece in ahead])

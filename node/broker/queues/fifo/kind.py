@@ -131,7 +131,7 @@ class FifoKind(ReplayableKind):
         if not queue.ready_count:
             basic_get.defer_reply(queue, holder, request_id, engine)
             return
-        first, ahead = basic_get.take(queue, holder, more, meta.ts)
+        first, ahead = basic_get.take(queue, holder, more, engine)
         engine.follow_up(queue)  # expired messages behind this one are next now. They go, and are not counted
         engine.effects.reply(
             meta, request_id, GetResult(first, self.counts(queue)[0] - holder.read_ahead, ahead)
@@ -146,7 +146,7 @@ class FifoKind(ReplayableKind):
             if consumers.pause is not None:
                 result = None
             elif queue.ready_count:
-                result = GetResult(basic_get.take(queue, holder, 0, engine.now)[0], self.counts(queue)[0])
+                result = GetResult(basic_get.take(queue, holder, 0, engine)[0], self.counts(queue)[0])
             elif any(other != key for other in consumers.reading_ahead):
                 break
             else:
