@@ -7,6 +7,7 @@ from node.broker.queues.state.books import Exit
 from node.broker.queues.state.history import BODY_MEASURE, HEAD_MEASURE, History
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import size_of
+from node.broker.version import Behaviour
 
 SIZE_LIMIT_DIVISOR: Final = 1024
 """An extent with bodies of different sizes can only go as a whole. It takes at most this part of the size limit."""
@@ -31,15 +32,13 @@ def expired_end_position(history: History, age_ms: int, end: int, now: int) -> i
     return 0
 
 
-def enforce_size(queue: Queue, history: History) -> None:
+def enforce_size(queue: Queue, history: History, version: int) -> None:
+    """An extent with bodies of different sizes stays as long as some of its messages may be within the limit."""
     bytes_max = queue.settings.bytes_max
     if 0 <= bytes_max < history.size_bytes:
-        truncate(
-            queue,
-            history,
-            history.position_after_bytes(history.size_bytes - bytes_max, BODY_MEASURE),
-            Exit.RETENTION,
-        )
+        excess = history.size_bytes - bytes_max
+        end = history.position_after_bytes(excess, BODY_MEASURE, rounds_up=version < Behaviour.RELEASE_1_2)
+        truncate(queue, history, end, Exit.RETENTION)
     if 0 <= bytes_max < history.head_bytes > HEADER_BUDGET_BYTES_MIN:
         excess = history.head_bytes - max(bytes_max, HEADER_BUDGET_BYTES_MIN)
         truncate(queue, history, history.position_after_bytes(excess, HEAD_MEASURE), Exit.RETENTION)

@@ -5,6 +5,7 @@ import random
 import pytest
 
 from cluster.types import Entry
+from node.broker.argument_tables import encode_table
 from node.broker.effects import Deliver, Recall, Rejection, Reply
 from node.broker.queues import commands, engine, retention
 from node.broker.queues.commands import links
@@ -170,6 +171,28 @@ def test_a_reader_that_hung_before_the_upgrade_lets_go_after_it(monkeypatch):
     scene.publish(4)
     scene.wait(overtaking.GRACE_MS)
     assert sum(scene.machine.live().values()) == 1
+
+
+def test_the_size_limit_removes_no_message_that_is_within_it():
+    limit = 20 * retention.SIZE_LIMIT_DIVISOR
+    scene = Scene(x_max_length_bytes=limit)
+    scene.publish(4, 6, 10)
+    scene.publish(limit - 16)
+    assert scene.stream.history.start == 0
+    scene.publish(16)
+    assert (scene.stream.history.start, scene.stream.history.size_bytes) == (3, limit)
+
+
+def test_a_lowered_size_limit_keeps_the_batch_that_it_cuts():
+    scene = Scene()
+    scene.publish(5, 9)
+    scene.publish(30, 20, 10)
+    arguments = encode_table({"x-queue-type": "stream", "x-max-length-bytes": 35})
+    scene.do(commands.change_queue(0, UID, 1, arguments))
+    scene.attach(1)
+    assert scene.got[1] == [2, 3, 4]
+    scene.publish(35)
+    assert scene.stream.history.start == 5
 
 
 def publish_heads(scene, count, body_bytes=0, **options):

@@ -92,7 +92,8 @@ class StreamModel:
         if self.is_purged:
             return self.end
         if self.kind == "sized":
-            kept_bytes = self.bytes_max - self.bytes_max // SIZE_LIMIT_DIVISOR
+            rounded_bytes = self.bytes_max // SIZE_LIMIT_DIVISOR if self.run.is_upgraded else 0  # up to 1.1
+            kept_bytes = self.bytes_max - rounded_bytes
             return bisect_left(self._bytes_before, self._bytes_before[-1] - kept_bytes)
         now = max(
             [*self._clocks.values(), self.run.model.groups[self.group].ts]
@@ -131,7 +132,7 @@ class StreamModel:
             raise Violation("dropped early", f"{self.name} has {history.count} from {history.start}")
         if self.kind == "sized":
             size_bytes = self._bytes_before[history.end] - self._bytes_before[history.start]
-            if not history.size_bytes == size_bytes <= self.bytes_max:
+            if not history.size_bytes == size_bytes <= self.bytes_max + self.bytes_max // SIZE_LIMIT_DIVISOR:
                 raise Violation("limit exceeded", f"{self.name} has {size_bytes}, says {history.size_bytes}")
         for name, stored in stream.offsets.items():
             self.check_progress(name.decode(), stored.offset)

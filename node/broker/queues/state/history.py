@@ -228,8 +228,11 @@ class History:
             return block[bisect_left(block, ts, key=_ts_of)].start
         return columns.record(block, bisect_left(columns.column(block, TS_COLUMN), ts))[START_COLUMN]
 
-    def position_after_bytes(self, excess: int, measure: ByteMeasure) -> int:
-        """The lowest position before which the messages are sure to take `excess` bytes, which is above 0. Or `end`."""
+    def position_after_bytes(self, excess: int, measure: ByteMeasure, *, rounds_up: bool = False) -> int:
+        """The lowest position before which the messages take `excess` bytes, which is above 0. Or `end`.
+
+        If that lies within an extent that is not even, it is the start of this extent, or its end if it `rounds_up`.
+        """
         for block in self._blocks:
             if isinstance(block, bytes) and (whole := measure.of_block(block)) < excess:
                 excess -= whole
@@ -237,8 +240,9 @@ class History:
             for extent in _extents_from(block, 0):
                 size_bytes, is_even = measure.of_extent(extent)
                 if size_bytes >= excess:
-                    count = -(-excess * extent.run[COUNT] // size_bytes)
-                    return extent.start + count if is_even else extent.end
+                    if is_even:
+                        return extent.start - (-excess * extent.run[COUNT] // size_bytes)
+                    return extent.end if rounds_up or size_bytes == excess else extent.start
                 excess -= size_bytes
         return self.end
 

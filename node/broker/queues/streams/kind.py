@@ -105,7 +105,8 @@ class StreamKind(Kind[Queue, Engine]):
             groups.advance_activations(queue, stream, engine)
             readers.promote_standbys(queue, stream)
         readers.assign(queue, stream, engine)
-        retention.enforce_size(queue, history)  # last, so that a reader at the end gets a message of any size
+        # Last, so that a reader at the end gets a message of any size.
+        retention.enforce_size(queue, history, engine.version)
         if engine.version >= Behaviour.RELEASE_1_0 and (
             stream.grace_due_ts <= now
             if stream.grace_due_ts
