@@ -52,6 +52,7 @@ def test_upgrade_adds_mqtt_and_a_second_process(blank: Release) -> None:
         ("8a3c123e", "cluster.shards=8,mqtt.enabled=true", False),
         ("c31674a6", "cluster.shards=8,stomp.enabled=true", False),
         ("3afb536a", "cluster.shards=8,stream.enabled=true", False),
+        ("2e8681c4", "cluster.shards=8,mqtt.enabled=true,stream.enabled=true", False),
     ],
 )
 def test_upgrade_from_the_chart_of_a_release(

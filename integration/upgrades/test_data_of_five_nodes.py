@@ -11,7 +11,13 @@ from pathlib import Path
 import pytest
 
 import node as present
-from integration import released_mqtt, released_records, released_stores, released_streams
+from integration import (
+    released_mqtt,
+    released_records,
+    released_stores,
+    released_streams,
+    released_task_queues,
+)
 from integration.backup.commands import api_url, succeed
 from integration.harness import END_S_MAX, PROGRAM, READY_S_MAX, wait_for
 from integration.helpers.raw_stream import open_stream_ports
@@ -44,6 +50,7 @@ def old(tmp_path: Path, program: tuple[str, ...]) -> Iterator[MqttCluster]:
                 with connected(cluster.nodes[life]) as channel:
                     released_stores.fill(channel, life)
             released_records.leave(cluster.nodes[0], 0)
+            released_task_queues.leave(cluster.nodes[0], 0)
             with (
                 released_mqtt.leave(cluster.mqtt_ports, NUMBERS),
                 released_streams.leave(cluster.nodes[0], 0),
@@ -62,6 +69,7 @@ def check(cluster: MqttCluster, *, is_restored: bool = False) -> None:
     released_mqtt.check(cluster.mqtt_ports, NUMBERS, is_restored=is_restored)
     released_streams.check(cluster.nodes[-1], 1)
     released_records.check(cluster.nodes[-1], 1)
+    released_task_queues.check(cluster.nodes[-1], 1)
     assert [node.name for node in cluster.nodes if "Traceback" in node.log()] == []
 
 

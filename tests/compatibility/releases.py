@@ -19,6 +19,7 @@ RELEASES = {
     "0.4.0": "8a3c123e0e7c6ea0cf45f0ca8b8db3259d352eee",
     "0.5.0": "c31674a66a360aae37210b241a32bb5c0a319f67",
     "1.0.0": "3afb536a51bb23718bc1788b55000d670060592c",
+    "1.1.0": "2e8681c4620a1861a442f6a07a9b596e7f1a55c4",
 }
 """The commit of each release, oldest first."""
 NEWEST = list(RELEASES)[-1]

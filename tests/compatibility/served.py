@@ -27,7 +27,7 @@ from tests.protocols.stream import frames
 
 PATHS = ("/status", "/health/live", "/health/ready", "/health/stoppable")
 SCRAPES = (
-    *("/metrics", "/metrics/queues", "/metrics/per-object"),
+    *("/metrics", "/metrics/queues", "/metrics/per-object", "/metrics/keys"),
     "/metrics/detailed?family=queue_coarse_metrics&family=queue_consumer_count",
 )
 """Outside /api, which describes itself. A release need not have all of them."""
@@ -68,7 +68,14 @@ QUESTIONS = {
     "/api/mqtt/publish/{vhost}": {"topic": "other", "payload": "text", "qos": 1},
 }  # fmt: skip
 """Routes that answer a POST with fields, each with a body."""
-QUERIES = ("/api/queues?page=1", "/api/trace?id=followed")
+TASK_QUEUE = {
+    "x-fair-by": "routing-key", "x-key-max-unacked": 1, "x-delivery-rate": "100/s", "x-dedup-window": "1h",
+    "x-message-deduplication": True,
+}  # fmt: skip
+QUERIES = (
+    *("/api/queues?page=1", "/api/trace?id=followed"),
+    *("/api/queues/{vhost}/tasks", "/api/queues/{vhost}/tasks/keys"),
+)
 ENDLESS = ("/api/news", "/api/watch")
 TYPES = {bool: "boolean", int: "number", float: "number", str: "text", list: "list", dict: "object"}
 WAIT_S_MAX = 60.0
@@ -130,6 +137,7 @@ def serving(sources: Path, directory: Path) -> Iterator[Served]:
     node = usual["n1"]
     with contextlib.closing(alarmed), usual, alarmed, furnished(node), _with_links(node), _with_streams(node):
         _leave_traces(node)
+        _leave_tasks(node)
         assert wait_for(lambda: alarmed["n1"].status()["alarms"], WAIT_S_MAX)
         yield Served(node, alarmed["n1"])
 
@@ -209,6 +217,16 @@ def _leave_traces(node: Node) -> None:
         channel.basic_ack(channel.basic_get("traced")[0].delivery_tag)
         channel.basic_reject(channel.basic_get("traced")[0].delivery_tag, requeue=False)
     assert wait_for(lambda: node.api("GET", "trace/losses")["events"], WAIT_S_MAX)
+
+
+def _leave_tasks(node: Node) -> None:
+    """A fair queue of unique jobs that has dropped a duplicate, and remembers ids."""
+    job = pika.BasicProperties(headers={"x-dedup-id": "sent", "x-deduplication-header": "job"})
+    with connected(node) as channel:
+        channel.confirm_delivery()
+        channel.queue_declare("tasks", durable=True, arguments=TASK_QUEUE)
+        for _ in range(2):
+            channel.basic_publish("", "tasks", b"text", job)
 
 
 def _is_amqp(row: dict[str, Any]) -> bool:

@@ -46,6 +46,7 @@ CORRECTIONS: dict[str, list[Correction]] = {
         ),
     ],
     "1.0.0": [],
+    "1.1.0": [],
 }
 """By the last release whose answer was wrong."""
 
