@@ -40,6 +40,7 @@ BY_GROUP_ID = "group-id"
 HEADER_NAME_BYTES_MAX = 255
 COLOCATE = "x-colocate"
 DEDUPLICATION_ARGUMENT = "x-message-deduplication"
+UNIQUE_UNTIL = "x-unique-until"
 UNLIMITED_RETURNS = "x-unlimited-returns"
 DISCONNECTED_TIMEOUT = "x-consumer-disconnected-timeout"
 GROUP_NAME_SIZE_MAX = 255
@@ -205,6 +206,7 @@ _KEY_SOURCE_CHECK = _with_error_text(_check_order_by, f"{BY_ROUTING_KEY}, {BY_GR
 _DEDUP_WINDOW_CHECK = _with_error_text(_check_retention, "a time with its unit, such as 30s, 10m, 12h or 7D")
 _BOOLEAN_CHECK = _with_error_text(_check_boolean, "true or false")
 _TIMEOUT_ACTION_CHECK = _one_of("cancel", "release", otherwise='"expected cancel or release"')
+_UNIQUE_UNTIL_CHECK = _one_of("acked", "delivered", otherwise='"expected acked or delivered"')
 _DLX_STRATEGY_CHECK = _one_of("at-most-once", "at-least-once", otherwise="invalid_dlx_strategy")
 _OVERFLOW_CHECK = _one_of("drop-head", "reject-publish", "reject-publish-dlx", otherwise="invalid_overflow")
 _QUEUE_MODE_CHECK = _one_of("default", "lazy", otherwise="\"unsupported queue mode '{value}'\"")
@@ -315,6 +317,7 @@ QUEUE_ARGUMENTS: dict[str, QueueArgument] = {
         _changeable_argument(
             UNLIMITED_RETURNS, _BOOLEAN_CHECK, "has_unlimited_returns", Behaviour.RELEASE_1_1
         ),
+        _changeable_argument(UNIQUE_UNTIL, _UNIQUE_UNTIL_CHECK, "unique_until", Behaviour.RELEASE_1_2),
     )
 }
 STREAM_SETTINGS = frozenset(
@@ -424,6 +427,7 @@ class Settings:
         dedup_window: how long a deduplication id lasts; see `age_ms`. Empty: time evicts none.
         dedup_ids_max: most deduplication ids, 0: the default.
         is_unique: a message is dropped while another with its x-deduplication-header is in the queue.
+        unique_until: delivered: a message gives up that id when a consumer gets it.
         has_unlimited_returns: the rule of RabbitMQ 4.3. A nack is no failure, only failures lengthen the wait of a
             retry, and deliveries report x-acquired-count.
     """
@@ -463,6 +467,7 @@ class Settings:
     dedup_window: str = ""
     dedup_ids_max: int = 0
     is_unique: bool = False
+    unique_until: str = "acked"
     has_unlimited_returns: bool = False
 
     @cached_property
@@ -499,6 +504,10 @@ class Settings:
     def has_keys_or_throttles(self) -> bool:
         """Whether keys or limits decide which message goes next, and when."""
         return bool(self.key_by or self.delivery_rate or self.unacked_max)
+
+    @cached_property
+    def frees_ids_at_delivery(self) -> bool:
+        return self.is_unique and self.unique_until == "delivered"
 
     @cached_property
     def is_stream(self) -> bool:

@@ -268,6 +268,10 @@ def _dedup_findings(old: Settings, new: Settings) -> Iterator[_Finding]:
         yield Effect.DROPS_MESSAGES, text
     elif old.is_unique and not new.is_unique:
         yield Effect.ADMITS_DUPLICATES, "message-deduplication ends: the same job can be queued several times"
+    elif new.frees_ids_at_delivery and not old.frees_ids_at_delivery:
+        yield Effect.ADMITS_DUPLICATES, "unique-until delivered: a job can be queued again while it runs"
+    elif old.frees_ids_at_delivery and not new.frees_ids_at_delivery:
+        yield Effect.DROPS_MESSAGES, "unique-until acked: a request is dropped while its job runs"
     forgotten = "ids may be forgotten sooner, and a message that is sent again after that is stored twice"
     if 0 < age_ms(new.dedup_window) < age_ms(old.dedup_window):
         yield Effect.ADMITS_DUPLICATES, f"dedup-window {new.dedup_window}: {forgotten}"

@@ -374,7 +374,8 @@ class QueueMachine:
 
     def unique_id_count(self, uid: int) -> int:
         queue = self._queues.get(uid)
-        return queue.unique_ids.count if queue is not None and queue.unique_ids is not None else 0
+        ids = queue.unique_ids if queue is not None else None
+        return ids.count - ids.suspended_count if ids is not None else 0
 
     def order(self, uid: int) -> OrderSummary | None:
         """None: there is no such ordered queue here."""

@@ -30,6 +30,7 @@ from node.broker.queue_arguments import (
     BY_GROUP_ID,
     DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
+    UNIQUE_UNTIL,
     implies_unlimited_returns,
     version_needed_for,
 )
@@ -188,6 +189,8 @@ class QueueSection(Section):
         if not (arguments or ONLINE_ARGUMENTS_FIELD in entity):
             return Behaviour.RELEASE_0_3
         active = [*entity.get(ONLINE_ARGUMENTS_FIELD, ()), *(() if BEFORE_1_1_FIELD in entity else arguments)]
+        if UNIQUE_UNTIL in active:
+            return Behaviour.RELEASE_1_2
         if not DORMANT_IN_OLD_QUEUES.isdisjoint(active):
             return Behaviour.RELEASE_1_1
         if arguments.get("x-order-by") == BY_GROUP_ID:

@@ -17,7 +17,8 @@ from node.broker.queues.state import packed, unique_ids
 from node.broker.queues.state.books import OUTBOX_ACCOUNT_OFFSET, Exit
 from node.broker.queues.state.dedup import digests_of
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import EXPIRES_AT, REPLAY_RANK_RANGE, TRAITS, expiry_of
+from node.broker.queues.state.runs import EXPIRES_AT, REPLAY_RANK_RANGE, RETURNS, TRAITS, expiry_of
+from node.broker.version import NEWEST, Behaviour
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from tests.broker.queues.copying import copy_of
@@ -40,8 +41,10 @@ def jobs(ids: Iterable[Any], uids: Iterable[int] = (UID,), **options: Any) -> Pa
 
 
 class Shard(Driver):
-    def __init__(self, **arguments: Any) -> None:
+    def __init__(self, version: int = NEWEST, **arguments: Any) -> None:
         super().__init__()
+        for machine in self.machines.values():
+            machine.version = version
         self.queue(UID, config(**{"x_message_deduplication": True} | arguments))
 
     @property
@@ -80,6 +83,13 @@ class Shard(Driver):
 
     def ids(self) -> str:
         return b"".join(each[3] for each in self.messages()).decode()
+
+    def records(self) -> list[tuple[Any, ...]]:
+        ids = self.state.unique_ids
+        return list(unique_ids._RECORD.iter_unpack(ids.all_records())) if ids is not None else []
+
+    def suspended(self) -> set[tuple[int, ...]]:
+        return {each[:3] for each in self.records() if each[-1] == unique_ids._SUSPENDED}
 
     def operate(self, action: MessageAction, value: int = 8, at: int = 0) -> Parts:
         return commands.message_op(1, UID, action, value, [MessageRange(*self.messages()[at][:3], 1)])
@@ -256,6 +266,104 @@ def test_a_later_round_of_a_move_replaces_and_deletes_pages():
     assert [len([*copy.holders(each)]) for each in digests_of([b"0", b"1", b"299", b"a"])] == [1, 0, 0, 1]
 
 
+# --- x-unique-until: delivered ---
+
+UNTIL_DELIVERED = {"x_unique_until": "delivered"}
+KINDS = [{}, {"x_max_priority": 2}, {"x_fair_by": "routing-key"}, {"x_order_by": "routing-key"}]
+BY_ID = {"x_order_by": f"header:{HEADER}"}
+
+
+@pytest.mark.parametrize("more", KINDS, ids=str)
+@pytest.mark.parametrize("way", ["consume", "get"])
+def test_a_job_that_runs_can_be_queued_once_more(way, more):
+    shard = Shard(**UNTIL_DELIVERED, **more)
+    shard.run(jobs("aa"))
+    shard.run(shard.held(()) if way == "consume" else commands.get_one(1, 1, 1, UID), jobs("aa"))
+    assert (shard.ids(), shard.dropped, shard.machine.unique_id_count(UID)) == ("aa", 2, 1)
+    shard.checkpoint()
+    assert shard.restored().unique_id_count(UID) == 1
+    shard.run(commands.resize_window(1, 0), commands.settle(1, FIRST), jobs("a"))
+    assert (shard.ids(), shard.dropped) == ("a", 3)
+
+
+def test_with_order_by_its_id_a_job_runs_once_more_and_never_beside_itself():
+    shard = Shard(**UNTIL_DELIVERED, **BY_ID)
+    shard.attach(1)
+    shard.attach(2)
+    shard.run(jobs("a"), jobs("a"), jobs("a"))
+    assert (shard.machine.counts(UID)[0], shard.state.unacked_count, shard.dropped) == (1, 1, 1)
+    shard.run(commands.settle(1, FIRST), jobs("a"), jobs("a"))
+    assert (shard.machine.counts(UID)[0], shard.state.unacked_count, shard.dropped) == (1, 1, 2)
+
+
+@pytest.mark.parametrize("more", [{}, {"x_delayed_retry_type": "all", "x_delayed_retry_min": 50}], ids=str)
+@pytest.mark.parametrize("way", ["requeue", "death"])
+def test_a_job_that_a_consumer_has_seen_never_takes_its_id_again(way, more):
+    shard = Shard(**UNTIL_DELIVERED, **more)
+    shard.run(jobs("a"))
+    shard.attach(1, prefetch=1)
+    if way == "death":
+        shard.origin_gone(1)
+    else:
+        shard.run(commands.detach(1, 1), commands.requeue(1, FIRST, failed=True))
+    shard.wait(50)
+    shard.attach(2, prefetch=1)
+    shard.run(commands.detach(1, 2), commands.rewind(2, 1), jobs("aa"))
+    assert (shard.ids(), shard.dropped) == ("aa", 1)
+
+
+def test_a_job_that_comes_back_unsent_takes_its_id_again_until_it_expires():
+    shard = Shard(**UNTIL_DELIVERED)
+    shard.run(jobs("b"), jobs("a", ttl_ms=50))
+    shard.attach(1)
+    shard = moved(shard, keeps_sessions=True)
+    shard.run(commands.detach(1, 1), commands.rewind(1, 1), jobs("ab"))
+    assert (shard.ids(), shard.dropped) == ("ba", 2)
+    shard.run(shard.later(50), jobs("a"))
+    assert (shard.ids(), shard.dropped) == ("baa", 2)
+
+
+def test_no_search_passes_the_jobs_that_run():
+    shard = Shard(**UNTIL_DELIVERED)
+    shard.attach(1)
+    shard.run(*[jobs("a")] * 300)
+    assert (shard.state.unacked_count, [*shard.state.unique_ids.holders(*digests_of([b"a"]))]) == (300, [])
+
+
+@pytest.mark.parametrize("before", [{}, {"x_message_deduplication": False}], ids=["acked", "not unique"])
+def test_a_change_frees_the_ids_of_the_jobs_that_were_delivered(before):
+    shard = Shard(**before)
+    shard.run(jobs("abcd"), commands.get_one(1, 1, 1, UID), commands.get_one(1, 1, 1, UID))
+    shard.run(commands.get_one(1, 1, 1, UID), commands.requeue(1, FIRST, failed=True))
+    shard.run(commands.requeue(1, [(2, 2)], failed=True, due_ms=shard.ts + 500))
+    shard.change(x_message_deduplication=True, **UNTIL_DELIVERED)
+    while shard.state.backfill_pending[1]:
+        shard.backfill(3)
+    shard.run(jobs("abcd"))
+    assert shard.ids() == "abcdabc"
+
+
+def test_a_job_that_has_given_up_its_id_gets_none_from_a_change_or_a_backfill():
+    shard = Shard(**UNTIL_DELIVERED)
+    shard.run(jobs("ab"))
+    shard.attach(1, prefetch=1)
+    shard.change(x_message_deduplication=True, x_message_ttl=5000)
+    shard.backfill(3)
+    shard.run(jobs("ab"))
+    assert shard.ids() == "aba"
+
+
+def test_a_stored_argument_takes_effect_with_the_upgrade_and_the_ids_stay():
+    shard = Shard(version=Behaviour.RELEASE_1_1, **UNTIL_DELIVERED)
+    shard.run(jobs("ab"))
+    shard.run(shard.held(jobs("a")))
+    assert shard.ids() == "ab"
+    for machine in shard.machines.values():
+        machine.version = Behaviour.RELEASE_1_2
+    shard.run(jobs("ab"))
+    assert shard.ids() == "aba"
+
+
 # --- at random ---
 
 ONLINE = (
@@ -267,6 +375,7 @@ ONLINE = (
     {"x_retain_acked": "1h"},
     {"x_order_by": "routing-key"},
     {"x_fair_by": "routing-key"},
+    UNTIL_DELIVERED,
 )
 
 
@@ -304,7 +413,12 @@ def publish_and_predict(shard: Shard, rng: random.Random) -> None:
         options["dedup_ids"] = tuple(rng.randbytes(8) for _ in ids)
     shard.wait(1)
     shard.ts -= 1
-    present = {key.decode() for *_, key, expiry in shard.messages() if not 0 < expiry <= shard.ts + 1}
+    suspended = shard.suspended()
+    present = {
+        key.decode()
+        for *place, key, expiry in shard.messages()
+        if not 0 < expiry <= shard.ts + 1 and tuple(place) not in suspended
+    }
     before, queue = shard.dropped, shard.state
     shard.run(jobs(ids, **options))
     repeats = sum(each != "-" and (each in present or each in ids[:at]) for at, each in enumerate(ids))
@@ -326,6 +440,7 @@ def act(shard: Shard, rng: random.Random) -> None:
         commands.discard(1, some),
         commands.requeue(1, some, failed=True),
         commands.close_session(1, 1),
+        commands.resize_window(1, rng.randrange(4)) + commands.rewind(1, first),
         commands.dead_letters_done(UID, 1000),
         rng.choice((commands.purge(1, UID), start_replay(1, UID, Period()))),
     ]
@@ -334,8 +449,9 @@ def act(shard: Shard, rng: random.Random) -> None:
     shard.run(rng.choice(choices))
 
 
-def moved(source: Shard) -> Shard:
-    source.run(commands.close_session(1, 1))
+def moved(source: Shard, *, keeps_sessions: bool = False) -> Shard:
+    if not keeps_sessions:
+        source.run(commands.close_session(1, 1))
     target = Shard()
     target.ts = source.ts
     for command in copy_of(source, UID, 1):
@@ -348,9 +464,23 @@ def check_records(shard: Shard) -> None:
     ids = shard.state.unique_ids
     assert (ids is not None) == shard.state.settings.is_unique
     if ids is not None:
-        records = list(unique_ids._RECORD.iter_unpack(ids.all_records()))
-        expected = {(*place, *digests_of([key]), expiry) for *place, key, expiry in shard.messages()}
+        suspended, messages = shard.suspended(), shard.messages()
+        records = [each for each in shard.records() if each[:3] not in suspended]
+        expected = {
+            (*each[:3], *digests_of([each[3]]), each[4]) for each in messages if each[:3] not in suspended
+        }
         assert records == sorted(expected.intersection(records))
-        assert ids.count == len(records)
+        assert (ids.count, ids.suspended_count) == (len(records) + len(suspended), len(suspended))
+        seen = places_seen(shard.state)
+        assert suspended <= seen & {each[:3] for each in messages}
+        if shard.state.settings.frees_ids_at_delivery:
+            assert seen.isdisjoint(each[:3] for each in records)
         if not shard.state.backfill_pending[1]:
             assert all(0 < expiry <= shard.ts for *_, expiry in expected.difference(records))
+
+
+def places_seen(queue: Queue) -> set[tuple[int, ...]]:
+    """Of the messages that a consumer holds or has returned."""
+    waiting = queue._queued_runs() + [run for block in queue._queued_blocks() for run in packed.unpack(block)]
+    runs = queue._delivered_runs() + [run for run in waiting if run[RETURNS]]
+    return {(*run[:2], at) for run in runs for at in range(run[2], run[2] + run[3])}

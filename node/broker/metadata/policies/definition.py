@@ -17,7 +17,6 @@ from node.broker.argument_tables import (
     erlang_term,
 )
 from node.broker.queue_arguments import (
-    DORMANT_IN_OLD_QUEUES,
     QUEUE_ARGUMENTS,
     QueueArgument,
     age_ms,
@@ -143,7 +142,7 @@ def validation_error(key: str, value: Any, *, is_operator: bool) -> str:
     if _is_valid(key, value):
         return ""
     error, name = f"is not a valid {KEY_DISPLAY_NAMES.get(key, key)}", argument_of_policy_key(key)
-    is_own = name in DORMANT_IN_OLD_QUEUES and QUEUE_ARGUMENTS[name].since
+    is_own = name in QUEUE_ARGUMENTS and QUEUE_ARGUMENTS[name].since >= Behaviour.RELEASE_1_1
     advice = QUEUE_ARGUMENTS[name].check(value, {}) if is_own else None
     return f"{error}: " + advice.strip('"') if advice else error
 

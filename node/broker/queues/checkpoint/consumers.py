@@ -26,6 +26,8 @@ IS_ATTACHED, NO_ACK, IS_EXCLUSIVE, HAS_READ_AHEAD, HAS_LINK, HAS_NAME, IS_PINNED
     1 << bit for bit in range(8)
 )
 """Its flags. Three say which of the next parts follow it: a part whose values are all 0 is left out."""
+SETTLES_ON_SEND_BIT = 1 << 63
+"""One more flag, in the window."""
 READ_AHEAD_STRUCT = struct.Struct(">QQQ")  # read-ahead, purged, request id
 LINK_STRUCT = struct.Struct(">QI")  # key, bytes of the sequences that follow
 NAMED_READER_HEAD = struct.Struct(">BQB")  # flags, first returned id, bytes of the name that follows
@@ -116,7 +118,7 @@ def _consumer_value(consumer: Consumer) -> bytes:
         named += GROUP_MEMBER_STRUCT.pack(*consumer.member) if consumer.member is not None else b""
     head = CONSUMER_VALUE.pack(
         consumer.session[1],
-        consumer.window,
+        consumer.window | consumer.settles_on_send * SETTLES_ON_SEND_BIT,
         flags,
         consumer.priority,
         consumer.next_id,
@@ -134,7 +136,9 @@ def _consumer_value(consumer: Consumer) -> bytes:
 def read_consumer(queue: Queue, key: bytes, value: bytes) -> None:
     _, _, _, origin, number = CONSUMER_KEY.unpack(key)
     session, window, flags, priority, next_id, timeout_ms, order = CONSUMER_VALUE.unpack_from(value)
+    settles_on_send, window = divmod(window, SETTLES_ON_SEND_BIT)
     consumer = Consumer((origin, number), (origin, session), window, flags & IS_ATTACHED > 0)
+    consumer.settles_on_send = bool(settles_on_send)
     consumer.no_ack, consumer.exclusive = flags & NO_ACK > 0, flags & IS_EXCLUSIVE > 0
     consumer.is_pinned, consumer.is_dated = flags & IS_PINNED > 0, flags & WANTS_TIMESTAMPS > 0
     consumer.priority, consumer.timeout_ms = priority, timeout_ms

@@ -34,6 +34,7 @@ ARGUMENTS_VERSIONS: tuple[int, ...] = (
     Behaviour.RELEASE_0_5,
     Behaviour.RELEASE_1_0,
     Behaviour.RELEASE_1_1,
+    Behaviour.RELEASE_1_2,
 )
 """The versions that have brought new arguments. A configuration stores the position of its own."""
 _CONFIG_FLAG_BITS = 3

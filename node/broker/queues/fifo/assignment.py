@@ -73,6 +73,8 @@ def assign(
             queue.unacked_count += count
             if consumer.timeout_ms:
                 consumer.note_assigned(first_id, now)
+            if queue.unique_ids is not None:
+                queue.hand_out(consumer, (run,))
             assigned(consumer, run, first_id, attempts_mask)
             queue.consumers.dirty[consumer.key] = None
             del rotation[0]

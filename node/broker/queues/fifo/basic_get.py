@@ -30,6 +30,8 @@ def take(queue: Queue, holder: Consumer, more: int, engine: Engine) -> tuple[Sli
 def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
     queue.unacked_count += run[COUNT]
     first_id = holder.hold(run)
+    if queue.unique_ids is not None:
+        queue.hand_out(holder, (run,))
     if queue.uid in queue.observer.traced:
         queue.observer.assigned(holder, run, first_id)
     attempts = (run[RETURNS] << RETURNS_SHIFT | run[FAILURES]) & queue.settings.attempts_mask

@@ -74,7 +74,8 @@ def upgrade_queues(engine: Engine, meta: ApplyContext) -> Steps[None]:
 def _upgrade(engine: Engine, queue: Queue, meta: ApplyContext) -> None:
     """Only the metadata knows whether arguments are dormant. If they are not, the reconciler sends them again."""
     stored = queue.config.arguments
-    arguments = without_dormant(stored) if engine.version >= Behaviour.RELEASE_1_1 else stored
+    may_be_dormant = queue.config.arguments_version < Behaviour.RELEASE_1_1 <= engine.version
+    arguments = without_dormant(stored) if may_be_dormant else stored
     revision = queue.revision if arguments == stored else queue.revision - 1
     # Only the header of a revised queue stores a pending backfill.
     _change_arguments(engine, queue, max(revision, 1), arguments, meta)

@@ -14,10 +14,11 @@ from typing import NamedTuple
 from cluster.replication.state_machine import ApplyContext
 from node.broker.queues.commands import EntryTraits, QueueConfig, read_traits
 from node.broker.queues.handlers.admission import expiries_of, split_by_size, split_by_times
-from node.broker.queues.handlers.uniqueness import backfill_ids, read_all_digests
+from node.broker.queues.handlers.uniqueness import backfill_ids, free_delivered_ids, read_all_digests
 from node.broker.queues.ordering.keys import by_key, read_all_hashes
 from node.broker.queues.ordering.kind import apply_ordering_change
 from node.broker.queues.state import columns, packed
+from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import TIME_MAX, Queue
@@ -29,6 +30,7 @@ from node.broker.queues.state.runs import (
     LOG_INDEX,
     PLAIN_TRAITS,
     REPLAY_RANK_RANGE,
+    RETURNS,
     SIZE,
     TRAITS,
     Run,
@@ -91,6 +93,8 @@ def change(queue: Queue, revision: int, config: QueueConfig, meta: ApplyContext,
         queue.books.odd_bytes = 0
     if settings.schedule != before.schedule:
         apply_ordering_change(queue, before, meta.ts, version, has_messages=bool(has_messages))
+    if settings.frees_ids_at_delivery and not before.frees_ids_at_delivery:
+        free_delivered_ids(queue)
     has_new_keys = settings.key_by not in ("", before.key_by)
     is_unique_now = settings.is_unique and not before.is_unique
     if has_messages and (
@@ -223,10 +227,14 @@ def _rewrite_traits(queue: Queue, entry_traits: Sequence[EntryTraits], *, is_rek
         queue.mark_undelayed(run, due)
         for part in recompute(run):
             queue.delay(part, due)
-    _backfill_held(queue, recompute, first, last)
+    held = _backfill_held(queue, recompute, first, last)
     if queue.unique_ids is not None:  # before the history, whose messages have left
         for run in sorted(with_ids):
             backfill_ids(queue.unique_ids, run, by_command[run[:2]].unique_ids)
+        for consumer, runs in held:
+            queue.hand_out(consumer, runs)
+        if queue.settings.frees_ids_at_delivery:
+            queue.suspend_ids([run for run in with_ids if run[RETURNS]], is_suspended=True)
     queue.kind.rewrite(step)
 
 
@@ -257,8 +265,11 @@ def with_current_traits(queue: Queue, run: Run, entry: EntryTraits) -> list[Run]
     ]
 
 
-def _backfill_held(queue: Queue, recompute: RecomputeTraits, first: int, last: int) -> None:
-    """Backfill the messages that consumers hold, because they may come back."""
+def _backfill_held(
+    queue: Queue, recompute: RecomputeTraits, first: int, last: int
+) -> list[tuple[Consumer, list[Run]]]:
+    """Backfill the messages that consumers hold, because they may come back. Returns them with their consumers."""
+    held = []
     for key, consumer in queue.consumers.by_key.items():
         for number, chunk in consumer.chunks.items():
             if not any([first <= run[LOG_INDEX] <= last for _, run in chunk]):  # noqa: C419 - a list is faster
@@ -268,7 +279,9 @@ def _backfill_held(queue: Queue, recompute: RecomputeTraits, first: int, last: i
                 for first_id, run in chunk
                 for part in recompute(run)
             ]
+            held.append((consumer, [run for _, run in recomputed if first <= run[LOG_INDEX] <= last]))
             if recomputed != chunk:
                 consumer.chunks[number] = recomputed
                 consumer.dirty_chunks[number] = None
                 queue.consumers.dirty[key] = None
+    return held

@@ -1,6 +1,9 @@
 """x-message-deduplication: a message is dropped while another with its x-deduplication-header is in the queue.
 
 A message takes its id when it is admitted or backfilled, and `Queue.count_exit` frees it. A replayed message has none.
+
+`Queue.hand_out` ends an id earlier: for `x-unique-until: delivered`, and for a consumer that may never acknowledge. The
+message takes it again only if it comes back unsent. After a requeue, the queue may thus have the same job twice.
 """
 
 from collections.abc import Iterator, Sequence
@@ -39,9 +42,7 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
     """
     ids = queue.unique_ids
     assert ids is not None
-    if (
-        ids.unswept_runs or ids.unswept_blocks
-    ):  # a fanout admits several commands, and replicas differ in these
+    if ids.awaits_sweep:  # a fanout admits several commands, and replicas differ in these
         finish(queue.sweep_unique_ids())
     digests = digests_of(read_keys(_ID_HEADER_SELECTOR, data, *whole[OFFSET:RETURNS]))
     duplicates: list[Run] = []
@@ -50,15 +51,15 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
         for at in range(start, end):
             if not (digest := digests[at - whole[FIRST]]):
                 continue
-            has_pubrec = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
-            if has_pubrec and start < at:
+            is_taken = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            if is_taken and start < at:
                 yield _sub_run(run, start, at)
                 start = at
-            if has_pubrec and queue.is_limited:
+            if is_taken and queue.is_limited:
                 engine.follow_up(queue)
                 finish(queue.sweep_unique_ids())
-                has_pubrec = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
-            if has_pubrec:
+                is_taken = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            if is_taken:
                 duplicates.append(_sub_run(run, at, start := at + 1))
             else:
                 ids.put(run, at, digest)
@@ -101,7 +102,10 @@ def read_all_digests(data: bytes, command_offset: int) -> list[bytes]:
 def backfill_ids(ids: UniqueIds, run: Run, digests: Sequence[bytes]) -> None:
     """Give the messages of a run their ids and its time of expiry, also if others have the same ids."""
     if run[TRAITS][EXPIRES_AT] not in REPLAY_RANK_RANGE:
-        ids.remove(run)
-        for at, digest in enumerate(digests[run[FIRST] : run[FIRST] + run[COUNT]], run[FIRST]):
-            if digest:
-                ids.put(run, at, digest)
+        ids.replace(run, digests[run[FIRST] : run[FIRST] + run[COUNT]])
+
+
+def free_delivered_ids(queue: Queue) -> None:
+    """Call this when a queue has begun to free its ids at delivery."""
+    returned = [run for lane in queue.in_order for run in lane.returned if run[RETURNS]]
+    queue.suspend_ids([*queue.outstanding_runs(), *returned], is_suspended=True)

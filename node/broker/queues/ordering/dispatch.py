@@ -197,6 +197,8 @@ def _assign(queue: Queue, consumer: Consumer, runs: list[Run], effects: EffectBu
     queue.unacked_count += consumer.next_id - first_id
     if consumer.timeout_ms:
         consumer.note_assigned(first_id, effects.now)
+    if queue.unique_ids is not None:
+        queue.hand_out(consumer, runs)
     awaits_acks = bool(
         settings.order_by or settings.unacked_max or settings.key_unacked_max or settings.is_unique
     )

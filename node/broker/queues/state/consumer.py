@@ -60,6 +60,7 @@ class Consumer(CountedByOwner):
     window: int  # most messages that the client may hold; 0 for a holder of basic.get
     attached: bool
     no_ack: bool = False
+    settles_on_send: bool = False  # its node may settle a message by sending it, in whichever protocol
     exclusive: bool = False
     priority: int = 0
     timeout_ms: int = 0  # how long it may hold a message; 0: for ever

@@ -4,7 +4,7 @@ Its `Kind` moves runs to consumers, and `checkpoint` makes rows of them.
 """
 
 import sys
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final
 
@@ -243,6 +243,21 @@ class Queue(CountedByOwner):
             )
         else:
             yield from ids.sweep()
+        yield from ids.sweep_suspensions()
+
+    def hand_out(self, consumer: Consumer, runs: Iterable[Run]) -> None:
+        """Call this for the runs that a consumer is assigned, if the queue has `unique_ids`.
+
+        Its node may send them as soon as it has applied this entry. So an id that ends with the delivery must end here.
+        """
+        if consumer.settles_on_send or self.settings.frees_ids_at_delivery:
+            self.suspend_ids(runs, is_suspended=True)
+
+    def suspend_ids(self, runs: Iterable[Run], *, is_suspended: bool) -> None:
+        """Let messages give up their unique ids, or take them again. It holds from the next command on."""
+        if (ids := self.unique_ids) is not None and ids.count:
+            ids.unswept_suspensions += [(run, is_suspended) for run in runs]
+            self.observer.exit_observers.unswept_queue_uids[self.uid] = None
 
     def drop(self, runs: list[Run], reason: Exit) -> None:
         """Dispose of runs that were taken from their place."""
@@ -441,6 +456,8 @@ class Queue(CountedByOwner):
         """
         if self.uid in self.observer.traced:
             self.observer.returned(self.uid, runs, was_sent=False)
+        if self.unique_ids is not None:  # only a message that no consumer has ever seen takes its id again
+            self.suspend_ids([run for run in runs if not run[RETURNS]], is_suspended=False)
         runs = (
             with_returns_counted(runs, failed=False, returns_max=ATTEMPTS_MAX)
             if as_redelivered

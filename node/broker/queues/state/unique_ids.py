@@ -5,6 +5,9 @@ by place and cut into pages, which are also the rows of the store. A hash index 
 
 Replicas may cut the same records into different pages. Several records may have one digest: those of expired messages,
 and those of messages that are older than the argument.
+
+A message that is handed out to a consumer may give up its id. Its record is then *suspended*: it stays, because the
+message may come back unsent, but it has the complement of its digest. So no search passes it, however many there are.
 """
 
 import struct
@@ -32,6 +35,10 @@ _RECORD_BYTES: Final = _RECORD.size
 _DIGEST_PREFIX_BYTES: Final = 5
 _PAGE_NUMBER_BYTES: Final = 5
 """An entry of the index is a tag, which is the beginning of a digest, and the number of a page that has this tag."""
+_EXPIRY_OFFSET: Final = _DIGEST_OFFSET + DIGEST_BYTES
+_SUSPENDED: Final = (1 << 64) - 1
+"""In place of the time of expiry. No time begins with the same byte."""
+_COMPLEMENT: Final = bytes(reversed(range(256)))
 
 
 class UniqueIds:
@@ -42,8 +49,10 @@ class UniqueIds:
 
     Attributes:
         count: of the records.
+        suspended_count: of those that are suspended.
         pages: by number.
         unswept_runs, unswept_blocks: messages that have left, and await `sweep`. There are none between two commands.
+        unswept_suspensions: likewise, runs whose records are to be suspended (True) or resumed, in this order.
     """
 
     __slots__ = (
@@ -53,17 +62,20 @@ class UniqueIds:
         "_page_numbers",
         "count",
         "pages",
+        "suspended_count",
         "unswept_blocks",
         "unswept_runs",
+        "unswept_suspensions",
     )
 
     def __init__(self) -> None:
         self.unswept_runs: list[Run] = []
         self.unswept_blocks: list[bytes] = []
+        self.unswept_suspensions: list[tuple[Run, bool]] = []
         self._clear()
 
     def _clear(self) -> None:
-        self.count = self._next_page_number = 0
+        self.count = self.suspended_count = self._next_page_number = 0
         self.pages: dict[int, bytes] = {}
         self._page_numbers: list[int] = []
         self._page_lower_bounds: list[bytes] = []
@@ -76,6 +88,10 @@ class UniqueIds:
         objects_bytes = (STRING_OVERHEAD_BYTES + NUMBER_BYTES) * (len(self._buckets) + len(self.pages))
         entries_bytes = sum(map(len, self._buckets.values()))
         return shallow_bytes(self) + sum(map(getsizeof, tables)) + objects_bytes + entries_bytes
+
+    @property
+    def awaits_sweep(self) -> bool:
+        return bool(self.unswept_runs or self.unswept_blocks or self.unswept_suspensions)
 
     # --- by digest ---
 
@@ -130,12 +146,23 @@ class UniqueIds:
 
     def update_expiry(self, run: Run) -> None:
         """Call this when a run has got another time of expiry."""
-        for _, _, record, digest, _ in _RECORD.iter_unpack(self.remove(run)):
-            self.put(run, record, digest)
+        for *place, digest, was in _RECORD.iter_unpack(self.remove(run)):
+            self._insert(_RECORD.pack(*place, digest, was if was == _SUSPENDED else expiry_of(run)))
+
+    def replace(self, run: Run, digests: Iterable[bytes]) -> None:
+        """Give the messages of a run these ids, as far as they are not empty. A suspended record stays as it is."""
+        removed = _RECORD.iter_unpack(self.remove(run))
+        suspended = {fields[FIRST]: fields for fields in removed if fields[-1] == _SUSPENDED}
+        for at, digest in enumerate(digests, run[FIRST]):
+            if at in suspended:
+                self._insert(_RECORD.pack(*suspended[at]))
+            elif digest:
+                self.put(run, at, digest)
 
     def _insert(self, record: bytes) -> None:
         place = record[:_DIGEST_OFFSET]
         self.count += 1
+        self.suspended_count += _count_suspended(record)
         if not self.pages:
             self._add_page(0, record)
             return
@@ -163,21 +190,48 @@ class UniqueIds:
 
     def remove(self, run: Run) -> bytes:
         """Remove and return the records of a run's messages, as far as they have any."""
-        low = _LOG_PLACE_LAYOUT.pack(*run[:COUNT])
-        high = _LOG_PLACE_LAYOUT.pack(run[LOG_INDEX], run[OFFSET], run[FIRST] + run[COUNT])
-        floors, removed = self._page_lower_bounds, b""
-        for position in reversed(range(max(bisect_right(floors, low) - 1, 0), bisect_left(floors, high))):
+        removed = b""
+        for position, start, stop in self._find_records(run):
             page = self.pages[number := self._page_numbers[position]]
-            start, stop = _bytes_before(page, low), _bytes_before(page, high)
-            if start < stop:
-                self.pages[number], removed = page[:start] + page[stop:], page[start:stop] + removed
-                self._unindex_records(number, page[start:stop])
-                if not self.pages[number]:
-                    del self.pages[number], self._page_numbers[position], floors[position]
+            self.pages[number], removed = page[:start] + page[stop:], page[start:stop] + removed
+            self._unindex_records(number, page[start:stop])
+            if not self.pages[number]:
+                del self.pages[number], self._page_numbers[position], self._page_lower_bounds[position]
         self.count -= len(removed) // _RECORD_BYTES
+        self.suspended_count -= _count_suspended(removed)
         if removed and not self.count:
             self._clear()  # an emptied dict keeps its memory
         return removed
+
+    def _set_suspended(self, run: Run, *, is_suspended: bool) -> None:
+        new_time = _SUSPENDED if is_suspended else expiry_of(run)
+        for position, start, stop in self._find_records(run):
+            page = self.pages[number := self._page_numbers[position]]
+            old = page[start:stop]
+            new = b"".join(
+                [
+                    _RECORD.pack(*place, digest, time)
+                    if (time == _SUSPENDED) == is_suspended
+                    else _RECORD.pack(*place, digest.translate(_COMPLEMENT), new_time)
+                    for *place, digest, time in _RECORD.iter_unpack(old)
+                ]
+            )
+            if new != old:
+                self.pages[number] = page[:start] + new + page[stop:]
+                self._unindex_records(number, old)
+                self._index_records(number, new)
+                self.suspended_count += _count_suspended(new) - _count_suspended(old)
+
+    def _find_records(self, run: Run) -> Iterator[tuple[int, int, int]]:
+        """Yield the position of each page with records of a run, the last first, and where they start and stop."""
+        low = _LOG_PLACE_LAYOUT.pack(*run[:COUNT])
+        high = _LOG_PLACE_LAYOUT.pack(run[LOG_INDEX], run[OFFSET], run[FIRST] + run[COUNT])
+        floors = self._page_lower_bounds
+        for position in reversed(range(max(bisect_right(floors, low) - 1, 0), bisect_left(floors, high))):
+            page = self.pages[self._page_numbers[position]]
+            start, stop = _bytes_before(page, low), _bytes_before(page, high)
+            if start < stop:
+                yield position, start, stop
 
     # --- exits ---
 
@@ -199,6 +253,13 @@ class UniqueIds:
         for run in _split_into_steps(runs, blocks):
             self.remove(run)
             yield
+
+    def sweep_suspensions(self) -> Steps[None]:
+        suspensions, self.unswept_suspensions = self.unswept_suspensions, []
+        for run, is_suspended in suspensions:
+            for part in _split_into_steps((run,), ()):
+                self._set_suspended(part, is_suspended=is_suspended)
+                yield
 
     def keep_only(self, runs: Iterable[Run], blocks: Iterable[bytes]) -> Steps[None]:
         """Like `sweep`, given the messages that have stayed. Its time depends on these alone."""
@@ -225,7 +286,9 @@ class UniqueIds:
         """Add, replace or delete a page. The invariant holds again after `sort_pages`."""
         if page and len(page) % _RECORD_BYTES:
             raise ValueError(f"a row of {len(page)} bytes is not a page of unique ids")
-        self._unindex_records(number, self.pages.pop(number, b""))
+        old = self.pages.pop(number, b"")
+        self._unindex_records(number, old)
+        self.suspended_count += _count_suspended(page or b"") - _count_suspended(old)
         if page:
             self.pages[number] = page
             self._index_records(number, page)
@@ -254,6 +317,10 @@ def translated_page(page: bytes, translate: Callable[[Run], Run]) -> bytes:
     )
 
 
+def _count_suspended(records: bytes) -> int:
+    return records[_EXPIRY_OFFSET::_RECORD_BYTES].count(0xFF)
+
+
 def _bucket_of(tag: bytes) -> int:
     """One of 16,384. With a million ids, a lookup then searches 600 bytes."""
     return tag[0] << 6 | tag[1] >> 2
@@ -278,7 +345,9 @@ def _bytes_before(page: bytes, place: bytes) -> int:
 
 
 def _split_into_steps(runs: Iterable[Run], blocks: Iterable[bytes]) -> Iterator[Run]:
-    """Their places, in parts that are one step each."""
-    for index, offset, first, count, *_ in chain(runs, chain.from_iterable(map(packed.unpack, blocks))):
+    """In parts that are one step each."""
+    for index, offset, first, count, *_, traits in chain(
+        runs, chain.from_iterable(map(packed.unpack, blocks))
+    ):
         for at in range(first, first + count, FREED_AT_ONCE_MAX):
-            yield (index, offset, at, min(first + count - at, FREED_AT_ONCE_MAX), 0, 0, PLAIN_TRAITS)
+            yield (index, offset, at, min(first + count - at, FREED_AT_ONCE_MAX), 0, 0, traits)

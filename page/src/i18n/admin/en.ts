@@ -130,6 +130,7 @@ export const admin = {
       "dedup-window": "How long an x-dedup-id is remembered, such as 10m.",
       "dedup-max": "Most x-dedup-id values that are remembered.",
       "message-deduplication": "Drops a message while another with its x-deduplication-header is in the queue.",
+      "unique-until": "With delivered, a job can be queued again while it runs. Needs message-deduplication.",
       "retain-acked": "How long acknowledged messages are kept for a replay, such as 24h. An operator policy only shortens it.",
       colocate: "Queues with the same name here stay in one shard, so transactions over them are atomic.",
       "stuck-after": "Time without progress until a consumer counts as stuck. 0 means never.",

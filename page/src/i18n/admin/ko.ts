@@ -132,6 +132,7 @@ export const admin: AdminTexts = {
       "dedup-window": "x-dedup-id를 기억하는 기간. 예: 10m.",
       "dedup-max": "기억하는 x-dedup-id의 최대 개수.",
       "message-deduplication": "x-deduplication-header가 같은 메시지가 큐에 있는 동안 새 메시지를 버립니다.",
+      "unique-until": "delivered이면 작업이 실행되는 동안 같은 작업을 다시 큐에 넣을 수 있습니다. message-deduplication이 필요합니다.",
       "retain-acked": "확인된 메시지를 리플레이용으로 보관하는 기간. 예: 24h. 운영자 정책은 이 기간을 줄이기만 합니다.",
       colocate: "이 값이 같은 큐는 한 샤드에 함께 있으므로, 이 큐들에 걸친 트랜잭션은 원자적입니다.",
       "stuck-after": "진행이 없는 소비자를 멈춘 것으로 보기까지의 시간. 0이면 멈춘 것으로 보지 않습니다.",

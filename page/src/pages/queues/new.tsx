@@ -10,7 +10,7 @@ import { SettingField } from "../admin/policies/setting-field";
 import { definitionOf, settingsFor } from "../admin/policies/settings";
 
 /** The arguments that the form offers, by their keys in a policy. */
-const KEYS = { queue: ["order-by", "delivery-rate", "max-unacked", "fair-by", "message-deduplication", "retain-acked"], stream: ["max-age", "max-length-bytes"] };
+const KEYS = { queue: ["order-by", "delivery-rate", "max-unacked", "fair-by", "message-deduplication", "unique-until", "retain-acked"], stream: ["max-age", "max-length-bytes"] };
 
 export function NewQueue() {
   const texts = t.value.queues.new;
