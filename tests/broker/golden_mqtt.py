@@ -55,6 +55,15 @@ def _open(
     )
 
 
+def _leave_share(rng: random.Random, _ts: int) -> Parts:
+    """A member without a queue leaves with deliveries at QoS 2."""
+    uid, consumer, first = rng.randrange(20_000, 30_000), rng.randint(200, 299), rng.randint(1, 4)
+    made = commands.create_queue(1, uid, QueueConfig().encode()) + enqueue([uid], 6)
+    made += commands.attach(1, 13, consumer, uid, prefetch=5, no_ack=False, exclusive=False, priority=0)
+    made += mqtt.keep_with_member(consumer, [(first, first + 2)]) + commands.settle(consumer, [(3, 3)])
+    return made + commands.close_session(1, 13) + mqtt.expire_queue(rng.choice((uid, uid, 0)))
+
+
 def _store_retained(rng: random.Random, ts: int) -> Parts:
     items = [
         mqtt.Retained(
@@ -69,6 +78,7 @@ def _store_retained(rng: random.Random, ts: int) -> Parts:
 COMMANDS: tuple[tuple[int, Callable[[random.Random, int], Parts]], ...] = (
     (8, _connect),
     (5, lambda rng, _: _open(rng, 10, rng.choice(VHOSTS), rng.choice(CLIENTS), clean_start=False)),
+    (2, _leave_share),
     (8, _store_retained),
     (3, lambda rng, _: mqtt.await_will(1, rng.choice(VHOSTS), rng.choice(CLIENTS))),
     (2, lambda rng, _: mqtt.wills_done(rng.randint(1, 20))),

@@ -27,6 +27,7 @@ from node.broker.queues.state.runs import (
     TRAITS,
     Run,
     as_possible_duplicate,
+    is_last_attempt,
 )
 from node.broker.version import Behaviour
 
@@ -195,6 +196,9 @@ class FifoKind(ReplayableKind):
             engine.effects.rewound(consumer.key)
 
     def take_back(self, queue: Queue, engine: Engine, runs: list[Run], *, failed: bool) -> None:
+        if engine.version >= Behaviour.RELEASE_1_2 and (spent := list(filter(is_last_attempt, runs))):
+            queue.dead_letter(spent, DeathReason.DELIVERY_LIMIT, engine.now)
+            runs = [run for run in runs if not is_last_attempt(run)]
         if not failed and engine.version >= Behaviour.RELEASE_1_1:
             runs = [as_possible_duplicate(run) for run in runs]
         _requeue(queue, engine, runs, failed=failed)

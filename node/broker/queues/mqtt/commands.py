@@ -342,6 +342,14 @@ def move_to_member_queue(consumer: int, ranges: Sequence[Range], target: int) ->
     return frame(CommandKind.HAND_OVER, U64.pack(target) + b"".join(settle(consumer, ranges))[HEAD.size :])
 
 
+def keep_with_member(consumer: int, ranges: Sequence[Range]) -> Parts:
+    """For a member without a queue: if its consumer ends before it settles these deliveries, they are dead letters.
+
+    No reply (`Behaviour.RELEASE_1_2`).
+    """
+    return move_to_member_queue(consumer, ranges, 0)
+
+
 def decode_move_to_member(data: bytes, body: int, end: int) -> tuple[int, int, tuple[int, ...]]:
     """Return the target, and what `decode_settle` does."""
     reader = FieldReader(data, body, end)

@@ -10,12 +10,10 @@ from node.broker.queues.commands import UNLIMITED_WINDOW, CommandKind, merge_ran
 from node.broker.queues.commands.consuming import decode_settle
 from node.broker.queues.commands.framing import decode_u64
 from node.broker.queues.handlers import acks
-from node.broker.queues.handlers.consuming import serve_or_remove
-from node.broker.queues.mqtt import commands, deliveries, lifecycle, queries
+from node.broker.queues.mqtt import commands, deliveries, lifecycle, queries, shares
 from node.broker.queues.mqtt.retained import RetainedMessage
 from node.broker.queues.mqtt.sessions import Session
 from node.broker.queues.mqtt.state import MqttState
-from node.broker.queues.state.dead_letter_outbox import DeathReason
 from node.broker.version import Behaviour
 
 VHOST_DROP_BATCH_MAX = 4096
@@ -168,17 +166,6 @@ def expire_queue(state: MqttState, _meta: ApplyContext, data: bytes, body: int, 
         state.engine.expire_queue(queue)
 
 
-def move_to_member_queue(state: MqttState, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
-    target, number, ranges = commands.decode_move_to_member(data, body, end)
-    indexed = state.engine.consumers.by_key.get((meta.origin, number))
-    if indexed is None or not target:
-        return
-    consumer, queue = indexed
-    queue.send(state.engine.release(consumer, queue, ranges), DeathReason.HANDED_OVER, target, meta.ts)
-    serve_or_remove(state.engine, consumer, queue)
-    state.engine.follow_up(queue)
-
-
 # --- QoS 2 ---
 
 
@@ -293,5 +280,5 @@ HANDLERS: dict[int, Callable[[MqttState, ApplyContext, bytes, int, int], Steps[N
     CommandKind.LIST_TOPICS: queries.list_topics,
     CommandKind.DROP_VHOST: drop_vhost,
     CommandKind.EXPIRE_QUEUE: expire_queue,
-    CommandKind.HAND_OVER: move_to_member_queue,
+    CommandKind.HAND_OVER: shares.hand_over_to_member,
 }

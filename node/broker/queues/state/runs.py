@@ -117,6 +117,15 @@ def as_possible_duplicate(run: Run) -> Run:
     return (*run[:RETURNS], run[RETURNS] | POSSIBLE_DUPLICATE, *run[FAILURES:])
 
 
+def as_last_attempt(run: Run) -> Run:
+    """Mark a delivered run that no other consumer may get. No other run has failures without returns."""
+    return (*run[:RETURNS], 0, ATTEMPTS_MAX, run[TRAITS])
+
+
+def is_last_attempt(run: Run) -> bool:
+    return run[FAILURES] == ATTEMPTS_MAX and not run[RETURNS]
+
+
 def attempted(run: Run, failed: bool, returns_max: int = RETURNS_MAX) -> Run:
     """Count one more return of a run, in the bits of `returns_max`, and one more failure if `failed`."""
     index, offset, first, count, returns, failures, traits = run

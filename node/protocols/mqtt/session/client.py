@@ -8,7 +8,6 @@ from node.broker.effects import Rejection, TakeoverRequested
 from node.broker.topics.subscriptions import Subscription
 from node.errors import AmqpError, InternalError, ResourceError
 from node.protocols.mqtt.connection.connection import Connection
-from node.protocols.mqtt.session.delivery.fan_out import Subscriber
 from node.protocols.mqtt.session.refusal import Refusal, taken_over
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.wire.reasons import Reason
@@ -90,11 +89,6 @@ class MqttClient(ClientSession):
     @abstractmethod
     def queue_uid(self) -> int:
         """Of the queue in which the messages of a persistent session wait; 0: it has none."""
-
-    @property
-    @abstractmethod
-    def backlog(self) -> Subscriber:
-        """Where those of a clean session wait."""
 
     @property
     @abstractmethod

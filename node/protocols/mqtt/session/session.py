@@ -27,7 +27,6 @@ from node.protocols.mqtt.connection.events import (
 )
 from node.protocols.mqtt.session import connecting, takeover
 from node.protocols.mqtt.session.client import MqttClient
-from node.protocols.mqtt.session.delivery.backlog import Backlog
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.outbound import Outbound
 from node.protocols.mqtt.session.publishing.batch import EXACTLY_ONCE, Batch
@@ -148,12 +147,6 @@ class MqttSession(MqttClient):
     @property
     def queue_uid(self) -> int:
         return self.subscriptions.queue_uid
-
-    @property
-    def backlog(self) -> Backlog:
-        subscriptions = self.subscriptions
-        assert isinstance(subscriptions, CleanSubscriptions), "the caller has checked `is_persistent`"
-        return subscriptions.backlog
 
     @property
     def backlog_counts(self) -> tuple[int, int]:

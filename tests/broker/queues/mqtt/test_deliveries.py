@@ -5,6 +5,7 @@ import pytest
 from node.broker.effects import Cancelled, Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt
+from node.broker.queues.state.books import EXITS_FROM_QUEUE
 from tests.broker.queues.driver import CONFIG, config, enqueue
 from tests.broker.queues.mqtt.shard import QUEUE, Shard, deliveries
 
@@ -129,3 +130,19 @@ def test_standby_consumer_takes_over_from_a_dead_node() -> None:
     shard.attach(shard.open(node=2))
     shard.submit(commands.attach(0, 9, 9, QUEUE, prefetch=9, no_ack=False, exclusive=False, priority=0))
     assert deliveries(shard.end(2) + shard.submit(commands.tick())) == [(1, 3, False)]
+
+
+@pytest.mark.parametrize("ending", ["close", "dead node"])
+def test_deliveries_that_are_kept_with_a_member_go_to_no_other_consumer(ending: str) -> None:
+    shard, terms = Shard(), {"prefetch": 0, "no_ack": False, "exclusive": False, "priority": 0}
+    shard.submit(commands.create_queue(0, QUEUE, CONFIG) + enqueue([QUEUE], 6))
+    shard.submit(commands.attach(0, 1, 1, QUEUE, **terms), 2)
+    shard.submit(mqtt.keep_with_member(1, [(2, 3), (6, 9), (5, 4)]), 2)
+    shard.submit(commands.settle(1, [(2, 2)]), 2)
+    if ending == "close":
+        shard.submit(commands.close_session(0, 1), 2)
+    else:
+        shard.end(2)
+    again = deliveries(shard.submit(commands.attach(0, 2, 2, QUEUE, **terms)))
+    assert [record for _, record, _ in again] == [0, 3, 4]
+    assert shard.machine.books(QUEUE).by_reason(EXITS_FROM_QUEUE) == {"acked": 1, "delivery_limit": 2}

@@ -2,9 +2,12 @@
 
 import pytest
 
+from node.broker.metadata import changes
+from node.broker.queues.state.books import EXITS_FROM_QUEUE
 from node.broker.topics.subscriptions import share_queue_name
+from node.broker.version import Behaviour
 from tests.protocols.mqtt import client as wire
-from tests.protocols.mqtt.session.fleet import Fleet, kinds
+from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 
 SHARE = "$share/g/t/+"
@@ -125,3 +128,60 @@ def test_qos_2_arrives_once_while_the_queue_moves(fleet: Fleet, is_persistent: b
             member.send(wire.ack("PUBREC", packet.packet_id))
             early = member.send(wire.ack("PUBCOMP", packet.packet_id))
     assert (early, member.take(), counts_of(fleet.cluster, uid)) == ([], [], (0, 0, 1))
+
+
+def exits_of_share(fleet: Fleet) -> dict[str, int]:
+    core = fleet.cluster.cores[1]
+    queue = core.metadata.topology.queue("/", share_queue_name(SHARE))
+    return core.shards[queue.group].books(queue.uid).by_reason(EXITS_FROM_QUEUE)
+
+
+def collect_dead_letters(fleet: Fleet) -> Device:
+    """A subscriber of the shared subscriptions' dead letters."""
+    definition = {"dead-letter-exchange": "amq.topic", "dead-letter-routing-key": "dead"}
+    fleet.change(changes.set_policy(0, "/", "dead", pattern="^mqtt-share-", definition=definition))
+    return fleet.subscriber("dead", 1)
+
+
+@pytest.mark.parametrize("ending", ["disconnect", "break", "dead node", "move"])
+def test_qos_2_that_a_clean_member_has_not_completed_is_a_dead_letter(fleet: Fleet, ending: str) -> None:
+    dead, member, publisher = collect_dead_letters(fleet), fleet.subscriber(SHARE, 2, node=2), fleet.connect()
+    sent = [(b"completed", 2), (b"received", 2), (b"at qos 1", 1), (b"unanswered", 2)]
+    for number, (payload, qos) in enumerate(sent, 1):
+        publisher.publish("t/1", payload, qos=qos, packet_id=number)
+    other, (completed, received, _, _) = fleet.subscriber(SHARE, 2), member.take()
+    member.send(wire.ack("PUBREC", completed.packet_id), wire.ack("PUBREC", received.packet_id))
+    member.send(wire.ack("PUBCOMP", completed.packet_id))
+    fleet.wait(500)
+    if ending == "disconnect":
+        member.send(wire.disconnect())
+    elif ending == "dead node":
+        fleet.kill(2)
+    else:
+        if ending == "move":
+            with cutover(fleet.cluster, uid_of_share(fleet), "before the claim"):
+                pass
+        member.drop()
+    fleet.wait(500)
+    assert other.messages() == [("t/1", b"at qos 1")]
+    assert dead.messages() == [("dead", b"received"), ("dead", b"unanswered")]
+    assert exits_of_share(fleet) == {"acked": 1, "delivery_limit": 2}
+
+
+def test_qos_2_of_the_last_member_is_a_dead_letter_although_the_queue_ends(fleet: Fleet) -> None:
+    dead, member = collect_dead_letters(fleet), fleet.subscriber(SHARE, 2, node=2)
+    fleet.connect().publish("t/1", qos=2)
+    member.drop()
+    fleet.wait(3_000)
+    assert (dead.messages(), fleet.queue_names()) == ([("dead", b"x")], [])
+
+
+@pytest.mark.parametrize("old_version", [0, Behaviour.RELEASE_1_1])
+def test_qos_2_that_ends_with_its_member_counts_as_lost_after_the_upgrade(old_version: int) -> None:
+    fleet = Fleet(upgraded_from=old_version)
+    member = fleet.subscriber(SHARE, 2, node=2)
+    fleet.connect().publish("t/1", qos=2)
+    other = fleet.subscriber(SHARE, 2)
+    member.drop()
+    assert (len(member.take()), other.take()) == (1, [])
+    assert exits_of_share(fleet) == {"acked" if old_version else "delivery_limit": 1}

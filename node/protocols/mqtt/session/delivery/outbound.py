@@ -43,6 +43,7 @@ class Stage(IntEnum):
     RELEASE_COMMITTED = 3
     PUBCOMP = 4
     END_COMMITTED = 5
+    HAND_OVER_COMMITTED = 6  # before the PUBLISH; see share_consumer.py
 
 
 _PUBACK: Final = PacketType.PUBACK  # enum attribute access is slow
@@ -151,7 +152,7 @@ class Outbound:
             context.firehose.delivered(firehose_client(session), queue, packed, is_redelivered=is_dup)
         if skipped:  # too large for the client, and so as good as delivered (MQTT 5, 3.1.2.11.4)
             session.service.counters.dropped += len(skipped)
-            self._complete(skipped if qos else ())
+            self.complete(skipped if qos else ())
 
     def resume(self, released: Sequence[int]) -> None:
         """Repeat PUBREL for the deliveries that an earlier connection has not completed."""
@@ -167,7 +168,7 @@ class Outbound:
                     break
             else:
                 self.session.traffic.ack += len(acks.packet_ids)
-                self._complete(acks.packet_ids)
+                self.complete(acks.packet_ids)
                 return
         expected = Stage.PUBACK if kind is PacketType.PUBACK else Stage[kind.name]
         due = [packet_id for packet_id in acks.packet_ids if stages.get(packet_id) == expected]
@@ -180,7 +181,7 @@ class Outbound:
             return
         self.session.traffic.ack += len(due)
         if kind is PacketType.PUBACK or acks.reason >= FAILURE_REASON_MIN:
-            self._complete(due)
+            self.complete(due)
         else:
             self._on_pubrec(due)
 
@@ -220,7 +221,8 @@ class Outbound:
                 # A persistent session may be about to get this delivery again.
                 mqtt.send_acks(PacketType.PUBREL, [packet_id], Reason.PACKET_IDENTIFIER_NOT_FOUND)
 
-    def _complete(self, packet_ids: Iterable[int]) -> None:
+    def complete(self, packet_ids: Iterable[int]) -> None:
+        """Free packet ids, and settle the deliveries that they stand for."""
         stages, held = self.stages, self.held
         consumer, first, last = None, 0, 0
         for packet_id in packet_ids:
@@ -279,7 +281,7 @@ class Outbound:
         """A persistent session uses an id again only when its home shard no longer takes it for released."""
         session = self.session
         if not (session.is_persistent and packet_ids):
-            self._complete(packet_ids)
+            self.complete(packet_ids)
             return
         self.stages.update(dict.fromkeys(packet_ids, Stage.END_COMMITTED))
         session.requests.run(self._commit_pubcomp, packet_ids, session=session)
@@ -289,6 +291,6 @@ class Outbound:
         forget = mqtt_commands.forget_released(session.id, session.uid, packet_ids)
         session.node.submit(session.home, forget + commands.sync_point(task.request(session.home)))
         if session.is_still_owner((yield)):
-            self._complete(packet_ids)
+            self.complete(packet_ids)
             session.flush()
             session.touch()

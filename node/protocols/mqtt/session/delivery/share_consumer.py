@@ -5,13 +5,14 @@ from typing import Final
 
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
-from node.broker.queues.mqtt.commands import move_to_member_queue
+from node.broker.queues.mqtt.commands import keep_with_member, move_to_member_queue
 from node.broker.topics.names import is_reserved
 from node.broker.topics.subscriptions import Subscription
+from node.broker.version import Behaviour
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
-from node.protocols.mqtt.session.delivery.options import Options, size_of
-from node.protocols.mqtt.session.delivery.outbound import Outbound
+from node.protocols.mqtt.session.delivery.options import Options
+from node.protocols.mqtt.session.delivery.outbound import Outbound, Stage
 from node.session.delivery.consumer import UNLIMITED
 from node.session.pending_requests import Script, Task
 
@@ -27,8 +28,9 @@ WITHHOLD_MS_MAX: Final = 5_000
 class ShareConsumer(QueueConsumer):
     """One member of a shared subscription. What it has not acknowledged at QoS 1 when it leaves goes to another.
 
-    A delivery at QoS 2 may not pass to another member. So the message first leaves the common queue for good: it moves
-    to the queue of a persistent session, or is settled and then waits in the backlog of a clean one.
+    A delivery at QoS 2 may not pass to another member, so the queue commits that before it is sent. The message moves
+    to the queue of a persistent session. For a clean one it stays unacknowledged until PUBCOMP, and becomes a dead
+    letter if the session ends first.
 
     What the member may not read goes back to the queue as unsent. It may come here again, so it first waits a while,
     outside the member's window.
@@ -37,7 +39,6 @@ class ShareConsumer(QueueConsumer):
     __slots__ = (
         "_extra_window",
         "_returned_count",
-        "_settling_count",
         "_withheld_count",
         "_withheld_ranges",
         "subscription",
@@ -53,7 +54,6 @@ class ShareConsumer(QueueConsumer):
         super().__init__(outbound, queue, min(outbound.window, SHARE_WINDOW_MAX), on_cancel)
         outbound.has_shares = True
         self.subscription = subscription
-        self._settling_count = 0  # messages on their way to the backlog
         self._withheld_ranges: list[tuple[int, int]] = []
         self._withheld_count = self._returned_count = self._extra_window = 0
 
@@ -104,10 +104,6 @@ class ShareConsumer(QueueConsumer):
         self._return_withheld()
         super().end()
 
-    @property
-    def credit(self) -> int:
-        return super().credit - self._settling_count
-
     def _write_with_ids(
         self,
         header: Header,
@@ -120,27 +116,29 @@ class ShareConsumer(QueueConsumer):
         session, ranges = self.session, [(first, first + len(payloads) - 1)]
         if min(header.qos, options.qos) == 1:
             super()._write_with_ids(header, payloads, options, first, is_dup=is_dup)
-            return
-        self.settled(len(payloads), is_returned=False)
-        if session.is_persistent:
+        elif session.is_persistent:
+            self.settled(len(payloads), is_returned=False)
             session.node.submit(self.group, move_to_member_queue(self.id, ranges, session.queue_uid))
         else:
-            session.requests.run(self._settle_and_send, header, payloads, options, ranges, session=session)
+            session.requests.run(self._commit_and_send, header, payloads, options, first, session=session)
 
-    def _settle_and_send(
-        self,
-        task: Task,
-        header: Header,
-        payloads: list[bytes],
-        options: Subscription | Options,
-        ranges: list[tuple[int, int]],
+    def _commit_and_send(
+        self, task: Task, header: Header, payloads: list[bytes], options: Subscription | Options, first: int
     ) -> Script:
-        session = self.session
-        self._settling_count += len(payloads)
-        sync_point = commands.sync_point(task.request(self.group))
-        session.node.submit(self.group, commands.settle(self.id, ranges) + sync_point)
+        """A group of release 1.1 can only settle the messages, and then ignores their acks."""
+        session, outbound, last = self.session, self._outbound, first + len(payloads) - 1
+        packet_ids = outbound.new_packet_ids(len(payloads))
+        outbound.stages.update(dict.fromkeys(packet_ids, Stage.HAND_OVER_COMMITTED))
+        can_keep = session.node.has_version(self.group, Behaviour.RELEASE_1_2)
+        command = (keep_with_member if can_keep else commands.settle)(self.id, [(first, last)])
+        session.node.submit(self.group, command + commands.sync_point(task.request(self.group)))
         yield
-        self._settling_count -= len(payloads)
-        if not session.ended:
-            session.backlog.send(header, payloads, size_of(header, payloads), options)
-            self.flush()
+        if session.ended:
+            return
+        if outbound.readable.allows(header.topic):
+            outbound.held.update({each: (self, first + at) for at, each in enumerate(packet_ids)})
+            outbound.write(header, payloads, packet_ids, options, queue=self.queue)
+        else:
+            outbound.complete(packet_ids)
+            self._drop(first, last, is_expired=False)
+            session.flush()
