@@ -147,6 +147,7 @@ class QueuePart(ShardPart):
 
     def drop_sources(self) -> None:
         internal.drop_all_sources(self._engine)
+        internal.forget_forwarded_ids(self._engine)
 
     def count_memory(self, sizes: Sizes) -> None:
         sizes.count_each(self._engine.queues.values(), count_queue_memory)

@@ -246,6 +246,8 @@ class AmqpClient(Client):
 class QueuePublisher(AmqpClient):
     """Its messages have deduplication ids."""
 
+    queue = "work"
+
     def begin(self) -> None:
         self.socket.amqp.confirm_select(1)
         self.unconfirmed = {self._send(number): number for number in self.unconfirmed.values()}
@@ -257,7 +259,7 @@ class QueuePublisher(AmqpClient):
 
     def _send(self, number: int) -> int:
         properties = BasicProperties(headers={"x-dedup-id": str(number)})
-        return self.socket.amqp.publish(1, "", "work", b"%d" % number, properties)
+        return self.socket.amqp.publish(1, "", self.queue, b"%d" % number, properties)
 
     def take(self, event: Confirmed) -> None:
         numbers = [self.unconfirmed.pop(seq) for seq in event.seqs]
@@ -265,10 +267,7 @@ class QueuePublisher(AmqpClient):
 
 
 class DeadLetterPublisher(QueuePublisher):
-    """It has no deduplication ids: a queue rightly confirms a repeat whose dead letter another shard has lost."""
-
-    def _send(self, number: int) -> int:
-        return self.socket.amqp.publish(1, "", "dying", b"%d" % number)
+    queue = "dying"
 
 
 class QueueConsumer(AmqpClient):

@@ -14,7 +14,7 @@ from tests.amqp_client import ChannelGone, Received
 from tests.protocols.mqtt import client as packets
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster, SimMqttClient
-from tests.sim.recovery import recover
+from tests.sim.recovery import TO_GRAVEYARD, recover
 from tests.sim.rollbacks.clients import KEPT
 from tests.sim.rollbacks.story import SourceGoesBack, tell
 from tests.sim.scenarios.test_cluster import step
@@ -219,6 +219,36 @@ def test_delivery_tag_of_the_lost_cluster_settles_nothing() -> None:
     step(cluster, client, 100)
     assert [each.reply_code for each in client.events if isinstance(each, ChannelGone)] == [406]
     assert cluster.cores[1].shards[1].counts(cluster.cores[1].metadata.topology.queue("/", "q").uid)[0] == 1
+
+
+def test_resend_arrives_if_a_recovery_has_lost_its_dead_letter() -> None:
+    cluster = placed(3, replicas=3)
+    for shard, name, arguments in ((1, "dying", TO_GRAVEYARD), (2, "graveyard", {})):
+        leader = cluster.roster.placements[shard].leader
+        declare(cluster, client_of(cluster, leader), name, arguments, durable=True)
+    topology = cluster.cores[1].metadata.topology
+    source, target = topology.queue("/", "dying"), topology.queue("/", "graveyard")
+    assert source.group != target.group
+
+    def send_order(node: int) -> int:
+        client = client_of(cluster, node)
+        client.amqp.publish(1, "", "dying", b"order", BasicProperties(headers={"x-dedup-id": "order"}))
+        step(cluster, client, 5_000)
+        return cluster.cores[node].shards[target.group].counts(target.uid)[0]
+
+    def starve(sim: SimNode, envelope: Envelope) -> None:
+        envelope.messages = [
+            each for each in envelope.messages if each[0] != target.group or 1 not in (sim.id, each[1].target)
+        ]
+
+    cluster.world.on_send.append(starve)
+    wait(cluster, 3_000)
+    assert send_order(2) == 1
+    for node in (2, 3):
+        cluster.retire(node)
+    wait(cluster, 3_000)
+    recover(cluster, 1, "n2", "n3")
+    assert [send_order(1), send_order(1)] == [1, 1]
 
 
 @pytest.mark.long

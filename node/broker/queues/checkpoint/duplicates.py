@@ -19,7 +19,7 @@ from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.sequence_window import SequenceWindow
 
 RANGE = struct.Struct(">QQ")
-_DEDUP_LIMITS_STRUCT = struct.Struct(">10q")  # `DedupWindow.start`, and `IdLimits`
+_LIMIT = struct.Struct(">q")
 
 
 def all_rows(queue: Queue) -> Iterator[tuple[bytes, bytes]]:
@@ -54,10 +54,13 @@ def _id_rows(queue: Queue, chunks: Iterable[tuple[int, bytes]]) -> Iterator[tupl
         if number in window.stamps:
             yield NUMBERED_ROW_KEY.pack(b"Q", queue.uid, DEDUP_STAMPS, number), window.stamps[number]
     if window.limits is not None:
-        yield (
-            QUEUE_KEY.pack(b"Q", queue.uid, DEDUP_LIMITS),
-            _DEDUP_LIMITS_STRUCT.pack(window.start, *astuple(window.limits)),
-        )
+        yield QUEUE_KEY.pack(b"Q", queue.uid, DEDUP_LIMITS), _encode_limits(window.start, window.limits)
+
+
+def _encode_limits(start: int, limits: IdLimits) -> bytes:
+    """The last field is new in `Behaviour.RELEASE_1_2`, and is left out while it is 0."""
+    fields = (start, *astuple(limits))
+    return b"".join(map(_LIMIT.pack, fields if limits.forwarded_end else fields[:-1]))
 
 
 def _chunk_keys(queue: Queue, numbers: range) -> list[bytes]:
@@ -84,7 +87,7 @@ def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
     elif section == DEDUP_STAMPS:
         window.add_arrival_stamps(NUMBERED_ROW_KEY.unpack(key)[3], value)
     else:
-        window.start, *limits = _DEDUP_LIMITS_STRUCT.unpack(value)
+        window.start, *limits = [field for (field,) in _LIMIT.iter_unpack(value)]
         window.limits = IdLimits(*limits)
 
 

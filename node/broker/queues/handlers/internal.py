@@ -34,6 +34,9 @@ def dead_letters_done(engine: Engine, _meta: ApplyContext, data: bytes, body: in
         queue.dead_letters_done(min(first - 1, last))
         queue.dead_letters_done(min(last_dropped, last), _DROP_REASONS_BY_VALUE[reason])
     queue.dead_letters_done(last)
+    if engine.version >= Behaviour.RELEASE_1_2 and queue.dedup_window:
+        queue.dedup_window.note_forwarded(engine.now)
+        engine.id_timers.rearm(queue)
     if not queue.has_ended:  # otherwise it has no settings any more
         queue.drop_dead_letters()
     if not queue.outbox.run_count:
@@ -59,6 +62,15 @@ def drop_all_sources(engine: Engine) -> None:
         engine.dirty.touch(uid)
     if engine.inbox is not None:
         engine.inbox.sources.clear()
+
+
+def forget_forwarded_ids(engine: Engine) -> None:
+    """A recovery may lose dead letters in their targets. Their sources must then not take a resend for a duplicate."""
+    for uid, queue in engine.stored.items():
+        if queue.dedup_window.forget_forwarded():
+            engine.dirty.touch(uid)
+            if uid in engine.queues:
+                engine.id_timers.rearm(queue)
 
 
 def _drop_source(engine: Engine, uid: int) -> None:

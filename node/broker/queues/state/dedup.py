@@ -38,15 +38,18 @@ def digests_of(ids: Iterable[bytes]) -> list[bytes]:
 
 @dataclass(slots=True)
 class IdLimits:
-    """Of a queue that has or had x-dedup-window or x-dedup-max. Ids have their own clock, as those of shards differ.
+    """Of a queue that has or had x-dedup-window or x-dedup-max, or that has forwarded dead letters.
+
+    Ids have their own clock, as those of shards differ.
 
     Args:
-        window_ms, ids_max: both 0: it has neither any more.
+        window_ms, ids_max: both 0: it has neither.
         since_ms: when it got a window. Older ids count as having come then.
         clock_ms, ahead_ms: the last reading of the clock, and how far it is ahead of the shard's.
         is_stopped: the clock stands still from the seal of the queue to its import.
         evicted: the ids that `ids_max` has evicted before their window ended.
         evicted_ms, lasted_ms: when that last happened under the present limits, or 0, and the age of that id.
+        forwarded_end: the ids before this position may be of messages that the queue has forwarded to other queues.
     """
 
     window_ms: int = 0
@@ -58,6 +61,7 @@ class IdLimits:
     evicted: int = 0
     evicted_ms: int = 0
     lasted_ms: int = 0
+    forwarded_end: int = 0
 
 
 class DedupWindow:
@@ -210,6 +214,19 @@ class DedupWindow:
             if self.start == end:
                 self.clear()
 
+    def note_forwarded(self, now: int) -> None:
+        """Record that messages with any of the present ids may now be only in other queues."""
+        self.limits = self.limits or IdLimits()
+        self.expire(now)
+        self.limits.forwarded_end = self.log.end
+
+    def forget_forwarded(self) -> bool:
+        """Forget the ids whose messages another shard may have lost. Returns whether there were any."""
+        if self.limits is None or self.limits.forwarded_end <= self.start:
+            return False
+        self.start = self.limits.forwarded_end
+        return True
+
     def _evict_excess(self) -> None:
         limits = self.limits
         if limits is None or not limits.ids_max:
@@ -247,6 +264,8 @@ class DedupWindow:
         if self.log.chunks:
             self._reset_ids()
             self.saved_end_position = -1
+            if self.limits is not None:
+                self.limits.forwarded_end = 0
         return count
 
     # --- rows ---

@@ -36,6 +36,27 @@ def window_of(driver: Driver) -> DedupWindow:
     return driver.machine.stored_queues()[7].dedup_window
 
 
+@pytest.mark.parametrize("limits", [{}, {"x_dedup_window": "1D"}])
+def test_a_recovery_ends_the_ids_up_to_the_last_dead_letter_also_after_a_restart(
+    limits: dict[str, str],
+) -> None:
+    driver = with_queue(x_max_length=9, x_dead_letter_exchange="", **limits)
+    ids = [b"%d" % number for number in range(10)]
+    stored(driver, ids)
+    driver.run(commands.drop_all_sources())
+    assert len(window_of(driver)) == 10, "the dead letter is still in the outbox"
+    driver.checkpoint()
+    driver.run(commands.dead_letters_done(7, 1))
+    driver.run(commands.purge(0, 7))
+    stored(driver, [b"later"])
+    driver.checkpoint()
+    driver.machines[1] = driver.restored()
+    driver.run(commands.drop_all_sources())
+    driver.checkpoint()
+    assert state_bytes(driver.restored()) == state_bytes(driver.machines[2])
+    assert [stored(driver, [each]) for each in (b"later", ids[0], ids[0])] == [0, 1, 0]
+
+
 @pytest.mark.parametrize("kind", ["classic", "stream"])
 def test_an_id_lasts_exactly_its_window_and_a_duplicate_does_not_prolong_it(kind: str) -> None:
     driver = with_queue(x_dedup_window="1D", x_queue_type=kind)
