@@ -9,3 +9,5 @@ from typing import Final
 FAILURES_MASK: Final = 0xFFFF
 RETURNS_SHIFT: Final = 16
 RETURNS_MASK: Final = 0x7FFF << RETURNS_SHIFT
+REPLAYED: Final = 1 << 31
+"""A flag beside the counts: the messages are replayed. Nodes before release 1.2 would read it as a count."""

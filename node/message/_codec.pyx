@@ -332,17 +332,24 @@ cdef inline uint8_t* append(uint8_t* to, const uint8_t* source, int64_t size) no
 
 
 def with_header(
-    bytes data not None, int64_t offset, int64_t count, bytes name not None, uint64_t value,
+    bytes data not None, int64_t offset, int64_t count, bytes name not None, value,
     *, uint64_t step=0, int64_t header_bytes_max=0,
 ):
-    """The records with an integer in one header; see reference.with_header."""
+    """The records with a new value in one header; see reference.with_header."""
     cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
     cdef uint8_t name_bytes = <object> len(name)
     cdef int64_t end = skip(data, offset, count), field_bytes = name_bytes + 10
     cdef int64_t size = end - offset + count * field_bytes, pos = offset, following, field_end, header_bytes
-    cdef int64_t spare_bytes
-    cdef bytes original = ORIGINAL
+    cdef int64_t spare_bytes, number = 0
+    cdef bytes original = ORIGINAL, tagged = None
+    cdef list values = value if type(value) is list else None
+    cdef uint64_t integer = value if values is None else 0
     cdef Headers at
+    if values is not None:
+        if len(values) != count:
+            raise ValueError(f"{len(values)} values for {count} records")
+        for tagged in values:
+            size += len(tagged) - 9 if tagged else -field_bytes
     while pos < end:  # the size is exact unless a header is replaced or left out, so nothing is copied twice
         if find_headers(raw, pos, &at) and at.fields == at.table:
             size += 4
@@ -353,7 +360,10 @@ def with_header(
     cdef uint8_t* fields
     while offset < end:
         following = record_end(raw, end, offset)
-        if find_headers(raw, offset, &at):
+        if values is not None:
+            tagged = values[number]
+            field_bytes = 1 + name_bytes + len(tagged)
+        if (values is None or tagged) and find_headers(raw, offset, &at):
             record = to
             to = fields = append(to, raw + offset, at.table - offset) + 4
             pos, spare_bytes = at.fields, 0
@@ -368,9 +378,12 @@ def with_header(
             if not at.body - at.header <= header_bytes_max + spare_bytes < header_bytes + field_bytes:
                 to[0] = name_bytes
                 to = append(to + 1, <const uint8_t*> PyBytes_AS_STRING(name), name_bytes)
-                to[0] = c"l"
-                put64(to + 1, value)
-                to += 9
+                if values is None:
+                    to[0] = c"l"
+                    put64(to + 1, integer)
+                    to += 9
+                else:
+                    to = append(to, <const uint8_t*> PyBytes_AS_STRING(tagged), PyBytes_GET_SIZE(tagged))
                 record[at.header - offset + 12] |= 0x20
             if record[at.header - offset + 12] & 0x20:
                 put32(fields - 4, <uint32_t> (to - fields))
@@ -380,8 +393,30 @@ def with_header(
             offset = at.end
         to = append(to, raw + offset, following - offset)
         offset = following
-        value += step
+        integer += step
+        number += 1
     return out[: to - <uint8_t*> PyBytes_AS_STRING(out)]
+
+
+def has_header(bytes data not None, int64_t offset, int64_t count, bytes name not None):
+    """Whether one of the records has a header; see reference.has_header."""
+    cdef const uint8_t* raw = <const uint8_t*> PyBytes_AS_STRING(data)
+    cdef int64_t size = PyBytes_GET_SIZE(data), number, end, pos
+    cdef bint is_found = False
+    cdef Headers at
+    if offset < 0 or offset > size or count < 0:
+        raise ValueError(f"offset {offset}, count {count} in {size} bytes")
+    for number in range(count):
+        end = record_end(raw, size, offset)
+        if end < 0:
+            raise ValueError(f"record at {offset} ends beyond the data of {size} bytes")
+        if not is_found and find_headers(raw, offset, &at):
+            pos = at.fields
+            while pos < at.end and not is_named(raw + pos, name):
+                pos = skip_value(raw, pos + 1 + raw[pos], at.end, 1)
+            is_found = pos < at.end
+        offset = end
+    return is_found
 
 
 def match_header(bytes data not None, int64_t offset, int64_t count, bytes name not None, frozenset values not None):

@@ -44,8 +44,11 @@ ORIGINAL_PRIORITY: Final = 4
 """A message of AMQP 1.0 that leaves its priority out has this one (3.2.1). It selects a level, and is never stored."""
 DELIVERY_TIME_HEADER: Final = b"x-opt-delivery-time"
 """JMS's name for x-deliver-at. It passes between protocols like any header, as it did in release 1.0."""
+DEDUP_ID_HEADER: Final = b"x-dedup-id"
+STAMP_HEADER: Final = b"x-dedup-stamp"
+"""See identity.py. It has a meaning only beside an id, so it is no directive."""
 DIRECTIVE_HEADERS: Final = frozenset(
-    (b"CC", b"BCC", b"x-delay", b"x-deliver-at", DELIVERY_TIME_HEADER, b"x-dedup-id", ORIGINAL)
+    (b"CC", b"BCC", b"x-delay", b"x-deliver-at", DELIVERY_TIME_HEADER, DEDUP_ID_HEADER, ORIGINAL)
 )
 
 _VALUE_SIZES: Final = {

@@ -13,7 +13,7 @@ from typing import Final, NamedTuple
 
 from node.message import field_types
 from node.message.codec import check_header, read_table, write_table
-from node.message.content_header import DIRECTIVE_HEADERS, ORIGINAL
+from node.message.content_header import ORIGINAL
 from node.message.field_types import Reader, Table
 
 AMQP10_ORIGINAL_HEADER: Final = ORIGINAL.decode()
@@ -22,7 +22,6 @@ a stale copy, or a way to forge a user id."""
 
 _HEADER_BYTES_MIN: Final = 14
 _HEADERS_FLAG: Final = 0x2000
-_DIRECTIVE_NAMES: Final = tuple(sorted(name.decode() for name in DIRECTIVE_HEADERS))
 
 
 @dataclass(slots=True)
@@ -93,7 +92,7 @@ def decode_only_headers(payload: bytes) -> Table:
 
 
 class DirectiveProperties(NamedTuple):
-    """The properties that can be directives to the broker; None if unset. `headers` has only DIRECTIVE_HEADERS."""
+    """The properties that can be directives to the broker; None if unset."""
 
     headers: Table | None
     priority: int | None
@@ -110,7 +109,7 @@ def decode_directives(properties: bytes) -> DirectiveProperties:
         pos += 1 + properties[pos]
     if flags & 0x4000:  # content_encoding
         pos += 1 + properties[pos]
-    headers, pos = _directive_headers(properties, pos) if flags & _HEADERS_FLAG else (None, pos)
+    headers, pos = read_table(properties, pos, "surrogateescape") if flags & _HEADERS_FLAG else (None, pos)
     pos += bool(flags & 0x1000)  # delivery_mode
     priority = properties[pos] if flags & 0x0800 else None
     pos += bool(flags & 0x0800)
@@ -131,11 +130,6 @@ def decode_directives(properties: bytes) -> DirectiveProperties:
 def _read_shortstr(data: bytes, pos: int) -> tuple[str, int]:
     end = pos + 1 + data[pos]
     return data[pos + 1 : end].decode("utf-8", "surrogateescape"), end
-
-
-def _directive_headers(data: bytes, pos: int) -> tuple[Table, int]:
-    headers, end = read_table(data, pos, "surrogateescape")
-    return {name: headers[name] for name in _DIRECTIVE_NAMES if name in headers}, end
 
 
 def encode_header(body_size: int, properties: BasicProperties) -> bytes:

@@ -32,6 +32,7 @@ __all__ = [
     "body_bytes",
     "body_sizes",
     "check_header",
+    "has_header",
     "is_special",
     "match_header",
     "option_columns",
@@ -143,20 +144,29 @@ def body_bytes(data: bytes, offset: int, count: int) -> int:
 
 
 def with_header(
-    data: bytes, offset: int, count: int, name: bytes, value: int, *, step: int = 0, header_bytes_max: int = 0
+    data: bytes,
+    offset: int,
+    count: int,
+    name: bytes,
+    value: int | list[bytes],
+    *,
+    step: int = 0,
+    header_bytes_max: int = 0,
 ) -> bytes:
     """`count` records whose header `name` is a long integer: `value` in the first, and `step` more in each next one.
+    Or `value` has a tagged value for each record, which is empty if that record is to stay as it is.
 
     It replaces all headers of that name. It is left out where only it would make the content header longer than
     `header_bytes_max`. The header ORIGINAL does not count, since a frame that is too large goes without it.
     A record with a malformed head stays as it is. Raises ValueError if the data ends before.
     """
     records = split([data[offset : skip(data, offset, count)]])
-    for number, record in enumerate(records):
-        if header := _valid_header(record):
+    if isinstance(value, int):
+        value = [b"l" + (value + number * step).to_bytes(8, "big") for number in range(count)]
+    for number, (record, tagged) in enumerate(zip(records, value, strict=True)):
+        if tagged and (header := _valid_header(record)):
             start, body, end = record_at(record, 0)
             others = [field for field in header_fields(header) if field[0] != name]
-            tagged = b"l" + (value + number * step).to_bytes(8, "big")
             changed = with_header_fields(header, [*others, (name, tagged)])
             spare_bytes = sum([1 + len(key) + len(each) for key, each in others if key == ORIGINAL])
             if len(header) <= header_bytes_max + spare_bytes < len(changed):
@@ -164,6 +174,12 @@ def with_header(
             head = record[start : body - len(header)] + changed
             records[number] = RECORD_HEAD.pack(len(head), end - body) + head + record[body:]
     return b"".join(records)
+
+
+def has_header(data: bytes, offset: int, count: int, name: bytes) -> bool:
+    """Whether one of `count` records has a header of this name. Raises ValueError if the data ends before."""
+    is_possible = data.find(name, offset, skip(data, offset, count)) >= 0
+    return is_possible and any(header_values(data, offset, count, name))
 
 
 def match_header(data: bytes, offset: int, count: int, name: bytes, values: frozenset[bytes | None]) -> bytes:

@@ -13,7 +13,7 @@ from node.message.properties import (
     decode_only_headers,
     encode_header,
 )
-from tests.protocols.amqp091.wire.streams import DIRECTIVE_NAMES, PROPERTIES
+from tests.protocols.amqp091.wire.streams import PROPERTIES
 from tests.sweeps import examples
 
 # AMQP 1.8.1, typed in: name and flag
@@ -63,9 +63,7 @@ def test_directives_match_the_full_decode(properties: BasicProperties) -> None:
     asking, whole = decode_directives(payload[12:]), decode_header(payload)[1]
     for name in ("priority", "reply_to", "expiration", "user_id"):
         assert getattr(asking, name) == getattr(whole, name)
-    headers = whole.headers
-    expected = None if headers is None else {key: headers[key] for key in headers if key in DIRECTIVE_NAMES}
-    assert str(asking.headers) == str(expected and dict(sorted(expected.items())))
+    assert str(asking.headers) == str(whole.headers)
 
 
 def test_property_that_is_not_utf_8_survives() -> None:

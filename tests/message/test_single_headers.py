@@ -53,6 +53,22 @@ def test_full_content_header_gains_no_empty_table(module: Any) -> None:
 
 
 @both
+def test_each_record_can_get_its_own_value_or_none(module: Any) -> None:
+    bare = pack_record("e", "k", BasicProperties(content_type="t", app_id="a"), b"body")
+    data = packed(n="old", m=1) + packed(n="kept") + bare + bare
+    changed = module.with_header(data, 0, 4, b"n", [b"S\0\0\0\x02ab", b"", b"", b"t\1"])
+    assert changed == packed(m=1, n="ab") + packed(n="kept") + bare + packed(n=True)
+    with pytest.raises(ValueError, match=r"values for|shorter"):
+        module.with_header(data, 0, 4, b"n", [b"V"])
+
+
+@both
+def test_a_header_is_found_in_any_record_but_not_inside_another(module: Any) -> None:
+    data = packed(inner={"n": 1}, m="n") + packed(n=None) + packed(m=1)
+    assert [module.has_header(data, 0, count, b"n") for count in range(4)] == [False, False, True, True]
+
+
+@both
 def test_only_a_whole_string_matches(module: Any) -> None:
     data = packed(n="a") + packed(n="ab") + packed(n=1) + packed(m="a", inner={"n": "a"}) + packed(n="")
     assert list(module.match_header(data, 0, 5, b"n", frozenset([b"a"]))) == [1, 0, 0, 0, 0]
@@ -65,6 +81,8 @@ def test_only_a_whole_string_matches(module: Any) -> None:
         ("body_bytes", ()),
         ("body_sizes", ()),
         ("with_header", (b"n", 7)),
+        ("with_header", (b"n", [b"V", b"t\1"])),
+        ("has_header", (b"n",)),
         ("header_values", (b"n",)),
         ("match_header", (b"n", frozenset([b"a"]))),
     ],

@@ -5,7 +5,7 @@ While a channel waits for an answer, other channels go on. A channel is the `Pub
 """
 
 from abc import abstractmethod
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any, Final
 
@@ -26,6 +26,8 @@ from node.message.channel_events import (
     Request,
     Settle,
 )
+from node.message.content_header import DEDUP_ID_HEADER
+from node.message.identity import with_stamps
 from node.message.published_run import PublishedRun
 from node.session.access.access_control import consume_error
 from node.session.access.readers import ReadPermission
@@ -33,6 +35,7 @@ from node.session.access.remote_checks import decided, is_decided
 from node.session.channels.events import consumer_deleted
 from node.session.channels.holder import Holder, ReplyConsumer
 from node.session.channels.settle import ack, resume_deliveries, submit
+from node.session.channels.stamps import places_of
 from node.session.channels.transaction import Transaction
 from node.session.clients.client import ClientSession
 from node.session.clients.client_events import firehose_client
@@ -333,11 +336,12 @@ class ClientChannel(Sequencer[ChannelEvent]):
         except InternalError as error:
             self.fail_to_write(piece, error)
             return
+        count, holder = piece.count, self.holders[consumer.id]
+        if not consumer.reads_chunks and codec.has_header(data, offset, count, DEDUP_ID_HEADER):
+            data, offset = self.stamp(holder, (piece,), data, offset)
         if type(consumer) is not ClientConsumer:
             data, offset = self._add_consumer_headers(consumer, piece, data, offset)
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
-        count = piece.count
-        holder = self.holders[consumer.id]
         if self.session.vhost in self.session.context.firehose.vhosts:
             self.copy_to_firehose(holder.queue, data, offset, piece)
         counters = holder.traffic
@@ -354,8 +358,9 @@ class ClientChannel(Sequencer[ChannelEvent]):
     def write_shared(self, consumer: ClientConsumer, piece: Slice, records: SharedRecords) -> bool:
         if self.session.vhost in self.session.context.firehose.vhosts:
             return False
-        self.write_records(records.data, 0, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         holder = self.holders[consumer.id]
+        data = self.stamp(holder, records.slices, records.data, 0)[0] if records.has_ids else records.data
+        self.write_records(data, 0, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         for traffic in holder.traffic:
             if holder.options.no_ack:
                 traffic.deliver_no_ack += records.count
@@ -364,6 +369,11 @@ class ClientChannel(Sequencer[ChannelEvent]):
             if piece.redelivered:
                 traffic.redeliver += records.count
         return True
+
+    def stamp(self, holder: Holder, slices: Sequence[Slice], data: bytes, offset: int) -> tuple[bytes, int]:
+        """The records of these slices, some of which have an x-dedup-id, as they are delivered."""
+        places = places_of(self.session, holder, slices)
+        return (with_stamps(data, offset, places, self.header_bytes_max), 0) if places else (data, offset)
 
     def _add_consumer_headers(
         self, consumer: ClientConsumer, piece: Slice, data: bytes, offset: int

@@ -25,6 +25,7 @@ from node.errors import (
     ResourceLocked,
 )
 from node.message import codec
+from node.message.content_header import DEDUP_ID_HEADER
 from node.session.access import revocation
 from node.session.access.access_control import consume_error, require_access
 from node.session.access.remote_checks import decided
@@ -377,7 +378,7 @@ def get(channel: ClientChannel, name: str, *, no_ack: bool) -> Generator[None, A
         getter = _getter_of(channel, record)
 
 
-def _get_message(
+def _get_message(  # noqa: C901 - the hot path
     channel: ClientChannel, record: QueueRecord, getter: Getter, *, no_ack: bool
 ) -> Generator[None, Any, FetchedMessage | None]:
     session = channel.session
@@ -417,6 +418,8 @@ def _get_message(
                 _count_get(channel, getter, result, no_ack=no_ack)
                 if session.vhost in session.context.firehose.vhosts:
                     channel.copy_to_firehose(record.name, data, offset, result.slice)
+                if codec.has_header(data, offset, 1, DEDUP_ID_HEADER):
+                    data, offset = channel.stamp(channel.holders[getter.id], (result.slice,), data, offset)
                 return getter.id, result, data, offset
             del data
             yield from _await_output_budget(channel, getter, result)

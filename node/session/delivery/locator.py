@@ -10,7 +10,7 @@ from typing import Any, TypeVar
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.replication.hollow import MAGIC
 from cluster.types import UncachedEntry
-from node.broker.attempts import FAILURES_MASK, RETURNS_SHIFT
+from node.broker.attempts import FAILURES_MASK, RETURNS_MASK, RETURNS_SHIFT
 from node.broker.effects import PartlyLost, Slice
 from node.broker.queues import commands
 from node.broker.queues.commands.due_time import due_ms
@@ -105,8 +105,7 @@ class Locator:
         else:
             self.due_ms = due_ms(data, command_offset, record, ts)
         key = (group, index, command_offset)
-        position = self._runs.get(key)
-        if position is None:
+        if key not in self._runs:
             start, total = commands.enqueue_layout(data, command_offset)
             if count == total and not attempts:
                 return data, start
@@ -114,7 +113,7 @@ class Locator:
             if len(self._runs) >= CACHED_RUNS_MAX:
                 del self._runs[next(iter(self._runs))]
         else:
-            start, at, offset = position
+            start, at, offset = self._runs[key]
             if record < at:
                 at, offset = 0, start
         if record > at:
@@ -149,7 +148,7 @@ class Locator:
 
 
 def _with_attempt_headers(data: bytes, offset: int, count: int, attempts: int) -> tuple[bytes, int]:
-    if returns := attempts >> RETURNS_SHIFT:
+    if returns := (attempts & RETURNS_MASK) >> RETURNS_SHIFT:
         data, offset = codec.with_header(data, offset, count, b"x-acquired-count", returns), 0
     if failures := attempts & FAILURES_MASK:
         data, offset = codec.with_header(data, offset, count, b"x-delivery-count", failures), 0

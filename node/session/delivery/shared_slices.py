@@ -7,6 +7,7 @@ from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
 from node.errors import InternalError
 from node.message import codec
+from node.message.content_header import DEDUP_ID_HEADER
 from node.session.delivery.locator import Locator
 from node.session.monitoring.latencies import IN_QUEUE, pack_times
 
@@ -46,7 +47,7 @@ def join_records(  # noqa: PLR0917 - what to read, then its bounds
     locator: Locator, group: int, slices: Iterable[Slice], count_max: int, bytes_max: int, cluster_ms: int
 ) -> "SharedRecords":
     """The records of the first slices, as far as they can be read, fit the bounds, and can be written as one."""
-    records, total = list[bytes](), 0
+    records, taken, total = list[bytes](), list[Slice](), 0
     expected: tuple[int, ...] = ()
     by_due: dict[int, int] = {}
     for piece in slices:
@@ -63,13 +64,14 @@ def join_records(  # noqa: PLR0917 - what to read, then its bounds
         if bytes_max < 0:
             break
         records += (data[offset:end],)
+        taken += (piece,)
         total += count
         if (due_ms := locator.due_ms) and not is_redelivered:
             by_due[due_ms] = by_due[due_ms] + count if due_ms in by_due else count
     waits = 0
     for due_ms in by_due:  # noqa: PLC0206 - it saves a call
         waits += pack_times(IN_QUEUE, cluster_ms - due_ms, by_due[due_ms])
-    return SharedRecords(b"".join(records), total, waits)
+    return SharedRecords(b"".join(records), taken, total, waits)
 
 
 class SharedRecords:
@@ -79,10 +81,12 @@ class SharedRecords:
         waits: their times in the queue, as `Latencies.add` takes them.
     """
 
-    __slots__ = ("_decoded", "count", "data", "waits")
+    __slots__ = ("_decoded", "count", "data", "has_ids", "slices", "waits")
 
-    def __init__(self, data: bytes, count: int, waits: int) -> None:
+    def __init__(self, data: bytes, slices: list[Slice], count: int, waits: int) -> None:
         self.data = data
+        self.slices = slices
+        self.has_ids = codec.has_header(data, 0, count, DEDUP_ID_HEADER)
         self.count = count
         self.waits = waits
         self._decoded: dict[object, Any] = {}

@@ -28,6 +28,7 @@ from node.message.field_types import (
     encode_value,
     type_name,
 )
+from node.message.identity import id_of, id_of_step, is_copy
 from node.message.properties import (
     AMQP10_ORIGINAL_HEADER,
     DirectiveProperties,
@@ -74,6 +75,7 @@ class Directives(NamedTuple):
         user_id: as the publisher claims; None: it claims nothing.
         is_rewritten: its properties are stored otherwise than they came: see `stored_header`.
         has_original_header: it has `AMQP10_ORIGINAL_HEADER`.
+        is_copy: it is made from a delivery, so its id is `id_of_copy` instead of that in `header_options`.
         error: why it must be refused with 406, "": it is right.
     """
 
@@ -83,6 +85,7 @@ class Directives(NamedTuple):
     user_id: str | None = None
     is_rewritten: bool = False
     has_original_header: bool = False
+    is_copy: bool = False
     error: str = ""
 
 
@@ -185,6 +188,7 @@ def _validate(properties: DirectiveProperties) -> Directives:
         properties.user_id,
         "BCC" in headers or properties.reply_to == direct_reply.QUEUE,
         AMQP10_ORIGINAL_HEADER in headers,
+        options.dedup_id != b"" and is_copy(headers),
     )
 
 
@@ -265,13 +269,9 @@ def _integer(value: FieldValue) -> int | None:
 
 
 def _dedup_id(headers: Table) -> bytes:
-    """The x-dedup-id: text, bytes, or the digits of an integer. Empty for any other value, which RabbitMQ accepts."""
-    value = headers.get("x-dedup-id")
-    if isinstance(value, int) and not isinstance(value, bool):
-        return b"%d" % value
-    name = value.encode("utf-8", "surrogateescape") if isinstance(value, str) else value
-    if not isinstance(name, bytes):
+    if "x-dedup-id" not in headers:
         return b""
+    name = id_of(headers["x-dedup-id"])
     if len(name) > DEDUP_ID_BYTES_MAX:
         raise PreconditionFailed(f"invalid x-dedup-id: longer than {DEDUP_ID_BYTES_MAX} bytes")
-    return bytes(name)
+    return name and id_of_step(name, headers)

@@ -18,8 +18,10 @@ from node.broker.version import Behaviour
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.message import codec
 from node.message.field_types import shown_text
+from node.message.identity import id_of_copy
 from node.message.properties import BasicProperties, decode_header, decode_only_headers
 from node.message.published_run import SPECIAL_FLAG, PublishedRun, parse_destination
+from node.message.records import read_record
 from node.session.access.access_control import (
     TopicPermissions,
     check_access,
@@ -271,6 +273,8 @@ def _route_with_directives(
             header = with_negated_delay(header or messages.header(), options.delay_ms)
         messages.skip()
         record = messages.take()
+        if options and directives.is_copy:
+            options = options._replace(dedup_id=id_of_copy(read_record(record, 0)[0]))
         stored = messages.rewritten(record, header) if header else record
         parts.append(RoutedPart(plan, 1, stored, len(record), options))
     return parts, None

@@ -33,6 +33,18 @@ def test_only_bound_messages_cross_and_name_their_origin(net, pair):
     assert (got.method.exchange, got.method.routing_key, down.link()["forwarded"]) == ("x", "eu.1", 1)
 
 
+def test_a_resend_at_another_site_is_stored_once_and_a_retry_crosses(net, pair):
+    up, down = pair
+    up.exchange("eu.*").publish("eu.1", headers={"x-dedup-id": "1"})
+    down.publish("eu.1", headers={"x-dedup-id": "1"})
+    net.wait(1)
+    assert down.got() == ["eu.1"]
+    (got,) = up.take()
+    up.publish("eu.1", "eu.1", properties=got.properties)
+    net.wait(1)
+    assert down.got() == ["eu.1"]
+
+
 def test_a_copy_lasts_as_long_as_one_of_its_bindings(net, pair):
     up, down = pair
     down.queue("other").do(

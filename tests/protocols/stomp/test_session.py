@@ -54,6 +54,14 @@ def test_silent_client_is_closed_and_its_message_returns(broker: Broker, caplog)
     assert [each.body for each in Client(broker).log_in().say("SUBSCRIBE destination:q")] == [b"one"]
 
 
+def test_each_copy_of_a_message_with_an_id_arrives_once(broker: Broker) -> None:
+    client, headers = Client(broker).log_in(), "x-dedup-id:7"
+    client.say("SUBSCRIBE id:1 destination:q")
+    for _ in range(3):
+        (got,) = client.say(*[f"SEND destination:q {headers} | order"] * 2)
+        headers = " ".join(f"{name}:{got.headers[name]}" for name in ("x-dedup-id", "x-dedup-stamp"))
+
+
 def test_consumer_timeout_ends_the_connection(broker: Broker) -> None:
     client = Client(broker).log_in()
     client.say("SUBSCRIBE id:1 destination:q ack:client x-consumer-timeout:1000", "SEND destination:q")

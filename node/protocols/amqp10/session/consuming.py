@@ -1,6 +1,6 @@
 """A link on which the client consumes: one consumer, whose limit is the link's credit."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from node.broker.effects import PartlyLost, Slice
@@ -17,8 +17,9 @@ from node.protocols.amqp10.session.termini import Terminus
 from node.protocols.amqp10.session.work import Work
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Modified
+from node.protocols.amqp10.wire.stamps import with_stamp_properties
 from node.session.channels.consume import consume
-from node.session.channels.holder import ConsumerOptions
+from node.session.channels.holder import ConsumerOptions, Holder
 from node.session.channels.settle import REQUEUE_DISPOSITIONS
 from node.session.clients.client import ClientSession
 from node.session.delivery.client_credit import ClientCredit
@@ -143,6 +144,10 @@ class ConsumingLink(LinkChannel):
             return super().write_shared(consumer, piece, records)
         except ContentTooLarge:
             return False
+
+    def stamp(self, holder: Holder, slices: Sequence[Slice], data: bytes, offset: int) -> tuple[bytes, int]:
+        data, offset = super().stamp(holder, slices, data, offset)
+        return with_stamp_properties(data, offset, sum([piece.count for piece in slices]))
 
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
         wire = self.wire

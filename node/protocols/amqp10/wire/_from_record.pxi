@@ -150,6 +150,7 @@ cdef bint is_broker_header(Span name) noexcept:
         equals(name, b"x-stream-offset")
         or equals(name, b"x-delivery-count")
         or equals(name, b"x-acquired-count")
+        or equals(name, b"x-dedup-stamp")
         or equals(name, b"x-delay")
         or equals(name, b"x-death")
         or equals(name, b"x-received-from")

@@ -27,8 +27,8 @@ from node.protocols.amqp10.wire.to_record import ENCODED_BODY_TYPE, QUEUE_ADDRES
 _UINT_MAX: Final = 0xFFFFFFFF
 _UUID_URN_PATTERN: Final = re.compile(rb"urn:uuid:[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _BROKER_HEADER_PATTERN: Final = re.compile(
-    rb"x-(stream-offset|(delivery|acquired)-count|delay|death|received-from|shovelled(-timestamp)?)\Z|x-(first|last)-death-"
-    rb"|x-original-(exchange|routing-key|stream-offset)\Z"
+    rb"x-(stream-offset|(delivery|acquired)-count|dedup-stamp|delay|death|received-from|shovelled(-timestamp)?)\Z"
+    rb"|x-(first|last)-death-|x-original-(exchange|routing-key|stream-offset)\Z"
 )
 """What the broker or a link writes after a publish. It counts more than the original."""
 _ROUTE_ANNOTATIONS: Final = (b"x-exchange", b"x-routing-key")

@@ -1,0 +1,43 @@
+"""A message with an x-dedup-id that a client of AMQP 1.0 publishes again."""
+
+from dataclasses import replace
+
+import pytest
+
+from node.protocols.amqp10.wire.sections import Message, data_body, value_body
+from node.protocols.amqp10.wire.types import Symbol
+from tests.protocols.amqp10.session.simulated import Site
+
+AS_PROPERTY = Message(application_properties={"x-dedup-id": "1", "to": "ann"}, body=value_body("order"))
+AS_ANNOTATION = Message(
+    annotations={Symbol("x-dedup-id"): "1"}, application_properties={"to": "ann"}, body=data_body(b"order")
+)
+
+
+@pytest.mark.parametrize("nodes", [1, 4], ids=["replica", "gateway"])
+@pytest.mark.parametrize(
+    ("message", "copy"),
+    [
+        (AS_ANNOTATION, lambda got: got),
+        (AS_PROPERTY, lambda got: got),
+        (AS_PROPERTY, lambda got: Message(application_properties=got.application_properties, body=got.body)),
+    ],
+    ids=["annotation", "property", "only the properties are copied"],
+)
+def test_each_copy_arrives_once(nodes, message, copy):
+    site = Site(nodes)
+    site.declare()
+    link = site.receiver(100)
+    for count in range(1, 5):
+        site.fill(message, message)
+        site.wait()
+        assert len(link.deliveries) == count
+        message = copy(link.deliveries[-1].message)
+
+
+def test_the_bare_message_stays_as_it_is_if_the_id_is_an_annotation():
+    site = Site()
+    site.declare()
+    site.fill(AS_ANNOTATION)
+    got = site.receiver(1).deliveries[0].message
+    assert replace(got, header=AS_ANNOTATION.header, annotations=AS_ANNOTATION.annotations) == AS_ANNOTATION
