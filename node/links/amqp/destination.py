@@ -18,6 +18,7 @@ from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL
 from node.message.reference import RECORD_HEAD
+from node.message.republish import without_routes
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.codec import content_frames
 from node.protocols.amqp091.wire.link_methods import LinkPublishes, LinkUnroutable
@@ -96,7 +97,10 @@ class AmqpDestination(AmqpClient):
             if message.size_bytes > room and len(message.header) > room and ORIGINAL in message.header:
                 self.warn_of_small_frames()  # `content_frames` leaves it out
             exchange, key = self._address(message)
-            head = b"%c%b%c%b%b" % (len(exchange), exchange, len(key), key, message.header)
+            header = message.header
+            if self._key is not None and b"CC" in header:
+                header = without_routes(header)
+            head = b"%c%b%c%b%b" % (len(exchange), exchange, len(key), key, header)
             if message.size_bytes <= COPIED_BYTES_MAX:
                 parts += (RECORD_HEAD.pack(len(head), len(message.body)), head, message.body)
                 continue

@@ -30,6 +30,7 @@ from node.links.uri import Uri
 from node.message.content_header import ORIGINAL, without_amqp10_original
 from node.message.field_types import Long, Table
 from node.message.properties import decode_header
+from node.message.republish import PER_DELIVERY_HEADERS
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.link_methods import (
     LINK_ARGUMENT,
@@ -42,13 +43,6 @@ STREAM_REFUSALS: Final = tuple(
     f"PRECONDITION_FAILED - invalid arg '{name}' for queue " for name in ("x-priority", LINK_ARGUMENT)
 )
 """Both values are valid, so only a stream refuses them. A long name cuts off the end of the text, which says that."""
-PER_DELIVERY_HEADERS: Final = (
-    "x-delivery-count",
-    "x-acquired-count",
-    "x-shovelled-timestamp",
-    "x-received-from",
-)
-"""The broker or the link's rewrite sets these anew for each delivery of a message."""
 BUSY_POLL_MS: Final = 2_000
 IDLE_POLL_MS: Final = 30_000
 """How often the backlog is asked for: while there are messages, and while there are none."""

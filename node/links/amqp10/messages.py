@@ -1,15 +1,15 @@
 """Converts between AMQP 1.0 and a link's messages, which are records in parts, with their originals (ADR 75)."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from node.limits import NAME_BYTES_MAX
-from node.links.amqp.source import PER_DELIVERY_HEADERS
 from node.links.ends import Message
-from node.message.content_header import ORIGINAL, header_fields, with_header_fields
+from node.message.content_header import ORIGINAL, header_fields, is_valid_header, with_header_fields
 from node.message.field_types import encode_longstr
 from node.message.properties import BasicProperties, decode_header, encode_header
 from node.message.reference import RECORD_HEAD
+from node.message.republish import ORIGINAL_CC, PER_DELIVERY_HEADERS, without_routes
 from node.protocols.amqp10.wire import encoded, layout
 from node.protocols.amqp10.wire.codec import find_sections, to_runs
 from node.protocols.amqp10.wire.field_values import to_fields
@@ -17,11 +17,14 @@ from node.protocols.amqp10.wire.from_record import from_record, stored_at
 from node.protocols.amqp10.wire.types import Symbol, encode
 
 TIMESTAMP_ANNOTATION: Final = "x-opt-shovelled-timestamp"
+_CC_ANNOTATION: Final = b"x-cc"
 _PER_DELIVERY_ANNOTATIONS: Final = frozenset(
     name.encode()
     for name in (*PER_DELIVERY_HEADERS, TIMESTAMP_ANNOTATION, "x-opt-locked-until", "x-opt-lock-token")
 )
 """Annotations that a broker or the link sets anew for each delivery."""
+
+_Pairs = list[tuple[bytes, bytes]]
 
 
 class Decoder:
@@ -77,10 +80,13 @@ def faulty_message(fault: str) -> Message:
 
 
 def records_of(messages: Sequence[Message]) -> bytes:
+    """For a destination. Its address is their whole route."""
     parts: list[bytes] = []
     for each in messages:
-        exchange, key = each.exchange, each.routing_key
-        head = b"%c%b%c%b%b" % (len(exchange), exchange, len(key), key, each.header)
+        exchange, key, header = each.exchange, each.routing_key, each.header
+        if b"CC" in header or _CC_ANNOTATION in header:
+            header = without_routes(_with_renamed_cc(header))
+        head = b"%c%b%c%b%b" % (len(exchange), exchange, len(key), key, header)
         parts += (RECORD_HEAD.pack(len(head), len(each.body)), head, each.body)
     return b"".join(parts)
 
@@ -103,14 +109,36 @@ def annotate(message: Message, values: dict[str, Any]) -> None:
     added = [(encode(Symbol(name)), encode(value)) for name, value in values.items()]
     headers = dict(header_fields(message.header))
     fields = to_fields(encoded.map_of(added))
+    _edit_original(
+        headers, lambda pairs: [each for each in pairs if encoded.text_of(each[0]) not in fields] + added
+    )
+    message.header = with_header_fields(message.header, list((headers | fields).items()))
+
+
+def _with_renamed_cc(header: bytes) -> bytes:
+    """Do in the original what `without_routes` does in the record."""
+
+    def rename(pairs: _Pairs) -> _Pairs:
+        by_name = {encoded.text_of(key) or key: (key, value) for key, value in pairs}
+        if routes := by_name.pop(_CC_ANNOTATION, None):
+            by_name[ORIGINAL_CC] = (encoded.encode_sized(encoded.SYMBOL, ORIGINAL_CC), routes[1])
+        return list(by_name.values())
+
+    if _CC_ANNOTATION not in header or not is_valid_header(header):
+        return header
+    headers = dict(header_fields(header))
+    _edit_original(headers, rename)
+    return with_header_fields(header, list(headers.items()))
+
+
+def _edit_original(headers: dict[bytes, bytes], edit: Callable[[_Pairs], _Pairs]) -> None:
+    """Change the message annotations in the original, if the headers have one."""
     if headers.get(ORIGINAL, b"").startswith(b"x"):
         original = headers[ORIGINAL][5:]
         sections = [each for each in find_sections(original)[:1] if each[0] == layout.ANNOTATIONS]
-        earlier = encoded.pairs(layout.value_of(original, sections, layout.ANNOTATIONS))
-        kept = [pair for pair in earlier if encoded.text_of(pair[0]) not in fields]
-        section = encoded.described(layout.ANNOTATIONS, encoded.map_of(kept + added))
+        pairs = edit(encoded.pairs(layout.value_of(original, sections, layout.ANNOTATIONS)))
+        section = encoded.described(layout.ANNOTATIONS, encoded.map_of(pairs))
         headers[ORIGINAL] = b"x" + encode_longstr(section + original[layout.end_of(sections) :])
-    message.header = with_header_fields(message.header, list((headers | fields).items()))
 
 
 def _annotations(payload: bytes, sections: layout.Sections) -> dict[bytes, bytes]:

@@ -34,11 +34,6 @@ def rewrite_for_queue(message: Message, upstream: Upstream, hop: Table) -> bool:
     if not has_moved:
         headers["x-original-exchange"] = LongstrBytes(message.exchange)
         headers["x-original-routing-key"] = LongstrBytes(message.routing_key)
-    elif "x-dedup-id" in headers:  # a queue that it returns to would drop it as a duplicate
-        headers["x-original-dedup-id"] = headers.pop("x-dedup-id")
-    if "CC" in headers:  # the default exchange would take these keys for names of queues
-        headers["x-original-cc"] = headers.pop("CC")
-    headers.pop("BCC", None)
     visits, others = 0, []
     for each in path:
         if any(each.get(key) != value for key, value in hop.items()):

@@ -139,7 +139,8 @@ def test_a_message_follows_the_consumers_there_and_back(net, pair):
     headers = got.properties.headers
     path = [(hop["uri"], hop["queue"], hop["visit-count"]) for hop in headers.pop("x-received-from")]
     assert path == [("amqp://a/%2F", "q", 2), ("amqp://b/%2F", "q", 1)]
-    original = {"exchange": "amq.direct", "routing-key": "k", "cc": ["other"], "dedup-id": "1"}
+    original = {"exchange": "amq.direct", "routing-key": "k", "cc": ["other"]}
+    assert (headers.pop("x-dedup-id"), len(headers.pop("x-dedup-stamp"))) == ("1", 24)
     assert headers == {f"x-original-{name}": value for name, value in original.items()}
     assert b.take("other") == []
 
