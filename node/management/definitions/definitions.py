@@ -1,6 +1,7 @@
 """The entry point: exports a cluster's definitions, and plans their import."""
 
 from collections.abc import Collection, Iterator, Mapping
+from functools import partial
 from typing import Any
 
 import node
@@ -27,6 +28,7 @@ from node.management.definitions.warnings import find_warnings
 from node.management.interfaces import Caller
 from node.management.links import LinkChanges
 from node.management.stats.cluster import ClusterStats
+from node.session.access.waiting_routes import check_imported_topic_exchange
 from node.system.cooperative import map_cooperatively
 
 FOREIGN_HASHES_TEXT = (
@@ -49,7 +51,7 @@ class Definitions:
             PermissionSection(),
             TopicPermissionSection(),
             PolicySection(),
-            ExchangeSection(),
+            ExchangeSection(partial(check_imported_topic_exchange, core)),
             QueueSection(core.place),
             BindingSection(),
             ParameterSection(LinkChanges(core, caller), pauses_links=pauses_links),

@@ -206,10 +206,15 @@ class QueueSection(Section):
 
 
 class ExchangeSection(Section):
+    """Args: check_topic_exchange: raises AmqpError if a vhost may not get a topic exchange of that name."""
+
     name = "exchanges"
     title = "exchange"
     fields = _DECLARED_FIELDS | {"internal"}
     is_updatable = False
+
+    def __init__(self, check_topic_exchange: Callable[[str, str], None]) -> None:
+        self._check_topic_exchange = check_topic_exchange
 
     def existing(self, metadata: MetadataMachine) -> Iterable[Entity]:
         """All but those that every vhost has."""
@@ -259,6 +264,8 @@ class ExchangeSection(Section):
         _check_name(entity, "name")
         check_alternate(vhost, name, arguments)
         ExchangeType.find(entity["type"]).check_arguments(arguments, NEWEST)
+        if entity["type"] == "topic":
+            self._check_topic_exchange(vhost, name)
         return [
             lambda request_id: changes.declare_exchange(
                 request_id,

@@ -4,14 +4,15 @@ Only the first exchange of a message checks its publisher. So the maker of such 
 key that can take it. The key of a binding does not narrow these: a message may match it by its header CC.
 """
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from node.broker.argument_tables import Arguments
 from node.broker.metadata.accounts.permissions import resource_access_error
 from node.broker.metadata.accounts.topic_patterns import ALLOW_ALL, allows_key
-from node.broker.metadata.policies.definition import FEDERATION_KEYS
+from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
+from node.broker.metadata.state.topology import Topology
 from node.errors import AccessRefused
 from node.session.access.access_control import ANY_KEY, Principal, is_topic_restricted, topic_error
 from node.session.access.remote_grant import RemoteGrant
@@ -22,6 +23,8 @@ Target = tuple[str, str | None]
 """An exchange, and the routing key with which messages come there. None: they keep their own."""
 
 _DLX_ARGUMENT, _DLX_KEY_ARGUMENT = "dead-letter-exchange", "dead-letter-routing-key"
+ROUTE_KEYS = frozenset((ALTERNATE, _DLX_ARGUMENT, _DLX_KEY_ARGUMENT, *FEDERATION_KEYS))
+"""A policy with one of these keys makes routes."""
 
 
 def forwarding_error(maker: Principal, target: Target) -> AccessRefused | None:
@@ -35,19 +38,24 @@ def forwarding_error(maker: Principal, target: Target) -> AccessRefused | None:
 
 
 def _may_forward(maker: Principal, exchange: str, key: str | None) -> bool:
-    """An exchange that is missing may become a topic exchange."""
+    """An exchange that is missing may become a topic exchange. A server is asked only when it does."""
     node, user, grant, vhost = maker.node, maker.user, maker.grant, maker.vhost
     if not exchange:  # it leads to the queues of subscribers
         if key is None:
             return not is_topic_restricted(node, Identity(user, grant), vhost, "write")
         return topic_error(maker, "write", exchange, (key,)) is None
     record = node.metadata.topology.exchange(vhost, exchange)
-    if record is not None and record.type != "topic":
-        return True
+    is_topic = not isinstance(grant, RemoteGrant) if record is None else record.type == "topic"
+    return not is_topic or may_write_topic(maker, exchange, key)
+
+
+def may_write_topic(maker: Principal, exchange: str, key: str | None) -> bool:
+    """Whether the maker may send a key to the exchange, if that is a topic exchange. None stands for every key."""
+    node, user, grant, vhost = maker.node, maker.user, maker.grant, maker.vhost
     if isinstance(grant, RemoteGrant):
         if not grant.has_topics:
             return exchange != TOPIC_EXCHANGE
-        return topic_error(maker, "write", exchange, (ANY_KEY if key is None else key,)) is None
+        return grant.check_topic(user, vhost, "write", exchange, (ANY_KEY if key is None else key,)) is None
     if grant is not None:
         rules = grant.topic_rules(vhost, "write", exchange, None)
         if not rules:  # scopes without keys are usual for a consumer, and it has dead letters
@@ -67,18 +75,24 @@ def dead_letter_target(table: Arguments, prefix: str = "x-") -> Target | None:
     return None if exchange is None else (exchange, _text_argument(table, prefix + _DLX_KEY_ARGUMENT))
 
 
-def targets_of_policy(maker: Principal, policy: Policy) -> Iterator[Target | None]:
-    """Where a policy sends messages, also with the arguments of queues. None is a step of the search without a find."""
-    topology, definition = maker.node.metadata.topology, policy.definition
-    if (alternate := _text_argument(definition, "alternate-exchange")) is not None:
+def targets_of_policy(
+    topology: Topology, policy: Policy, exchanges: Iterable[str]
+) -> Iterator[Target | None]:
+    """Where a policy sends messages, also with the arguments of queues. None is a step of the search without a find.
+
+    Args:
+        exchanges: the names of those that it might federate.
+    """
+    definition = policy.definition
+    if (alternate := _text_argument(definition, ALTERNATE)) is not None:
         yield alternate, None
     yield dead_letter_target(definition, prefix="")
     if (key := _text_argument(definition, _DLX_KEY_ARGUMENT)) is not None:
-        for queue in list(topology.queues(maker.vhost)):
+        for queue in list(topology.queues(policy.vhost)):
             yield _target_with_key(queue, policy, key)
     if any(each in definition for each in FEDERATION_KEYS):  # a link publishes as its upstream's creator
-        for record in list(topology.exchanges(maker.vhost)):
-            yield (record.name, None) if record.name and policy.applies_to("exchange", record.name) else None
+        for name in exchanges:
+            yield (name, None) if name and policy.applies_to("exchange", name) else None
 
 
 def _target_with_key(queue: QueueRecord, policy: Policy, key: str) -> Target | None:

@@ -38,6 +38,7 @@ from node.session.access.access_control import (
 )
 from node.session.access.forwarding import Target, dead_letter_target, forwarding_error
 from node.session.access.remote_checks import decided
+from node.session.access.waiting_routes import check_new_topic_exchange
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
 from node.session.pending_requests import Fields, Script, Task
@@ -82,6 +83,9 @@ def declare_exchange(
     flags = {"durable": durable, "auto_delete": auto_delete, "internal": internal}
     if repeats.has_exchange(session, name, kind, arguments, **flags):
         return
+    existing = session.node.metadata.topology.exchange(session.vhost, name)
+    if kind == "topic" and (existing is None or existing.type != kind):  # another type may just be going
+        yield from check_new_topic_exchange(script, name)
     charge = charges.EXCHANGE.with_arguments(arguments)
     yield from _check_memory(
         script, charge, lambda: session.node.metadata.topology.exchange(session.vhost, name)

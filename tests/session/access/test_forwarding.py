@@ -13,6 +13,7 @@ from node.session.interfaces import CheckAccess
 from tests.protocols.mqtt.session.fleet import Fleet
 
 OWN, FOREIGN, SESSION = "phones.ann.x", "phones.bob.x", "mqtt-subscription-bobqos1"
+WOULD_PASS = "would pass the topic permission of user"
 
 
 def dead_letters(exchange: str, key: str | None = None, queue: str = "q") -> methods.QueueDeclare:
@@ -54,10 +55,13 @@ class Site:
         if self._source == "stored":
             self.fleet.change(changes.set_topic_permission(0, "guest", "/", exchange, pattern, ".*"))
 
-    def refuses(self, method: Any) -> bool:
+    def answer(self, method: Any) -> str:
         client = self.fleet.amqp()
         client.amqp.send(1, method)
-        answer = repr(self.fleet.finish(client))
+        return repr(self.fleet.finish(client))
+
+    def refuses(self, method: Any) -> bool:
+        answer = self.answer(method)
         assert "ACCESS_REFUSED" in answer or "Ok(" in answer or "GetEmpty" in answer, answer
         return "ACCESS_REFUSED" in answer
 
@@ -145,6 +149,42 @@ def test_a_missing_exchange_may_become_a_topic_exchange(source: str) -> None:
     site = Site(source)
     site.confine(exchange="later")
     assert site.refuses(dead_letters("later"))
+
+
+def declare_later(kind: str) -> methods.ExchangeDeclare:
+    return methods.ExchangeDeclare(exchange="later", type=kind)
+
+
+@pytest.mark.parametrize(
+    ("route", "removal"),
+    [
+        (dead_letters("later"), methods.QueueDelete(queue="q")),
+        (dead_letters("later", FOREIGN), methods.QueueDelete(queue="q")),
+        (
+            methods.ExchangeDeclare(exchange="x", type="fanout", arguments={"alternate-exchange": "later"}),
+            methods.ExchangeDelete(exchange="x"),
+        ),
+    ],
+    ids=["dead letters", "foreign key", "alternate exchange"],
+)
+def test_an_exchange_does_not_return_as_a_topic_exchange_behind_a_route(
+    site: Site, route: Any, removal: Any
+) -> None:
+    site.fleet.change(changes.add_user(0, "guest", b"", b"", ("management",)))
+    site.confine(exchange="later")
+    allowed = [dead_letters("later", OWN, "own"), route, methods.ExchangeDelete(exchange="later")]
+    assert not any(map(site.refuses, [declare_later("direct"), *allowed]))
+    assert WOULD_PASS in site.answer(declare_later("topic"))
+    assert not any(map(site.refuses, [removal, declare_later("topic")]))
+
+
+def test_a_server_is_asked_for_a_route_when_its_exchange_comes() -> None:
+    site = Site("server")
+    site.confine()
+    assert not site.refuses(dead_letters("later"))
+    assert WOULD_PASS in site.answer(declare_later("topic"))
+    site.confine("")
+    assert not site.refuses(declare_later("topic"))
 
 
 def test_a_token_with_keys_only_for_reading_does_not_fill_a_session() -> None:

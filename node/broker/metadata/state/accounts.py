@@ -2,7 +2,7 @@
 
 # ruff: noqa: ARG002 - every handler takes `meta` and the fields of its command, in order
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator
 from itertools import islice
 from typing import Any, Final, Self
@@ -51,6 +51,7 @@ class Accounts(MetadataPart):
         self._topic_permissions: dict[
             tuple[str, str], dict[str, TopicPermissionRow]
         ] = {}  # by (user, vhost), exchange
+        self._topic_permission_counts: Counter[tuple[str, str]] = Counter()  # by vhost and exchange
         self.change_count = 0
         self._changed_users: deque[str] = deque(maxlen=CHANGES_KEPT)  # the users of the last changes
 
@@ -118,6 +119,10 @@ class Accounts(MetadataPart):
         """Also if the exchange is missing, or of another type."""
         row = self._topic_permissions.get((user, vhost), {}).get(exchange)
         return None if row is None else row.permission
+
+    def has_topic_permissions(self, vhost: str, exchange: str) -> bool:
+        """Whether any user has one for this name."""
+        return (vhost, exchange) in self._topic_permission_counts
 
     def topic_permissions(self) -> Iterator[tuple[str, str, str, TopicPermission]]:
         return iter(
@@ -310,7 +315,9 @@ class Accounts(MetadataPart):
 
     def _put_topic_permission(self, uid: int, user: str, vhost: str, exchange: str, *patterns: str) -> None:
         row = TopicPermissionRow(uid, user, vhost, exchange, TopicPermission(*patterns))
-        self._topic_permissions.setdefault((user, vhost), {})[exchange] = row
+        rows = self._topic_permissions.setdefault((user, vhost), {})
+        self._topic_permission_counts[vhost, exchange] += exchange not in rows
+        rows[exchange] = row
         self._context.routes_version.increment()
         self._count_change(user)
         self._context.rows.put(RowKind.TOPIC_PERMISSION, uid, row)
@@ -320,6 +327,9 @@ class Accounts(MetadataPart):
         rows = self._topic_permissions.get((user, vhost), {})
         for row in [row for row in rows.values() if exchange in {"", row.exchange}]:
             del rows[row.exchange]
+            self._topic_permission_counts[vhost, row.exchange] -= 1
+            if not self._topic_permission_counts[vhost, row.exchange]:
+                del self._topic_permission_counts[vhost, row.exchange]
             self._context.routes_version.increment()
             self._count_change(user)
             self._context.rows.drop(RowKind.TOPIC_PERMISSION, row.uid)

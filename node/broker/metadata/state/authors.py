@@ -1,4 +1,6 @@
-"""`metadata.authors`: who has set a policy or a set that selects upstreams (node/links/federation/permissions.py).
+"""`metadata.authors`: who has set a policy that makes routes, or a set of upstreams.
+
+node/links/federation/permissions.py and node/session/access/waiting_routes.py check them later.
 
 Invariant: an author has set the present value. Administrators, and releases before 1.1, leave no record.
 """

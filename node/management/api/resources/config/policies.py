@@ -40,7 +40,7 @@ from node.management.consequences import DORMANT_ARGUMENT_TEXT, ProposedChanges
 from node.management.interfaces import Command
 from node.management.links import LinkChanges
 from node.session.access.access_control import DetachedPrincipal
-from node.session.access.forwarding import forwarding_error, targets_of_policy
+from node.session.access.forwarding import ROUTE_KEYS, forwarding_error, targets_of_policy
 from node.system.cooperative import filter_cooperatively, yield_if_due
 
 
@@ -100,7 +100,7 @@ class OnePolicy(
         command: Command = partial(
             changes.set_policy, vhost=vhost, name=name, **dict(body), is_operator=self.is_operator
         )
-        if not body.definition.keys().isdisjoint(FEDERATION_KEYS):
+        if not ROUTE_KEYS.isdisjoint(body.definition):
             links = LinkChanges(request.node.core, request.caller)
             command = links.with_author((vhost, POLICY_COMPONENT, name), command)
         async with warn_of_consequences(request, proposal):
@@ -216,7 +216,9 @@ async def _check_topic_permissions(request: ApiRequest, policy: Policy) -> None:
     maker = DetachedPrincipal(
         request.node.core, request.caller.name, request.caller.grant, policy.vhost, None
     )
-    for target in dict.fromkeys(await filter_cooperatively(bool, targets_of_policy(maker, policy))):
+    topology = request.metadata.topology
+    targets = targets_of_policy(topology, policy, [each.name for each in topology.exchanges(policy.vhost)])
+    for target in dict.fromkeys(await filter_cooperatively(bool, targets)):
         if target and (error := await request.decided(partial(forwarding_error, maker, target))):
             raise errors.not_allowed(error.text)
         await yield_if_due()
