@@ -5,8 +5,9 @@ A message is routed when it is published, and then buffered until the commit. So
 - No message is committed if a queue has taken back a delivery that the transaction acknowledges or rejects.
 - No settlement is committed before queues have accepted all messages. So a commit that is cut short can make the client
   repeat its work, but cannot lose it.
+- A group stores all of its messages, or none if one of its queues has no room.
 
-What a round sends to a group is part of one log entry, and the group checks both conditions there. A transaction within
+What a round sends to a group is part of one log entry, and the group checks the conditions there. A transaction within
 one group is one round. Groups commit apart, so any other takes up to four:
 
 1. the groups of the settlements check the deliveries, and suspend the timeouts of their consumers;
@@ -25,6 +26,7 @@ from typing import NamedTuple
 
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
+from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
@@ -308,17 +310,23 @@ def submit_round(
     """Submit one round, with the messages for `groups`, or for all. Returns whether replies will come."""
     session, node = replies.session, replies.session.node
     by_group: dict[int, list[bytes]] = {}
+    needs_room: dict[int, None] = {}
     for bundle in bundles:
         for position, group in enumerate(bundle.plan.groups):
             if groups is None or group in groups:
                 if bundle.plan.has_dedup_queue:
                     session.context.consumers.submit_settlements(group)
-                # A pivot without conditions must not refuse by a policy that is newer than the routes.
-                is_unchecked = group in settlements and not node.has_version(group, Behaviour.RELEASE_1_1)
-                request_id = replies.request(group, bundle.plan.id_flags if is_unchecked else 0)
+                # Single commands refuse nothing, not even by a policy that is newer than the routes.
+                id_flags = bundle.plan.id_flags
+                if bundle.plan.may_refuse and node.has_version(group, Behaviour.RELEASE_1_2):
+                    id_flags, needs_room[group] = NO_REFUSAL_EXPECTED_BIT, None
+                request_id = replies.request(group, id_flags)
                 by_group.setdefault(group, []).extend(bundle.command(request_id, position))
                 if group in settlements:
                     replies.dependent_request_ids.append(request_id)
+    for group in needs_room:
+        checked = unless_refused(tuple(by_group[group]))
+        by_group[group] = [*(checked if group in settlements else prepare(0, (), checked))]
     for group, (required, parts, _) in settlements.items():
         messages = by_group.get(group, [])
         if node.has_version(group, Behaviour.RELEASE_1_1):

@@ -50,5 +50,9 @@ def decode_prepare(data: bytes, body: int, end: int) -> tuple[int, int, list[Del
 
 
 def unless_refused(dependent: Parts) -> Parts:
-    """Run `dependent` unless an enqueue command has replied `Overflowed` since the last `prepare` of this entry."""
+    """Run `dependent` unless an enqueue command has replied `Overflowed` since the last `prepare` of this entry.
+
+    From `Behaviour.RELEASE_1_2` on, the queues must also have room for all messages in `dependent`. If one has not,
+    each of these enqueue commands replies `Overflowed`, although it is skipped.
+    """
     return frame(CommandKind.UNLESS_REFUSED, U64.pack(sum(map(len, dependent)))) + dependent

@@ -30,7 +30,7 @@ def enqueue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int
         request_id, count, uids = decode_enqueue(data, body, end)
         records, options = body + ENQUEUE_BODY.size + UID_BYTES * len(uids), None
     else:
-        request_id, count, uids, options = _decode_with_options(engine, data, body, end)
+        request_id, count, uids, options = decode_with_options(engine, data, body, end)
         records = enqueue_layout(data, command_offset)[0]
     if uids[1:]:
         uids = tuple(dict.fromkeys(uids))
@@ -63,7 +63,7 @@ def trace(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int)
         engine.observer.flagged = (end, decode_trace(data, body, end))
 
 
-def _decode_with_options(
+def decode_with_options(
     engine: Engine, data: bytes, body: int, end: int
 ) -> tuple[int, int, tuple[int, ...], MessageOptions]:
     """Like `decode_enqueue_with`, by the rules of the group's version."""

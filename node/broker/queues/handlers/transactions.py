@@ -3,10 +3,14 @@
 from collections.abc import Iterator
 
 from cluster.replication.state_machine import ApplyContext
-from node.broker.effects import Rejection
+from cluster.replication.steps import Steps
+from node.broker.effects import Overflowed, Rejection
 from node.broker.queues.commands.framing import MalformedCommand, decode_u64
 from node.broker.queues.commands.transactions import decode_prepare
 from node.broker.queues.engine import Engine
+from node.broker.queues.handlers.room import Offer, find_full_queue, read_offers
+from node.broker.queues.state.books import Exit
+from node.broker.queues.state.runs import count_of
 from node.broker.version import Behaviour
 
 
@@ -50,7 +54,31 @@ def prepare(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int
     engine.effects.reply(meta, request_id)
 
 
-def unless_refused(engine: Engine, _meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+def unless_refused(
+    engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int
+) -> Steps[None] | None:
     size_bytes = decode_u64(data, body, end)
     if engine.has_refused_messages and engine.version >= Behaviour.RELEASE_1_1:
         raise ConditionFailed(size_bytes)
+    if engine.version >= Behaviour.RELEASE_1_2 and (
+        offers := read_offers(engine, data, end, end + size_bytes)
+    ):
+        return _require_room(engine, meta, data, offers, size_bytes)
+    return None
+
+
+def _require_room(
+    engine: Engine, meta: ApplyContext, data: bytes, offers: list[Offer], size_bytes: int
+) -> Steps[None]:
+    """Refuse all offers unless every queue takes all of its messages. Only a full queue books them."""
+    if (full := (yield from find_full_queue(engine, data, offers))) is not None:
+        runs = [offer.run(meta.index) for offer in offers if full.uid in offer.uids]
+        count = sum(map(count_of, runs))
+        full.books.received += count
+        full.count_exit(Exit.REFUSED, count, runs)
+    elif all(engine.moved_away_uids.isdisjoint(offer.uids) for offer in offers):
+        return
+    for offer in offers:
+        engine.effects.reply_overflowed(meta, offer.request_id, Overflowed(((0, offer.message_count - 1),)))
+    engine.has_refused_messages = True
+    raise ConditionFailed(size_bytes)

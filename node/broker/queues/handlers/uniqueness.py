@@ -44,21 +44,21 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
     assert ids is not None
     if ids.awaits_sweep:  # a fanout admits several commands, and replicas differ in these
         finish(queue.sweep_unique_ids())
-    digests = digests_of(read_keys(_ID_HEADER_SELECTOR, data, *whole[OFFSET:RETURNS]))
+    digests = read_digests(data, whole)
     duplicates: list[Run] = []
     for run in runs:
         start, end = run[FIRST], run[FIRST] + run[COUNT]
         for at in range(start, end):
             if not (digest := digests[at - whole[FIRST]]):
                 continue
-            is_taken = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
+            is_taken = is_id_taken(queue, digest, engine, run[OFFSET])
             if is_taken and start < at:
                 yield _sub_run(run, start, at)
                 start = at
             if is_taken and queue.is_limited:
                 engine.follow_up(queue)
                 finish(queue.sweep_unique_ids())
-                is_taken = _is_id_taken(queue.uid, ids, digest, engine, run[OFFSET])
+                is_taken = is_id_taken(queue, digest, engine, run[OFFSET])
             if is_taken:
                 duplicates.append(_sub_run(run, at, start := at + 1))
             else:
@@ -69,8 +69,15 @@ def unique_parts(queue: Queue, whole: Run, runs: list[Run], engine: Engine, data
         queue.drop(join_adjacent(duplicates), Exit.DUPLICATE)
 
 
-def _is_id_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, command_offset: int) -> bool:
+def read_digests(data: bytes, run: Run) -> list[bytes]:
+    """Of the ids of a run's messages. A message without an id has an empty one."""
+    return digests_of(read_keys(_ID_HEADER_SELECTOR, data, *run[OFFSET:RETURNS]))
+
+
+def is_id_taken(queue: Queue, digest: bytes, engine: Engine, command_offset: int) -> bool:
     """An expired message may stay for long behind others. It loses its id here, so that no search passes it again."""
+    ids = queue.unique_ids
+    assert ids is not None
     settled = (
         engine.transaction_settles[1]
         if engine.transaction_settles and command_offset < engine.transaction_settles[0]
@@ -80,7 +87,7 @@ def _is_id_taken(uid: int, ids: UniqueIds, digest: bytes, engine: Engine, comman
     for holder in ids.holders(digest):
         if 0 < expiry_of(holder) <= engine.now:
             expired.append(holder)
-        elif (uid, *holder[:COUNT]) not in settled:
+        elif (queue.uid, *holder[:COUNT]) not in settled:
             return True
     for holder in expired:
         ids.remove(holder)

@@ -1,11 +1,17 @@
 """A shard checks the conditions of a commit in the entry that has its commands."""
 
+import random
+
 import pytest
 
 from node.broker.effects import Cancelled, Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
-from tests.broker.queues.driver import REQUEST_ID, Driver, config, enqueue, replies
+from node.broker.queues.state.books import Exit
+from node.message.properties import BasicProperties
+from node.message.records import pack_record
+from tests.broker.queues.driver import REQUEST_ID, Driver, config, enqueue, enqueue_with, replies
+from tests.broker.queues.whole_state import unbalanced
 
 ORDER = Delivery(uid=7, consumer=1, id=1)
 
@@ -34,6 +40,54 @@ def test_timeout_that_the_entry_of_a_commit_fires_stops_that_commit_alone(
     driver.ts += after_ms - 1
     assert replies(driver.run(forward(1), commands.sync_point(REQUEST_ID))) == expected
     assert (sum(driver.machine.counts(7)[:2]), driver.machine.counts(8)[0]) == (2 - count, count)
+
+
+@pytest.mark.parametrize(("room", "is_stored"), [(3, False), (4, True)])
+def test_commit_stores_all_of_its_messages_or_none(room: int, *, is_stored: bool) -> None:
+    driver = Driver()
+    driver.queue(7)
+    driver.queue(8, config(x_max_length=room, x_overflow="reject-publish-dlx", x_dead_letter_exchange=""))
+    answers = replies(driver.run(unless_refused(enqueue([7], 1) + enqueue([7, 8], 2) + enqueue([8], 2))))
+    assert [each == 0 for each in answers] == [is_stored] * 3
+    assert [driver.machine.counts(uid)[0] for uid in (7, 8)] == ([3, 4] if is_stored else [0, 0])
+    assert driver.machine.stored_queues()[8].books.left.get(Exit.REFUSED, 0) == (0 if is_stored else 4)
+    assert (bool(driver.machine.live()), unbalanced(driver.machine)) == (is_stored, "")
+
+
+def _random_messages(rng: random.Random) -> commands.Parts:
+    count = rng.randint(1, 3)
+    headers = [
+        {"x-deduplication-header": rng.choice("abc")} if rng.random() < 0.5 else {} for _ in range(count)
+    ]
+    records = [
+        pack_record("", "k", BasicProperties(headers=each), bytes(rng.choice((0, 1, 5)))) for each in headers
+    ]
+    ids = tuple([rng.choice((b"", b"a", b"b", b"c")) for _ in range(count)])
+    options = rng.choice(({}, {}, {"dedup_ids": ids}, {"delay_ms": 9_000}))
+    return enqueue_with([7], count, b"".join(records), **options)
+
+
+@pytest.mark.parametrize("rules", [{}, {"x_message_deduplication": True}, {"x_message_ttl": 0}])
+def test_commit_is_refused_exactly_if_one_of_its_messages_would_be(rules: dict[str, object]) -> None:
+    outcomes = set()
+    for seed in range(150):
+        rng = random.Random(seed)
+        limit = rng.choice(({"x_max_length": rng.randint(0, 4)}, {"x_max_length_bytes": rng.randint(0, 12)}))
+        prefetch, earlier = rng.choice((None, None, 1, 2, 0)), _random_messages(rng)
+        messages = _random_messages(rng) + _random_messages(rng)
+        alone, together = Driver(), Driver()
+        for driver in (alone, together):
+            driver.queue(7, config(x_overflow="reject-publish", **limit, **rules))
+            if prefetch is not None:
+                driver.attach(1, prefetch=prefetch)
+            driver.run(earlier)
+        before = together.machine.counts(7)
+        is_taken = replies(alone.run(messages)) == [0, 0]
+        answers = replies(together.run(prepare(0, [], unless_refused(messages))))
+        assert [each == 0 for each in answers] == [is_taken] * 2, seed
+        assert together.machine.counts(7) == (alone.machine.counts(7) if is_taken else before), seed
+        outcomes.add(is_taken)
+    assert outcomes == {True, False}
 
 
 def test_refusal_stops_the_acks_of_its_own_commit_alone() -> None:

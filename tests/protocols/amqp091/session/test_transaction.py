@@ -320,7 +320,7 @@ def test_end_of_the_channel_rolls_back(end: str) -> None:
 
 
 def test_refused_messages_fail_the_commit() -> None:
-    """As in RabbitMQ: the channel ends with 406; what was not refused is done."""
+    """As in RabbitMQ, the channel ends with 406."""
     broker = Loopback()
     client = _selected(broker, "q")
     group = _group(broker, "q")
@@ -334,6 +334,40 @@ def test_refused_messages_fail_the_commit() -> None:
     assert closed.reply_text == "PRECONDITION_FAILED - partial tx completion"
     assert (closed.failed_class_id, closed.failed_method_id) == (90, 20)
     assert broker.frontend.pending_bytes == 0
+
+
+@pytest.mark.parametrize("is_exclusive", [False, True])
+@pytest.mark.parametrize(("count", "reply"), [(3, m.TxCommitOk), (4, m.ChannelClose)])
+def test_queue_takes_a_whole_commit_or_nothing(
+    count: int, reply: type[m.Method], *, is_exclusive: bool
+) -> None:
+    broker = Loopback()
+    client = _selected(broker)
+    limit = {"x-max-length": 3, "x-overflow": "reject-publish"}
+    client.call(m.QueueDeclare(queue="q", exclusive=is_exclusive, arguments=limit), m.QueueDeclareOk)
+    client.publish("q", b"first")
+    client.publish("q", *[b"x"] * (count - 1))
+    client.call(m.TxCommit(), reply)
+    left = client.open(2).call(m.QueueDeclare(queue="q", passive=True), m.QueueDeclareOk, channel=2)
+    assert (left.message_count, broker.frontend.pending_bytes) == (3 if count == 3 else 0, 0)
+
+
+def test_refused_commit_neither_publishes_to_another_queue_of_the_shard_nor_acknowledges() -> None:
+    broker = Loopback()
+    full = next(
+        name for name in ("f" * size for size in range(1, 9)) if _group(broker, name) == _group(broker, "q")
+    )
+    client = _selected(broker, "q")
+    limit = {"x-max-length": 0, "x-overflow": "reject-publish"}
+    client.call(m.QueueDeclare(queue=full, durable=True, arguments=limit), m.QueueDeclareOk)
+    _opened(broker).publish("q", b"order")
+    client.call(m.BasicGet(queue="q"), m.BasicGetOk)
+    client.publish("q", b"reminder")
+    client.publish(full, b"invoice")
+    client.send(1, m.BasicAck(1))
+    client.call(m.TxCommit(), m.ChannelClose)
+    assert _opened(broker).call(m.BasicGet(queue="q"), m.BasicGetOk).redelivered
+    assert _count(broker, "q") == (0, 1)
 
 
 def test_confirms_and_transactions_exclude_each_other() -> None:
