@@ -15,7 +15,7 @@ from functools import partial
 from node.links.interfaces import LinkContext, State, Status, StopReason
 from node.links.link import STOP_TIMEOUT_MS, Link, LinkOptions
 from node.links.mqtt.notices import Notices
-from node.links.mqtt.session import Checkpoint, Session
+from node.links.mqtt.session import Checkpoint, Session, SessionOptions
 from node.links.mqtt.settings import BridgeSettings
 from node.links.mqtt.topics import Rule, TopicMapper
 
@@ -25,7 +25,7 @@ class Bridge:
 
     Args:
         checkpoint: that of its last `Status`, under whichever owner and settings.
-        has_successor: whether another bridge has its remote session, now that it is deleted.
+        find_successor: gives the options of the bridge that has its remote session, now that it is deleted, if any.
         is_upgraded: whether each possible owner knows `Checkpoint.in_step_at` and overlaps.py.
     """
 
@@ -34,11 +34,11 @@ class Bridge:
         context: LinkContext,
         settings: BridgeSettings,
         checkpoint: str,
-        has_successor: Callable[[], bool] = lambda: False,
+        find_successor: Callable[[], SessionOptions | None] = lambda: None,
         is_upgraded: Callable[[], bool] = lambda: True,
     ) -> None:
         self._is_upgraded = is_upgraded
-        self._has_successor = has_successor
+        self._find_successor = find_successor
         self._context = context
         self._settings = settings
         self._status = Status(since_ms=context.now_ms())
@@ -77,8 +77,9 @@ class Bridge:
             return
         for link in self._links:
             link.tick()
-        if self._stop_reason is StopReason.DELETED and not self._remote.has_left and self._has_successor():
-            self._remote.close()
+        is_deleted = self._stop_reason is StopReason.DELETED
+        if is_deleted and not self._remote.has_left and (successor := self._find_successor()):
+            self._remote.hand_over(successor)
         self._local.tick(may_dial=self._stop_reason is None)
         # An owner that is cut off from its cluster must not take the remote session from its successor.
         is_owner = self._local.client is not None and self._context.has_lease()

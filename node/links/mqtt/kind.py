@@ -35,22 +35,23 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[BridgeSettings]) 
             start.context,
             settings,
             start.progress.checkpoint,
-            partial(_is_session_configured, metadata, remote),
+            partial(_find_configured_session, metadata, remote),
             lambda: metadata.version >= Behaviour.RELEASE_1_1,
         ),
         details={"local_client_id": local.connect.client_id, "client_id": remote.connect.client_id},
     )
 
 
-def _is_session_configured(metadata: MetadataMachine, remote: SessionOptions) -> bool:
-    """Whether a bridge names this session, such as one that was deleted and at once added again."""
+def _find_configured_session(metadata: MetadataMachine, remote: SessionOptions) -> SessionOptions | None:
+    """Of a bridge that names this session, such as one that was deleted and at once added again."""
     for parameter in metadata.parameters.of_components([MQTT_BRIDGE.component]):
         value = parameter.value
         if isinstance(value, dict) and value.get("client-id") == remote.connect.client_id:
             with suppress(ValueError):
-                if {*map(str, parse_bridge(parameter.vhost, value).remote.uris)} & {*map(str, remote.uris)}:
-                    return True
-    return False
+                other = parse_bridge(parameter.vhost, value).remote
+                if {*map(str, other.uris)} & {*map(str, remote.uris)}:
+                    return other
+    return None
 
 
 def _describe_topics(rules: Sequence[Rule], first: str) -> str:

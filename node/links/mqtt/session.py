@@ -16,6 +16,7 @@ from node.links.mqtt.client import MqttClient, Phase
 from node.links.mqtt.destination import Limits, MqttDestination
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.notices import Notices
+from node.links.mqtt.overlaps import covering_filters
 from node.links.mqtt.packets import Answer, Connect
 from node.links.mqtt.source import MqttSource
 from node.links.mqtt.subscriptions import Subscriptions
@@ -52,7 +53,11 @@ class Checkpoint(NamedTuple):
 class SessionIntent(Enum):
     STAY = auto()
     DISCARD = auto()  # connect once more, with a clean session
+    HAND_OVER = auto()  # connect once more, to remove the filters that its successor lacks
     LEAVE = auto()
+
+
+_LAST_LOGINS: Final = (SessionIntent.DISCARD, SessionIntent.HAND_OVER)
 
 
 class Session:
@@ -85,6 +90,7 @@ class Session:
         self._context, self._options, self._notices = context, options, notices
         self._connect_packet = options.connect
         self._intent = SessionIntent.STAY
+        self._unwanted_filters: Sequence[str] = ()  # by its successor
         self._client: MqttClient | None = None
         self._backoff = Backoff(options.reconnect_ms, max(options.reconnect_ms, RECONNECT_MS_MAX))
         self._ids_synced_with = checkpoint.in_step_at
@@ -120,7 +126,7 @@ class Session:
         now_ms = self._context.now_ms()
         if self._client is not None:
             self._client.tick()
-        elif (self._intent is SessionIntent.DISCARD or may_dial) and self._backoff.is_due(now_ms):
+        elif (self._intent in _LAST_LOGINS or may_dial) and self._backoff.is_due(now_ms):
             self._dial()
         if (client := self.client) is not None:
             if now_ms > self._opened_ms + RECONNECT_MS_MAX:
@@ -179,6 +185,20 @@ class Session:
         else:
             self.close()
 
+    def hand_over(self, successor: SessionOptions) -> None:
+        """Leave the session and its messages to another bridge, but not its own filters. It may be called again."""
+        if self._intent not in (SessionIntent.STAY, SessionIntent.DISCARD):
+            return
+        kept = {*successor.filters, *covering_filters(successor.filters)}
+        self._unwanted_filters = [each for each in self.subscriptions.filters if each not in kept]
+        self.close()
+        if self._unwanted_filters and (
+            expiry_s := successor.connect.expiry_s
+        ):  # else its login ends the session
+            self._intent = SessionIntent.HAND_OVER
+            self._connect_packet = replace(self._connect_packet, expiry_s=expiry_s)
+            self._backoff.reset()
+
     def close(self) -> None:
         if self._client is not None:
             self._client.close()
@@ -220,8 +240,9 @@ class Session:
     def on_answer(self, answer: Answer) -> None:
         client = self._client
         assert client is not None
-        if self._intent is SessionIntent.DISCARD:
+        if self._intent in _LAST_LOGINS:
             self._intent = SessionIntent.LEAVE
+            self.subscriptions.remove(client, self._unwanted_filters)
             client.log_out()
         elif answer.kind is PacketType.CONNACK:
             self._on_connack(client, answer)

@@ -11,6 +11,7 @@ from node.links.mqtt import packets
 from node.links.mqtt.client import REQUEST_TIMEOUT_MS, MqttClient
 from node.links.mqtt.notices import Notices
 from node.links.mqtt.overlaps import FilterPrecedence, covering_filters, overlap
+from node.links.mqtt.strays import FilterGuesser
 from node.protocols.mqtt.wire.properties import SUBSCRIPTION_ID_AVAILABLE
 
 RETRY_MS: Final = 10_000
@@ -42,6 +43,9 @@ class Subscriptions:
         self._covering_filters = covering_filters(wanted)
         self._failures_by_filter = dict.fromkeys(self._covering_filters, 0)  # since each was last granted
         self._known_filters = dict.fromkeys(former)
+        self._former_filters = tuple(self._known_filters)  # their messages may still wait
+        self._guesser = FilterGuesser()
+        self._guessed_filters: list[str] = []  # to be removed
         self._notices = notices
         self._is_upgraded = is_upgraded
         self._has_identifiers = False  # the broker
@@ -68,6 +72,16 @@ class Subscriptions:
     def covers(self, topic: str) -> bool:
         """Whether a topic that no wanted filter matches comes by one that stands for several."""
         return any(each not in self._wanted and overlap(topic, each) for each in self._planned)
+
+    def note_stray(self, topic: str) -> None:
+        """A message has come for which the bridge has no filter, so the session may have an unknown one."""
+        if not any(overlap(topic, each) for each in self._former_filters):
+            self._guessed_filters += self._guesser.guess(topic, self._notices.now_ms())
+
+    def remove(self, client: MqttClient, filters: Iterable[str]) -> None:
+        """Nothing waits for the answers."""
+        for each in filters:
+            client.write(packets.unsubscribe(client.version, next(self._packet_ids), each))
 
     def connected(self, client: MqttClient, connack: packets.Answer) -> None:
         """In 3.1.1 a filter that is subscribed again brings all its retained messages again."""
@@ -117,6 +131,8 @@ class Subscriptions:
             self._send_next_changes(client)
 
     def tick(self, client: MqttClient, now_ms: int) -> None:
+        guessed, self._guessed_filters = self._guessed_filters, []
+        self.remove(client, [each for each in guessed if each not in self._planned])
         if self._requests and now_ms > self._asked_ms + REQUEST_TIMEOUT_MS:
             client.end(f"a subscription has had no answer for {REQUEST_TIMEOUT_MS // 1000} s")
         elif not self._requests and now_ms > self._asked_ms + RETRY_MS:

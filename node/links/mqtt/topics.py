@@ -56,6 +56,8 @@ class TopicMapper:
         if not positions:
             if not self._subscriptions.covers(old):
                 self._notices.drop(message, "the bridge no longer has a filter for it")
+                if not message.fault:
+                    self._subscriptions.note_stray(old)
             return False
         if message.identifiers and self._subscriptions.precedence.is_duplicate(old, message.identifiers):
             return False
