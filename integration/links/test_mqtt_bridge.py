@@ -82,7 +82,7 @@ def test_the_steps_of_the_manual(hub: Hub) -> None:
         far.subscribe("site7/sensors/hall")
         near.publish("sensors/hall", b"21", UserProperty=("unit", "C"))
         far.publish("site7/commands/door", b"open", CorrelationData=b"\xff")
-        assert far.message().properties.UserProperty == [("unit", "C")]
+        assert far.message().properties.UserProperty == [("unit", "C"), ("x-bridge-hops", "1")]
         assert near.message().properties.CorrelationData == b"\xff"
         assert ":password" not in str(hub.row()) + hub.node.log()
 

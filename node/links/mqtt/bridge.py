@@ -15,6 +15,7 @@ from functools import partial
 from node.links.interfaces import LinkContext, State, Status, StopReason
 from node.links.link import STOP_TIMEOUT_MS, Link, LinkOptions
 from node.links.mqtt.notices import Notices
+from node.links.mqtt.packets import V5
 from node.links.mqtt.session import Checkpoint, Session, SessionOptions
 from node.links.mqtt.settings import BridgeSettings
 from node.links.mqtt.topics import Rule, TopicMapper
@@ -57,17 +58,21 @@ class Bridge:
         self._sessions = (local, remote)
         # A direction without rules still acknowledges what its former rules have left.
         self._links = (
-            self._make_link(local, remote, settings.outward),
-            self._make_link(remote, local, settings.inward),
+            self._make_link(local, remote, settings.outward, "out"),
+            self._make_link(remote, local, settings.inward, "in"),
         )
         self._stop_reason: StopReason | None = None
         self._last_reachable_ms = context.now_ms()
         self._unreachable_for_ms = 0  # for how long a source has been out of reach
 
-    def _make_link(self, source: Session, destination: Session, rules: Sequence[Rule]) -> Link:
+    def _make_link(
+        self, source: Session, destination: Session, rules: Sequence[Rule], direction: str
+    ) -> Link:
+        local, remote = self._settings.local, self._settings.remote
+        way = f"{local.connect.client_id} {direction}" if remote.connect.version == V5 else ""
         options = LinkOptions(
             TopicMapper(
-                rules, source.subscriptions, self._notices, drops_refused=self._settings.remote.drops_refused
+                rules, source.subscriptions, self._notices, drops_refused=remote.drops_refused, way=way
             )
         )
         return Link(self._context, source.source.open, destination.destination.open, options)

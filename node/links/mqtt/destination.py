@@ -21,7 +21,7 @@ from dataclasses import dataclass
 from itertools import chain
 from typing import Final, cast
 
-from node.limits import MQTT_BRIDGE_PACKET_IDS
+from node.limits import MQTT_BRIDGE_PACKET_IDS, MQTT_PROPERTIES_BYTES_MAX
 from node.links.ends import DestinationEvents, Message
 from node.links.mqtt.client import REQUEST_TIMEOUT_MS, MqttClient
 from node.links.mqtt.message import DeliveryProgress, MqttMessage
@@ -36,6 +36,7 @@ BLOCKED_AFTER_MS: Final = 10_000
 UNANSWERED_BYTES_MAX: Final = 1 << 20
 """QoS 0 has no answers. So a ping follows so many bytes of it, and as many more may be written before its answer."""
 _ALL_PACKET_ID_BITS: Final = (1 << MQTT_BRIDGE_PACKET_IDS + 1) - 2
+_PROPERTIES_BYTES_MAX: Final = MQTT_PROPERTIES_BYTES_MAX - 5  # the expiry may follow
 
 
 @dataclass(slots=True, frozen=True)
@@ -379,6 +380,11 @@ class MqttDestination:
         head, limits = message.head, self._limits
         qos, retain = min(head.qos, limits.qos_max), head.retain and limits.retains
         variant = (client.version, qos, retain, is_dup, (), head.expiry_left_s(now_ms))
+        if message.hops and len(head.properties) + len(message.hops) <= _PROPERTIES_BYTES_MAX:
+            marked = head._replace(properties=head.properties + message.hops)
+            pieces, size_bytes, _ = template(marked, (message.body,), variant)
+            if size_bytes <= limits.packet_bytes_max:
+                return packet_id.to_bytes(2).join(pieces)
         return packet_id.to_bytes(2).join(template(head, (message.body,), variant)[0])
 
     def _refuse(self, client: MqttClient, message: MqttMessage, reason: str) -> None:

@@ -8,6 +8,7 @@ from node.limits import MQTT_TOPIC_LEVELS_MAX
 from node.links.ends import Message
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.notices import REMEDY_TEXT, Notices
+from node.links.mqtt.rings import RING_TEXT, record_hop
 from node.links.mqtt.subscriptions import Subscriptions
 from node.protocols.mqtt.wire.fields import STRING_BYTES_MAX
 
@@ -36,11 +37,16 @@ class Rule:
 
 
 class TopicMapper:
-    """The `Rewrite` of one direction. The first rule that matches gives the name, and the highest gives the QoS."""
+    """The `Rewrite` of one direction. The first rule that matches gives the name, and the highest gives the QoS.
+
+    Args:
+        way: tells this bridge and direction from all others. "": its version of MQTT cannot record hops.
+    """
 
     def __init__(
-        self, rules: Sequence[Rule], source: Subscriptions, notices: Notices, *, drops_refused: bool
+        self, rules: Sequence[Rule], source: Subscriptions, notices: Notices, *, drops_refused: bool, way: str
     ) -> None:
+        self._way = way
         self._subscriptions = source
         self._drops_refused = drops_refused
         self._rules = rules
@@ -69,6 +75,9 @@ class TopicMapper:
             return False
         if message.fault:
             message.fault = f"{message.title} cannot be forwarded: {message.fault}; {REMEDY_TEXT}"
+        elif self._way and not record_hop(message, self._way):
+            self._notices.drop(message, RING_TEXT)
+            return False
         topic = self._rules[min(positions)].rename(old)
         if topic == old:
             return True

@@ -25,13 +25,16 @@ def numbers(count, size_bytes=0):
 
 
 class Device:
-    """It gets all that others publish, at QoS 0 unless told otherwise, and acknowledges nothing."""
+    """It gets all that others publish, at QoS 0 unless told otherwise, and acknowledges nothing.
 
-    def __init__(self, broker, qos=0, **login):
+    With its default `options`, Warren takes it for a bridge.
+    """
+
+    def __init__(self, broker, qos=0, options=wire.NO_LOCAL | wire.RETAIN_AS_PUBLISHED, **login):
         self._broker, self._decoder, self.messages = broker, wire.Decoder(), []
         self._conn = broker.accept(self, "mqtt")
         broker.receive(self._conn, wire.connect("", **login))
-        broker.receive(self._conn, wire.subscribe(1, ("#", qos | wire.NO_LOCAL | wire.RETAIN_AS_PUBLISHED)))
+        broker.receive(self._conn, wire.subscribe(1, ("#", qos | options)))
         broker.wait(2)
 
     def feed(self, chunks):

@@ -62,7 +62,7 @@ def test_properties_pass_and_the_expiry_runs_on(sites):
     sites.b.is_down = False
     sites.wait(4)
     (message,) = sites.far.messages
-    assert message.properties == [*passed, ("message_expiry", 95)]
+    assert message.properties == [*passed, ("user_property", ("x-bridge-hops", "1")), ("message_expiry", 95)]
     assert (sites.status.forwarded, sites.status.dropped, sites.status.stalled_ms) == (1, 1, 0)
 
 

@@ -15,6 +15,7 @@ from node.broker.queues.mqtt.commands import QUEUE_PACKET_ID_MAX
 from node.broker.topics.subscriptions import Subscription, session_queue_name
 from node.limits import MQTT_BRIDGE_PACKET_IDS
 from node.protocols.mqtt.connection.events import Acks
+from node.protocols.mqtt.hops import HOPS_PREFIX, split_hops
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import pack_records
 from node.protocols.mqtt.session.client import MqttClient
@@ -125,6 +126,8 @@ class Outbound:
         session, identifier = self.session, options.identifier
         context = session.context
         qos = header.qos if header.qos < options.qos else options.qos
+        if HOPS_PREFIX in header.properties and not (options.retain_as_published and self._is_bridge()):
+            header = header._replace(properties=split_hops(header.properties)[1])
         size_bytes, skipped = session.mqtt.send_publishes(
             header,
             payloads,
@@ -153,6 +156,10 @@ class Outbound:
         if skipped:  # too large for the client, and so as good as delivered (MQTT 5, 3.1.2.11.4)
             session.service.counters.dropped += len(skipped)
             self.complete(skipped if qos else ())
+
+    def _is_bridge(self) -> bool:
+        """MQTT 5 has these two options for bridges (3.8.3.1)."""
+        return any(each.no_local and each.retain_as_published for each in self.session.filters.values())
 
     def resume(self, released: Sequence[int]) -> None:
         """Repeat PUBREL for the deliveries that an earlier connection has not completed."""
