@@ -572,6 +572,11 @@ class Config(BaseSettings):
         description="CONNACK offers subscription identifiers; turn it off for Node-RED in MQTT 5, which drops a "
         "message that has several",
     )
+    mqtt_check_client_id: bool = Field(
+        False,
+        description="an MQTT client that names a client id needs the configure permission on that session's queue, "
+        "so that no user can occupy the id of another's device",
+    )
     mqtt_drop_forbidden: bool = Field(
         False,
         description="a forbidden MQTT publish or will is dropped, counted and logged, where it would otherwise end "

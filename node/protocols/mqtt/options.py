@@ -23,6 +23,7 @@ class MqttOptions:
         queues_qos0: False: a persistent session gets no message at QoS 0 from the time when its client was away.
         offers_subscription_ids: False: CONNACK denies them. A client that sets one all the same gets it.
         refuses_as_quota: a publish that a queue refuses gets the reason code "quota exceeded".
+        checks_client_id: to name a client id, a client needs the configure permission on its session's queue.
         drops_forbidden: a forbidden publish that no reason code can refuse is dropped, and so is a forbidden will.
             False: the connection ends.
     """
@@ -41,4 +42,5 @@ class MqttOptions:
     queues_qos0: bool = True
     offers_subscription_ids: bool = True
     refuses_as_quota: bool = False
+    checks_client_id: bool = False
     drops_forbidden: bool = False

@@ -66,6 +66,7 @@ def _options(config: Config) -> MqttOptions:
         queues_qos0=config.mqtt_queue_qos0,
         offers_subscription_ids=config.mqtt_offer_subscription_ids,
         refuses_as_quota=config.mqtt_full_queue_quota_exceeded,
+        checks_client_id=config.mqtt_check_client_id,
         drops_forbidden=config.mqtt_drop_forbidden,
     )
 

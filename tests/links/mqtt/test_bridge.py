@@ -9,6 +9,7 @@ from node.links.interfaces import State, StopReason
 from node.links.manager import LinkManager, ManagerOptions
 from node.links.mqtt import source
 from node.management.links import LinkChanges
+from node.protocols.mqtt.session.service import MqttService
 from tests.links.mqtt.sites import Device, Sites, change, kept_filters, numbers, topic
 from tests.sweeps import sweep
 
@@ -265,3 +266,18 @@ def test_a_full_direction_does_not_hold_up_the_answers_of_the_other(sites):
     sites.far.publish("in", *numbers(5))
     sites.wait(1)
     assert sites.near.payloads == numbers(5)
+
+
+def test_the_local_client_id_needs_no_permission(sites):
+    service = sites.a.core.service(MqttService)
+    service.options = replace(service.options, checks_client_id=True)
+    change(
+        sites.a,
+        changes.add_user(0, "ann", b"salt", b"hash"),
+        changes.set_permissions(0, "ann", "/", "^$", ".*", "^$"),
+    )
+    sites.context = replace(sites.context, local_login=lambda: ("ann", "ann"))
+    sites.start(topic(direction="in"))
+    sites.far.publish("t", b"x")
+    sites.wait(1)
+    assert sites.near.topics == ["t"]

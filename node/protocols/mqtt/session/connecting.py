@@ -49,6 +49,8 @@ def take_session(session: MqttClient, packet: Connect) -> Generator[None, Any, S
     vhost = yield from log_in(session, packet, charges.LOGIN.plus(login_bytes))
     yield from _await_shards(session, vhost)
     check_vhost(session, vhost)
+    if service.options.checks_client_id and packet.client_id and not session.is_internal:
+        yield from _check_client_id(session, vhost)
     packet = yield from _check_will(session, vhost, packet)
     if packet.will is not None and (yield from _adds_retained_in_alarm(session, vhost, packet.will)):
         yield from session.admit(charges.RETAINED.times(1, size_bytes))
@@ -85,6 +87,12 @@ def await_will(session: MqttClient) -> Script:
     """The will of the last owner must come before what the client publishes now."""
     uid = session.node.metadata.vhosts.uid_of(session.vhost)
     yield from session.script.ask(session.home, mqtt_commands.await_will, uid, session.client_id)
+
+
+def _check_client_id(session: MqttClient, vhost: str) -> Script:
+    queue = session_queue_name(session.client_id)
+    if error := (yield from session.decided(partial(queue_error, session, queue, "configure", vhost=vhost))):
+        raise refusal_of(session, f"its client id needs a permission (mqtt_check_client_id): {error}")
 
 
 def _check_will(session: MqttClient, vhost: str, packet: Connect) -> Generator[None, Any, Connect]:

@@ -119,3 +119,22 @@ def record_refusals(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
     monkeypatch.setattr(fleet.cluster, "_carry_out", record)
     return reasons
+
+
+@pytest.mark.parametrize("version", [4, 5])
+@pytest.mark.parametrize("is_clean", [True, False])
+@pytest.mark.parametrize("is_checked", [True, False])
+def test_checked_client_id_cannot_be_occupied(is_checked: bool, is_clean: bool, version: int) -> None:
+    fleet = Fleet(1, checks_client_id=is_checked)
+    ann, bob = [add_user(fleet, name, allowed=f"^(amq|mqtt-subscription-{name}-)") for name in ("ann", "bob")]
+    attempts = [("ann-1", bob), ("ann-1", ann), ("bob-1", bob)]
+    codes = [
+        fleet.connect(name, 1, version, clean=is_clean, **login).connack.reason for name, login in attempts
+    ]
+    refused = NOT_AUTHORIZED if version == 5 else 5
+    assert codes == ([refused, 0, 0] if is_checked else [0, refused, 0])
+
+
+def test_assigned_client_id_needs_no_permission() -> None:
+    fleet = Fleet(1, checks_client_id=True)
+    assert fleet.connect("", **add_user(fleet, "ann", allowed="^amq[.]topic$")).connack.reason == 0
