@@ -199,6 +199,7 @@ class QueueMachine:
     def rolled_back(self, now: int) -> None:
         """No timer has fired since the rollback, so not even a delayed message has got a number."""
         if self.version >= Behaviour.RELEASE_1_1:
+            self._engine.version = self.version
             for part in self._parts:
                 part.rolled_back(now)
             self.changes += 1

@@ -9,6 +9,8 @@ from node.broker.queues import checksums
 from node.broker.queues.checkpoint import machine_rows
 from node.broker.queues.checkpoint.layout import OVERFLOW_KEY
 from node.broker.queues.commands import CommandKind
+from node.broker.queues.commands.admin import decode_create_queue
+from node.broker.queues.commands.framing import U64
 from node.broker.queues.commands.special_ids import AUDIT_UIDS
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers import (
@@ -25,12 +27,17 @@ from node.broker.queues.kinds import kind_for
 from node.broker.queues.part import Handler, ShardPart, StoredRows
 from node.broker.queues.replay import handlers as replay
 from node.broker.queues.sizes import count_queue_memory
+from node.broker.queues.state.queue import Queue
 from node.broker.queues.streams import handlers as streams
 from node.broker.queues.streams.kind import stream_of
 from node.broker.version import Behaviour
 from node.sizes import Holder, Sizes
 
+LOST_STREAMS_RETURN_MS = 7 * 24 * 3_600_000
+"""For so long after a rollback, a new stream may be one that was lost whole, and whose offsets readers remember."""
+
 _OVERFLOW_PREFIX = b"Z"
+_ROLLBACK_KEY = b"R"
 
 HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[None] | None]] = {
     CommandKind.ENQUEUE: publishing.enqueue,
@@ -56,7 +63,6 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
     CommandKind.UNLESS_REFUSED: transactions.unless_refused,
     CommandKind.GET: gets.get_one,
     CommandKind.GET_SOME: gets.get_some,
-    CommandKind.CREATE_QUEUE: admin.create_queue,
     CommandKind.CHANGE_QUEUE: admin.change_queue,
     CommandKind.BACKFILL: admin.backfill,
     CommandKind.DELETE_QUEUE: admin.delete_queue,
@@ -90,15 +96,23 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
 class QueuePart(ShardPart):
     """Its state is the engine, whose timers and unfinished work the machine reads without this class."""
 
-    KEY_PREFIXES = b"0QX" + _OVERFLOW_PREFIX
+    KEY_PREFIXES = b"0QX" + _OVERFLOW_PREFIX + _ROLLBACK_KEY
 
     def __init__(self, engine: Engine) -> None:
         super().__init__(engine)
         self.state = engine
         self._saved_overflow_origins: set[int] = set()
+        self._rollback_ts = self._saved_rollback_ts = 0  # of the last one; 0: there was none
 
     def handlers(self) -> Mapping[int, Handler]:
-        return {kind: partial(handler, self._engine) for kind, handler in HANDLERS.items()}
+        handlers = {kind: partial(handler, self._engine) for kind, handler in HANDLERS.items()}
+        return {**handlers, CommandKind.CREATE_QUEUE: self._create_queue}
+
+    def _create_queue(self, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+        engine, count = self._engine, len(self._engine.queues)
+        admin.create_queue(engine, meta, data, body, end)
+        if 0 < self._rollback_ts > meta.ts - LOST_STREAMS_RETURN_MS and len(engine.queues) > count:
+            self._skip_lost_offsets(engine.queues[decode_create_queue(data, body, end)[1]], meta.ts)
 
     def take_rows(self, version: int, *, full: bool) -> list[Row]:
         engine, is_new_format = self._engine, version >= Behaviour.RELEASE_0_4
@@ -112,6 +126,9 @@ class QueuePart(ShardPart):
                 for node in nodes
             ]
             self._saved_overflow_origins = set(origins)
+        if self._rollback_ts != (0 if full else self._saved_rollback_ts):
+            rows.append((_ROLLBACK_KEY, U64.pack(self._rollback_ts)))
+            self._saved_rollback_ts = self._rollback_ts
         return rows
 
     def take_early_rows(self, version: int) -> list[Row]:
@@ -120,7 +137,9 @@ class QueuePart(ShardPart):
     def restore(self, version: int, rows: StoredRows) -> Steps[None]:
         engine = self._engine
         origins = {key for key, _ in rows if key[:1] == _OVERFLOW_PREFIX and len(key) == OVERFLOW_KEY.size}
-        rows[:] = [row for row in rows if row[0] not in origins]
+        times = [U64.unpack(value)[0] for key, value in rows if key == _ROLLBACK_KEY]
+        self._rollback_ts = self._saved_rollback_ts = max(times, default=0)
+        rows[:] = [row for row in rows if row[0] not in origins and row[0] != _ROLLBACK_KEY]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         dirty.take_orphan_rows(rows)
         yield
@@ -140,12 +159,22 @@ class QueuePart(ShardPart):
         engine.effects.unreported_overflows.discard(node)
 
     def rolled_back(self, now: int) -> None:
-        for uid, queue in self._engine.stored.items():
-            if uid not in AUDIT_UIDS and (stream := stream_of(queue)) is not None:
-                stream.skip_lost_offsets(now, queue.settings.initial_offset)
-                self._engine.dirty.touch(uid)
+        self._expect_lost_streams(now)
+        for queue in self._engine.stored.values():
+            self._skip_lost_offsets(queue, now)
+
+    def _skip_lost_offsets(self, queue: Queue, now: int) -> None:
+        if queue.uid not in AUDIT_UIDS and (stream := stream_of(queue)) is not None:
+            stream.skip_lost_offsets(now, queue.settings.initial_offset)
+            self._engine.dirty.touch(queue.uid)
+
+    def _expect_lost_streams(self, now: int) -> None:
+        if self._engine.version >= Behaviour.RELEASE_1_2:
+            self._rollback_ts = now
 
     def drop_sources(self) -> None:
+        """A shard that has lost nothing itself may still get a stream whose declaration was lost."""
+        self._expect_lost_streams(self._engine.now)
         internal.drop_all_sources(self._engine)
         internal.forget_forwarded_ids(self._engine)
 

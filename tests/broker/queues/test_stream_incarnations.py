@@ -8,8 +8,10 @@ from node.broker.effects import Cancelled, Reply
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageOptions, QueueConfig
 from node.broker.queues.machine import QueueMachine
+from node.broker.queues.queue_part import LOST_STREAMS_RETURN_MS
 from node.broker.version import NEWEST, Behaviour
 from node.message.field_types import encode_table
+from tests.broker.queues.driver import Driver, config
 
 UID = 1 << 16
 RECORDS = [(1).to_bytes(8) + b"x"]
@@ -66,3 +68,22 @@ def test_pinned_reader_is_cancelled_instead_of_getting_a_message_of_a_new_incarn
 
 def test_reader_is_not_pinned_before_the_upgrade() -> None:
     assert Shard(Behaviour.RELEASE_0_5).attach(1, 0) is None
+
+
+@pytest.mark.parametrize(
+    ("after_ms", "skips"), [(LOST_STREAMS_RETURN_MS - 9, True), (LOST_STREAMS_RETURN_MS, False)]
+)
+def test_new_stream_skips_offsets_for_a_week_after_a_recovery_also_after_a_restart(
+    after_ms: int, *, skips: bool
+) -> None:
+    driver = Driver()
+    driver.queue(7, config(x_queue_type="stream"))
+    driver.checkpoint()
+    driver.run(commands.drop_all_sources())
+    driver.checkpoint()
+    driver.machines[1] = driver.restored()
+    driver.wait(after_ms)
+    for uid in (7, 8):
+        driver.queue(uid, config(x_queue_type="stream"))
+    for machine in driver.machines.values():
+        assert [machine.stream(uid).next_offset > 0 for uid in (7, 8)] == [False, skips]

@@ -209,6 +209,32 @@ def test_gaps_are_neither_lag_nor_merged_and_outlast_their_incarnations(
     assert [(each.lag + each.missed) for each in read_readers(shard, uid)] == [12]
 
 
+@pytest.mark.parametrize("event", ["restore", "recovery"])
+def test_stream_that_is_lost_whole_gives_out_no_offset_again(event: str) -> None:
+    cluster = placed(3, replicas=3)
+    backup = finish(cluster, 1, begin(cluster, 1))
+
+    def starve(sim: SimNode, envelope: Envelope) -> None:
+        envelope.messages = [each for each in envelope.messages if 1 not in (sim.id, each[1].target)]
+
+    cluster.world.on_send.append(starve)
+    wait(cluster, 10_000)
+    declare(cluster, client := client_of(cluster, 2), "s", STREAM, durable=True)
+    assert publish(cluster, client, "s", 3) == [True] * 3
+    if event == "restore":
+        cluster = RestoredCluster(backup, now_ms=cluster.world.now_ms)
+    else:
+        for node in (2, 3):
+            cluster.retire(node)
+        wait(cluster, 3_000)
+        recover(cluster, 1, "n2", "n3")
+    wait(cluster, 3_000)
+    assert cluster.cores[1].metadata.topology.queue("/", "s") is None
+    declare(cluster, client := client_of(cluster, 1), "s", STREAM, durable=True)
+    publish(cluster, client, "s", 2)
+    assert len(offsets(cluster, 3)) == 2
+
+
 def test_delivery_tag_of_the_lost_cluster_settles_nothing() -> None:
     cluster = started(1, 1)
     declare(cluster, client := client_of(cluster, 1), "q", durable=True)
