@@ -186,6 +186,11 @@ class Config(BaseSettings):
         description="where shovels, federation and MQTT bridges may connect: mq.example.com:5671,*.example.com,"
         "10.0.0.0/8,!10.0.0.1,...; *: anywhere but to link-local addresses; none: only within this cluster",
     )
+    trust_external_link_creators: bool = Field(
+        True,
+        description="a link that an OAuth 2, LDAP or HTTP administrator has set up has all permissions in this "
+        "cluster, also after that account is closed; false: it needs a stored creator, or a user in its local URI",
+    )
 
     tls_certificate_file: FileField = Field(
         None, description="certificate of this node for clients, in PEM; reloaded when the file changes"

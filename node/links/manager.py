@@ -213,11 +213,16 @@ class LinkManager:
 
     def _assign(self) -> None:
         metadata, links = self._core.metadata, self._catalog.links
+        trusts_creators = self._core.frontend.context.options.trusts_external_link_creators
         refused, self._refused_links, self._waiting_links = self._refused_links, {}, {}
         for link, desired in links.items():
             if desired.record is None or desired.record.is_paused or not self._owns(desired):
                 continue
             reason = desired.error or permissions.refusal(metadata, desired.record)
+            if not (reason or trusts_creators) and permissions.has_unchecked_creator(
+                desired.record, desired.uris
+            ):
+                reason = permissions.UNCHECKED_CREATOR_REFUSAL
             if not reason and desired.spec is not None:
                 reason = permissions.authors_refusal(metadata, desired.spec.authors)
             if not reason and link not in self._instances:

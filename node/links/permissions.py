@@ -2,11 +2,13 @@
 
 A token expires, and a directory is asked with the user's password. So the permissions of such a creator are not known
 later. An administrator could grant them all to a stored user anyway; any other names a user in the local URI.
+Such an administrator's links outlast its account, so they are marked, and a setting refuses them.
 """
 
 from collections.abc import Hashable, Iterable, Sequence
 from typing import Final
 
+from node.broker.events import INTERNAL_USER
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import AuthorRecord, LinkCreator, LinkPermissions, LinkRecord, UserRecord
 from node.limits import NEVER_MS
@@ -24,6 +26,10 @@ _EXTERNAL_USER_REFUSAL: Final = (
     "name a user in the local URI, as in amqp://user:password@/vhost"
 )
 _CHANGE_CREATOR_HINT: Final = "set the parameter again as another user"
+UNCHECKED_CREATOR_REFUSAL: Final = (
+    "trust_external_link_creators is false, so a token or a directory lends a link no permissions: "
+    "set the parameter as a stored user, or name one in the local URI, as in amqp://user:password@/vhost"
+)
 
 
 def check_creator(
@@ -43,6 +49,19 @@ def check_creator(
             raise ValueError(
                 f"user {creator.name!r} may not connect to vhost {vhost!r}: {_vhost_hint(vhost)}"
             )
+
+
+def is_unchecked(creator: LinkCreator, uris: Iterable[Uri]) -> bool:
+    """Whether a local end has all permissions from an account of whose end Warren would not learn."""
+    return (
+        creator.permissions == LinkPermissions.ALL
+        and creator.name != INTERNAL_USER
+        and bool(_local_vhosts(uris))
+    )
+
+
+def has_unchecked_creator(record: LinkRecord, uris: Iterable[Uri]) -> bool:
+    return is_unchecked(LinkCreator(record.creator, LinkPermissions(record.permissions)), uris)
 
 
 def refusal(metadata: MetadataMachine, record: LinkRecord) -> str:

@@ -8,6 +8,7 @@ from node.links.catalog import DesiredLink
 from node.links.checkpointer import resume_point_in
 from node.links.instance import Instance
 from node.links.interfaces import State, Status
+from node.links.permissions import has_unchecked_creator
 
 Row = dict[str, Any]
 
@@ -40,6 +41,7 @@ def link_row(
         **link._asdict(),
         "node": node,
         "creator": None if record is None else record.creator,
+        "unchecked_creator": record is not None and has_unchecked_creator(record, desired.uris),
         "state": state,
         "since": status.since_ms or None,
         "reason": reason,

@@ -19,7 +19,7 @@ from node.links.federation.upstreams import UPSTREAM_SET, selected_members
 from node.links.kinds import COMPANION_PARSERS, KINDS
 from node.links.link import STOP_TIMEOUT_MS
 from node.links.manager import TICK_MS, LinkManager
-from node.links.permissions import check_creator
+from node.links.permissions import UNCHECKED_CREATOR_REFUSAL, check_creator, is_unchecked
 from node.management.awaiting import run_script
 from node.management.interfaces import Caller, Command
 from node.management.queries import LATE_PEER_TIMEOUT_S, Queries
@@ -95,6 +95,9 @@ class LinkChanges:
         if component in KINDS:
             uris = KINDS[component].parse(vhost, value).uris
             check_creator(self._core.metadata, self._creator, uris, is_administrator=self._is_administrator)
+            options = self._core.frontend.context.options
+            if not options.trusts_external_link_creators and is_unchecked(self._creator, uris):
+                raise ValueError(UNCHECKED_CREATOR_REFUSAL)
         elif component == UPSTREAM_SET and not self._is_administrator:
             members = {each["upstream"] for each in value}
             check_upstream_access(self._core.metadata, self._creator, vhost, members.__contains__)

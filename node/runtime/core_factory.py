@@ -106,6 +106,7 @@ def session_options(config: Config) -> SessionOptions:
         takes_tokens=bool(config.oauth_resource_server_id),
         has_remote_users=any(step.authz in REMOTE_BACKENDS for step in config.auth_backends),
         events_need_tag=config.events_need_tag,
+        trusts_external_link_creators=config.trust_external_link_creators,
         audit_bytes_max=config.audit_bytes_max,
         audit_age_s_max=config.audit_age_s_max,
     )

@@ -66,6 +66,7 @@ class SessionOptions:
         takes_tokens: True: clients may log in with a token in place of a password.
         has_remote_users: True: a server decides the permissions of some users, who need not be stored.
         events_need_tag: False: the permission to read the event exchange is enough to bind to it.
+        trusts_external_link_creators: False: no link gets its permissions from a token or a server's user.
         audit_bytes_max, audit_age_s_max: the bounds of the audit trail.
         cluster_id: tells this cluster from others of its name. Clients see it before they log in.
     """
@@ -79,6 +80,7 @@ class SessionOptions:
     takes_tokens: bool = False
     has_remote_users: bool = False
     events_need_tag: bool = True
+    trusts_external_link_creators: bool = True
     audit_bytes_max: int = AUDIT_BYTES_MAX
     audit_age_s_max: int = AUDIT_AGE_S_MAX
     cluster_id: str = ""

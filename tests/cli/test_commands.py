@@ -477,3 +477,16 @@ def test_queues_of_an_older_release_are_not_listed_as_streams(
     peer.responses = [(200, '[{"name": "orders", "type": "classic"}]')]
     assert main(["streams", "--json"]) == 0
     assert json.loads(capsys.readouterr().out) == []
+
+
+def test_list_of_links_names_those_whose_creator_is_unchecked(
+    peer: type[Peer], capsys: pytest.CaptureFixture[str]
+) -> None:
+    """An earlier release does not send that field."""
+    row: dict[str, object] = {"component": "shovel", "state": "running", "reason": "", "last_error": ""}
+    row |= dict.fromkeys(("lag", "backlog", "stalled_s"), 0)
+    marks = {"token": {"unchecked_creator": True}, "stored": {"unchecked_creator": False}, "old": {}}
+    links = [row | {"name": name, "parameter": name} | mark for name, mark in marks.items()]
+    peer.responses = [(200, json.dumps(links))]
+    assert main(["links"]) == 0
+    assert capsys.readouterr().err.endswith("set them again as a stored user: token\n")

@@ -7,7 +7,7 @@ from node.cli.arguments import CommandHandler, Commands, add_command, add_group,
 from node.cli.commands.new_links import COMPONENT_BY_KIND, add_create_commands, fetch_link_names
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
-from node.cli.output import Item, print_line, show_item, show_json, show_list
+from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
 from node.management.link_alarm import is_stalled
 
 _COLUMNS = {
@@ -21,6 +21,10 @@ _COLUMNS = {
     "FORWARDED": "forwarded",
     "LAST ERROR": "error",
 }
+_UNCHECKED_NOTE = (
+    "these links have all permissions from an OAuth 2, LDAP or HTTP account, also after it is closed; "
+    "set them again as a stored user"
+)
 _LINK_PATH = "links/{vhost}/{component}/{name}"
 _PARAMETER_PATH = "parameters/{component}/{vhost}/{name}"
 
@@ -64,6 +68,8 @@ def _list(api: ApiClient, options: argparse.Namespace) -> None:
     else:
         links = api.get("links", options.vhost) if options.vhost else api.get("links")
         show_list(list(map(_table_row, links)), _COLUMNS, of="links")
+        if names := sorted({link["parameter"] for link in links if link.get("unchecked_creator")}):
+            print_note(f"{_UNCHECKED_NOTE}: {', '.join(names)}")
 
 
 def _table_row(link: Item) -> Item:
