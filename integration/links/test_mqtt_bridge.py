@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from integration.harness import HOST, READY_S_MAX, Node, wait_for
-from integration.mqtt.cluster import MqttCluster
+from integration.mqtt.cluster import MqttCluster, port
 from integration.mqtt.device import Device
 from integration.mqtt.mosquitto import Mosquitto
 from tests.links.mqtt.sites import numbers, topic
@@ -191,3 +191,36 @@ def test_a_broker_without_persistence_gets_the_retained_messages_again(hub: Hub)
         with Device(remote.address) as far:
             far.subscribe("state")
             assert far.payloads(1) == [b"on"]
+
+
+@pytest.mark.long
+def test_a_ring_with_a_bridge_of_mosquitto_comes_to_rest(hub: Hub) -> None:
+    back = ("connection back", f"address {HOST}:{port(hub.node)}", "bridge_protocol_version mqttv50")
+    name = f"{hub.name}/t"
+    with (
+        hub.mosquitto(*back, f'topic # both 1 "" {hub.name}/', "notifications false") as remote,
+        Device(hub.node) as near,
+    ):
+        assert wait_for(lambda: near.publish(f"{hub.name}/ready", b"") == "Success", READY_S_MAX)
+        near.subscribe(name)
+        hub.set(remote.uri, "t")
+        hub.expect(state="running")
+        near.publish(name, b"x")
+        hub.expect(forwarded=4, dropped=2, pending=0)
+        assert not hasattr(near.message().properties, "UserProperty")
+
+
+@pytest.mark.long
+@VERSIONS
+def test_a_new_bridge_takes_the_messages_of_a_session_but_not_its_filters(hub: Hub, version: str) -> None:
+    with hub.mosquitto() as remote, Device(hub.node) as near, Device(remote.address) as far:
+        with Device(remote.address, "edge", is_persistent=True) as predecessor:
+            predecessor.subscribe("old/+/x/#")
+            predecessor.subscribe("kept")
+        near.subscribe(f"{hub.name}/kept")
+        for name in ("old/1/x/2/3/4/5", "kept"):
+            far.publish(name, b"waited")
+        hub.set(remote.uri, "kept", protocol_version=version, client_id="edge")
+        assert near.payloads(1) == [b"waited"]
+        hub.expect(state="running", dropped=1)
+        assert far.publish("old/2/x", b"x") == "No matching subscribers"
