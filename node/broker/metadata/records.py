@@ -358,6 +358,7 @@ class LinkRecord(NamedTuple):
         is_restored: it comes from a backup, and nobody has resumed it since.
         has_run: it has not been paused all the time, so its links may have left something at their sources.
         revision: rises with each change of the parameter's value.
+        is_before_1_2: it was created before that release, so its ends of AMQP 1.0 keep their defaults of then.
     """
 
     vhost: str
@@ -372,6 +373,7 @@ class LinkRecord(NamedTuple):
     has_run: bool = False
     revision: int = 0
     restarts: int = 0
+    is_before_1_2: bool = False
 
 
 @lru_cache(CACHED_TABLES_MAX)

@@ -1,8 +1,7 @@
 """A restore from a backup pauses all links."""
 
 from node.broker.metadata.fields import pack_fields, unpack_fields
-from node.broker.metadata.records import LinkRecord
-from node.broker.metadata.rows import FIELD_FORMATS, RowKind
+from node.broker.metadata.rows import FIELD_FORMATS, RowKind, link_fields, link_record
 
 
 def with_links_paused(key: bytes, value: bytes) -> bytes:
@@ -12,7 +11,6 @@ def with_links_paused(key: bytes, value: bytes) -> bytes:
     """
     if key[0] != RowKind.LINK:
         return value
-    record = LinkRecord(*unpack_fields(FIELD_FORMATS[RowKind.LINK], value, 0))
-    return pack_fields(
-        FIELD_FORMATS[RowKind.LINK], record._replace(is_restored=True, is_paused=True, has_run=False)
-    )
+    record = link_record(unpack_fields(FIELD_FORMATS[RowKind.LINK], value, 0))
+    paused = record._replace(is_restored=True, is_paused=True, has_run=False)
+    return pack_fields(FIELD_FORMATS[RowKind.LINK], link_fields(paused))

@@ -26,6 +26,7 @@ from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import (
     ExchangeRecord,
     Limits,
+    LinkRecord,
     Owner,
     Permission,
     QueueRecord,
@@ -191,6 +192,8 @@ CHECKPOINT_STEP_ROWS = 256
 """So many changed rows are encoded in one step."""
 DECLARED_SINCE_1_1_BIT = 1 << 63
 """In the owner's node of a queue's row: the opposite of `QueueRecord.is_before_1_1`."""
+CREATED_SINCE_1_2_BIT = 1 << 63
+"""In the count of restarts of a link's row: the opposite of `LinkRecord.is_before_1_2`."""
 
 FIELD_FORMATS: dict[int, str] = {
     RowKind.HEADER: "QQ",
@@ -274,6 +277,17 @@ def _policy_fields(policy: Policy) -> tuple[Any, ...]:
     return (*names, *meaning, policy.priority + PRIORITY_BIAS, policy.table)
 
 
+def link_fields(record: LinkRecord) -> tuple[Any, ...]:
+    return (*record[:-2], record.restarts | (0 if record.is_before_1_2 else CREATED_SINCE_1_2_BIT))
+
+
+def link_record(fields: list[Any]) -> LinkRecord:
+    restarts = fields[-1]
+    return LinkRecord(*fields)._replace(
+        restarts=restarts & ~CREATED_SINCE_1_2_BIT, is_before_1_2=not restarts & CREATED_SINCE_1_2_BIT
+    )
+
+
 _FIELDS_OF: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.VHOST: lambda name: (name,),
     RowKind.USER: _user_fields,
@@ -289,6 +303,7 @@ _FIELDS_OF: dict[int, Callable[[Any], tuple[Any, ...]]] = {
     RowKind.POLICY: _policy_fields,
     RowKind.PARAMETER: lambda parameter: parameter[1:],
     RowKind.SUBSCRIBER_QUEUE: attrgetter("uid", "client_id", "session", "generation"),
+    RowKind.LINK: link_fields,
     RowKind.AUDIT_MIXED_TALLY: lambda tally: tally.fields[:-2],
     RowKind.AUDIT_TALLY: attrgetter("fields"),
     RowKind.AUDIT_MAKER: lambda made: (made.first, made.last, made.left, *made.maker),

@@ -15,10 +15,11 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.metadata.changes import NO_COUNT, ChangeKind
 from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import LinkAction, LinkProgress, LinkRecord
-from node.broker.metadata.rows import RowKind
+from node.broker.metadata.rows import RowKind, link_record
 from node.broker.metadata.state.accounts import Accounts
 from node.broker.metadata.state.context import Handlers, MetadataContext, MetadataPart
 from node.broker.metadata.state.parameters import Parameters
+from node.broker.version import Behaviour
 from node.errors import NotFound, PreconditionFailed
 
 LINK_PARAMETERS_MAX: Final = 2_000
@@ -67,7 +68,7 @@ class Links(MetadataPart):
 
     def restore_row(self, kind: RowKind, uid: int, fields: list[Any]) -> None:
         if kind is RowKind.LINK:
-            self._put(uid, LinkRecord(*fields))
+            self._put(uid, link_record(fields))
         else:
             vhost, component, name, link, *values = fields
             self._put_progress(self._entries[vhost, component, name], link, uid, *values)
@@ -108,7 +109,7 @@ class Links(MetadataPart):
     def _new_record(self, names: ParameterKey, key: int) -> LinkRecord:
         if len(self._entries) >= LINK_PARAMETERS_MAX:
             raise PreconditionFailed(f"there are {LINK_PARAMETERS_MAX} parameters of links: delete one first")
-        return LinkRecord(*names, key)
+        return LinkRecord(*names, key, is_before_1_2=self._context.version < Behaviour.RELEASE_1_2)
 
     def _with_creator(self, record: LinkRecord, creator: str, permissions: int) -> LinkRecord:
         user = self._accounts.user(creator)
