@@ -335,6 +335,24 @@ def test_link_that_consumes_again_and_again_has_one_sequence():
     assert len(scene.b.core.queues[1].source_uids()) == 1
 
 
+def test_resend_through_a_random_exchange_goes_to_the_queue_that_has_it():
+    scene, queues = Scene(), ["out", "second", "third"]
+    scene.admin.send(1, methods.ExchangeDeclare(0, "any", "x-random"))
+    for name in queues:
+        scene.b.queue(name).send(1, methods.QueueBind(queue=name, exchange="any"))
+    link = scene.link(exchange="any")
+    scene.tick()
+    while link.status().forwarded < 15:
+        assert scene.step()
+    scene.wire_to("b").is_deaf = True
+    scene.wait(0.5)
+    scene.wire_to("b").cut()
+    scene.wait(4)
+    arrived = [scene.b.bodies(name) for name in queues]
+    assert sorted([body for bodies in arrived for body in bodies], key=int) == BODIES
+    assert min(map(len, arrived)) >= 10
+
+
 def test_silent_destination_is_given_up():
     scene = Scene()
     link = scene.link_in_doubt()

@@ -1,6 +1,7 @@
 """The view of a message that exchange types need beyond its routing key."""
 
 from collections.abc import Callable, Mapping
+from hashlib import blake2b
 from typing import Any, Protocol
 
 from node.message.properties import BasicProperties
@@ -47,3 +48,9 @@ RANDOM_BYTES = 8
 
 def random_integer(draw: Callable[[int], bytes], bound: int) -> int:
     return int.from_bytes(draw(RANDOM_BYTES), "big") % bound
+
+
+def repeatable_integer(seed: tuple[int, ...], bound: int) -> int:
+    """The same for a seed on every node."""
+    digest = blake2b(b" ".join([b"%d" % each for each in seed]), digest_size=RANDOM_BYTES).digest()
+    return int.from_bytes(digest, "big") % bound

@@ -64,6 +64,10 @@ class NumberedBundler(Bundler):
         super().__init__(publisher, first_seq)
         self._numbering = numbering
 
+    @property
+    def next_identity(self) -> tuple[int, int]:
+        return self._numbering.sequence, self._numbering.next_number
+
     def add(
         self,
         plan: RoutePlan,

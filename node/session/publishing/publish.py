@@ -120,7 +120,8 @@ def _route_and_add(
             _copy_to_firehose(publisher, args, plan, packed)
         bundler.drop(plan, count, packed, len(packed) + RUN_BYTES)
         return True
-    parts, error = route(publisher, run, is_current=is_current)
+    identity = bundler.next_identity if type(bundler) is NumberedBundler else None
+    parts, error = route(publisher, run, is_current=is_current, identity=identity)
     if error is not None and isinstance(bundler, ReportingBundler):
         raise error  # before any part: `_refuse` takes the run apart
     if key is not None and parts and not parts[0].plan.groups:

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any, NamedTuple
 
-from node.broker.exchanges.routable import random_integer
+from node.broker.exchanges.routable import random_integer, repeatable_integer
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues.commands import MessageOptions
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
@@ -60,11 +60,23 @@ class MessageCursor:
         is_special: their properties have directives for the broker.
         left: how many there are from the current one on.
         was_inspected: a route depended on more than the routing key.
+        identity: the sequence and the number of the current one, if a link has sent it. Each resend of such a message
+            takes the same random route, because only the queue that has it would know it.
     """
 
     __slots__ = (
-        "_address_bytes", "_offset", "_packed", "_random_bytes", "_start", "destination", "is_current",
-        "is_special", "left", "was_inspected",
+        "_address_bytes",
+        "_choice_count",
+        "_offset",
+        "_packed",
+        "_random_bytes",
+        "_start",
+        "destination",
+        "identity",
+        "is_current",
+        "is_special",
+        "left",
+        "was_inspected",
     )  # fmt: skip
 
     def __init__(
@@ -76,12 +88,15 @@ class MessageCursor:
         self.is_special = bool(args[-1] & SPECIAL_FLAG)
         self._address_bytes = len(args) - _FLAGS_BYTES
         self._random_bytes = random_bytes
-        self._offset = self._start = 0
+        self._offset = self._start = self._choice_count = 0
+        self.identity: tuple[int, int] | None = None
         self.was_inspected = False
 
     def skip(self) -> None:
         self._offset = codec.skip(self._packed, self._offset, 1)
         self.left -= 1
+        if self.identity is not None:
+            self.identity, self._choice_count = (self.identity[0], self.identity[1] + 1), 0
 
     def take(self) -> bytes:
         """The records of all messages that were skipped since the last call."""
@@ -111,7 +126,10 @@ class MessageCursor:
 
     def random_below(self, bound: int) -> int:
         self.was_inspected = True
-        return random_integer(self._random_bytes, bound)
+        if self.identity is None:
+            return random_integer(self._random_bytes, bound)
+        self._choice_count += 1
+        return repeatable_integer((*self.identity, self._choice_count), bound)
 
 
 class RoutedPart(NamedTuple):
@@ -132,9 +150,9 @@ class RoutedPart(NamedTuple):
 
 
 def route(
-    publisher: Publisher, run: PublishedRun, *, is_current: bool
+    publisher: Publisher, run: PublishedRun, *, is_current: bool, identity: tuple[int, int] | None = None
 ) -> tuple[list[RoutedPart], AmqpError | None]:
-    """Route a run whose plan is not cached.
+    """Route a run whose plan is not cached. `identity` is that of its first message; see `MessageCursor`.
 
     Returns:
         Its parts, in order, and the error of the message after them. Neither: some message is unroutable, which
@@ -149,6 +167,7 @@ def route(
     if session.grant is not None and not is_decided(session, partial(prefetch_permissions, session, [run])):
         return [], None
     messages = MessageCursor(run, session.node.random_bytes, is_current=is_current)
+    messages.identity = identity
     try:
         if messages.is_special and (key := _cached_key(session, run[0], messages)) is not None:
             parts, error = _route_with_directives(publisher, messages, key)
