@@ -32,6 +32,7 @@ _PER_ATTEMPT_HEADERS: Final = frozenset(
     (
         *PER_DELIVERY_HEADERS,
         ORIGINAL.decode(),
+        *("x-shovelled", "x-opt-shovelled-by", "x-opt-shovel-type", "x-opt-shovel-name"),
         *("traceparent", "tracestate", "x-opt-traceparent"),
         *("spring_listener_return_correlation", "spring_returned_message_correlation"),
         *("x-dotnet-pub-seq-no", "NServiceBus.Transport.RabbitMQ.ConfirmationId"),

@@ -56,7 +56,10 @@ PER_DELIVERY_HEADERS: Final = (
     "x-acquired-count",
     "x-dedup-stamp",
     "x-shovelled-timestamp",
+    "x-opt-shovelled-timestamp",
     "x-received-from",
+    "x-opt-locked-until",
+    "x-opt-lock-token",
 )
 """A broker or a link sets these anew for each delivery, so they can differ between two deliveries of one message."""
 

@@ -18,11 +18,7 @@ from node.protocols.amqp10.wire.types import Symbol, encode
 
 TIMESTAMP_ANNOTATION: Final = "x-opt-shovelled-timestamp"
 _CC_ANNOTATION: Final = b"x-cc"
-_PER_DELIVERY_ANNOTATIONS: Final = frozenset(
-    name.encode()
-    for name in (*PER_DELIVERY_HEADERS, TIMESTAMP_ANNOTATION, "x-opt-locked-until", "x-opt-lock-token")
-)
-"""Annotations that a broker or the link sets anew for each delivery."""
+_PER_DELIVERY_ANNOTATIONS: Final = frozenset(name.encode() for name in PER_DELIVERY_HEADERS)
 
 _Pairs = list[tuple[bytes, bytes]]
 

@@ -114,6 +114,7 @@ def test_what_a_client_sets_for_each_attempt_makes_no_new_message(broker):
     properties = first_delivery(broker, ID | {"table": {"a": 1, "b": [{"c": 1, "d": 2}]}})
     send(broker, "q", properties)
     headers = {"traceparent": "other", "spring_returned_message_correlation": "other"}
+    headers |= {"x-opt-shovelled-timestamp": 5, "x-opt-shovel-name": "other", "x-shovelled": []}
     headers |= dict(reversed(properties.headers.items())) | {"table": {"b": [{"d": 2, "c": 1}], "a": 1}}
     send(broker, "q", replace(properties, headers=headers, message_id="other", timestamp=5))
     assert len(broker.take("q")) == 1
