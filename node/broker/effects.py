@@ -76,7 +76,7 @@ class Slice(NamedTuple):
         first_id: delivery id of the first message. The others follow without gaps.
         redelivered: whether the messages were sent to a consumer before.
         attempts: the counts that their queue reports in headers; see `node.broker.attempts`.
-        delivery_count: see `delivery_count_of`. Every queue reports it.
+        delivery_count: see `redelivery_counts`. Every queue reports it.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used

@@ -8,7 +8,6 @@ from operator import itemgetter
 from typing import Final
 
 from cluster.replication.state_machine import ApplyContext
-from node.broker.attempts import RETURNS_SHIFT
 from node.broker.effects import (
     Cancelled,
     ChunkedReply,
@@ -33,13 +32,12 @@ from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.runs import (
     COUNT,
-    FAILURES,
     FIRST,
     LOG_INDEX,
     OFFSET,
     RETURNS,
     Run,
-    delivery_count_of,
+    redelivery_counts,
 )
 
 ReplyValue = (
@@ -93,7 +91,7 @@ class EffectBuffer:
         self.deliveries: dict[ConsumerKey, list[Slice]] = {}
         self.delivery_times: dict[ConsumerKey, list[tuple[int, int]]] = {}
         self.delivered = new_counts()
-        self.now = 0
+        self.now = self.version = 0
         self.late: Consumer | None = None
         self.unreported_overflows: set[int] = set()
         self.observer = Observer(self._prepend_trace_effect)
@@ -147,8 +145,8 @@ class EffectBuffer:
         else:
             return
         if run[RETURNS]:
-            attempts = (run[RETURNS] << RETURNS_SHIFT | run[FAILURES]) & attempts_mask
-            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, True, attempts, delivery_count_of(run)))
+            counts = redelivery_counts(run, attempts_mask, self.version)
+            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, True, *counts))
         else:
             piece = _new_tuple(Slice, (*run[:RETURNS], first_id, False, 0, 0))
         if key in self.deliveries:

@@ -156,7 +156,8 @@ class Engine:
         effects = self.effects
         effects.items, effects.deliveries, effects.delivery_times, self.observer.flagged = [], {}, {}, None
         self.now = effects.now = self.exit_observers.now = now
-        self.version, self.incarnation, self.has_refused_messages = version, incarnation, False
+        self.version = effects.version = version
+        self.incarnation, self.has_refused_messages = incarnation, False
         self.fanout_applied_offset, self.transaction_settles = -1, None
         self.slices_left = ASSIGN_SLICES_MAX
         return self.timers.next_ts <= now or self.id_timers.next_ts <= now or bool(self.unfinished)

@@ -5,7 +5,7 @@ from itertools import groupby
 from typing import Any
 
 from node.broker.argument_tables import encode_table
-from node.broker.attempts import FAILURES_MASK, RETURNS_SHIFT
+from node.broker.attempts import FAILURES_MASK, RETURNS_MASK, RETURNS_SHIFT
 from node.broker.effects import (
     Cancelled,
     Deliver,
@@ -227,7 +227,10 @@ class Scene:
                 for id_, name in enumerate(self._names(piece), piece.first_id):
                     self._deliveries[consumer, name] = id_
                     names.append(name)
-            counts = {"delivery": attempts & FAILURES_MASK, "acquired": attempts >> RETURNS_SHIFT}
+            counts = {
+                "delivery": attempts & FAILURES_MASK,
+                "acquired": (attempts & RETURNS_MASK) >> RETURNS_SHIFT,
+            }
             count = "".join([f", x-{name}-count {each}" for name, each in counts.items() if each])
             yield f"{consumer} gets {' '.join(names)}{' again' * (again == 1)}{count}"
 

@@ -4,6 +4,7 @@ import random
 
 import pytest
 
+from node.broker.attempts import REPLAYED
 from node.broker.effects import Deliver, GetResult, Rejection, Reply
 from node.broker.queues import commands, engine
 from node.broker.queues.browse import START_POSITION, MessageState
@@ -352,7 +353,7 @@ def test_replay_forgets_expiry_and_failures():
         assert scene.drain() == [0]
         scene.wait(1000)
         scene.replay()
-    assert [piece.attempts for piece in scene.slices] == [0, 1, 0, 1, 0]
+    assert [piece.attempts for piece in scene.slices] == [0, 1, REPLAYED, REPLAYED | 1, REPLAYED]
     assert [piece.delivery_count for piece in scene.slices] == [0, 1, 1, 1, 1], "a replay is a duplicate"
 
 

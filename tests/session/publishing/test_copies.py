@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from node.broker.queues.replay.commands import Period, start_replay
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods as m
 from tests.links.pair import Network
@@ -161,6 +162,26 @@ def test_each_read_of_a_stream_can_be_published_again(broker):
         (got,) = consume(broker, "log", **{"x-stream-offset": "first"})[1]
         send(broker, "next", got.properties, times=2)
     assert len(broker.take("next")) == 2
+
+
+@pytest.mark.parametrize("is_fetched", [True, False])
+def test_each_replay_can_be_published_again(broker, is_fetched):
+    broker.queue("next")
+    send(broker, "next", first_delivery(broker, retain_acked="1h", unlimited_returns=True))
+    record = broker.core.metadata.topology.queue("/", "q")
+    for _ in range(2):
+        broker.network.wait(1)
+        broker.core.submit(record.group, start_replay(0, record.uid, Period()))
+        broker.network.wait(1)
+        if is_fetched:
+            (got,) = broker.take("q")
+        else:
+            client, (got,) = consume(broker, "q")
+            client.send(1, m.BasicAck(got.method.delivery_tag))
+            broker.disconnect(client.conn)
+        assert got.properties.headers["x-acquired-count"] == 1
+        send(broker, "next", got.properties, times=2)
+    assert len(broker.take("next")) == 3
 
 
 def test_messages_without_an_id_get_no_stamp(broker):

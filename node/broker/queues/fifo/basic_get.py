@@ -1,12 +1,11 @@
 """basic.get: a client takes one message. If it polls again and again, it gets read-ahead."""
 
-from node.broker.attempts import RETURNS_SHIFT
 from node.broker.effects import GetResult, Reply, Slice
 from node.broker.queues.engine import Engine
 from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, FAILURES, RETURNS, Run, delivery_count_of
+from node.broker.queues.state.runs import COUNT, RETURNS, Run, redelivery_counts
 from node.broker.version import Behaviour
 
 
@@ -16,10 +15,10 @@ def take(queue: Queue, holder: Consumer, more: int, engine: Engine) -> tuple[Sli
         holder.window = 0  # or its acks of older messages would count against the read-ahead
     elif more or holder.read_ahead:
         holder.window = holder.unacked
-    first = hold(queue, holder, queue.take(1))
+    first = hold(queue, holder, queue.take(1), engine.version)
     ahead: list[Slice] = []
     while more and queue.is_plain_fifo and may_read_ahead(queue, engine.now):
-        ahead.append(hold(queue, holder, queue.take(more)))
+        ahead.append(hold(queue, holder, queue.take(more), engine.version))
         more -= ahead[-1].count
     holder.read_ahead = sum([piece.count for piece in ahead])
     queue.consumers.update_reading_ahead(holder)
@@ -27,17 +26,15 @@ def take(queue: Queue, holder: Consumer, more: int, engine: Engine) -> tuple[Sli
     return first, tuple(ahead)
 
 
-def hold(queue: Queue, holder: Consumer, run: Run) -> Slice:
+def hold(queue: Queue, holder: Consumer, run: Run, version: int) -> Slice:
     queue.unacked_count += run[COUNT]
     first_id = holder.hold(run)
     if queue.unique_ids is not None:
         queue.hand_out(holder, (run,))
     if queue.uid in queue.observer.traced:
         queue.observer.assigned(holder, run, first_id)
-    attempts = (run[RETURNS] << RETURNS_SHIFT | run[FAILURES]) & queue.settings.attempts_mask
-    return Slice(
-        *run[:RETURNS], first_id, run[RETURNS] > 0, attempts, run[RETURNS] and delivery_count_of(run)
-    )
+    counts = redelivery_counts(run, queue.settings.attempts_mask, version) if run[RETURNS] else (0, 0)
+    return Slice(*run[:RETURNS], first_id, run[RETURNS] > 0, *counts)
 
 
 def defer_reply(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:

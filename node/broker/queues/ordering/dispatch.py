@@ -212,5 +212,9 @@ def _answer_get(queue: Queue, run: Run | None, engine: Engine) -> None:
     holder = queue.consumers.pending_gets[min(queue.consumers.pending_gets)]
     # Any read-ahead is from before the order was set, and its node asks only when that is used up.
     queue.consumers.drop_read_ahead(holder)
-    result = GetResult(basic_get.hold(queue, holder, run), queue.waiting_count) if run is not None else None
+    result = (
+        GetResult(basic_get.hold(queue, holder, run, engine.version), queue.waiting_count)
+        if run is not None
+        else None
+    )
     basic_get.answer(queue, holder, result, engine)

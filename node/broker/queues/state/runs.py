@@ -8,6 +8,9 @@ from collections.abc import Callable, Iterable
 from operator import itemgetter
 from typing import Final
 
+from node.broker.attempts import REPLAYED, RETURNS_SHIFT
+from node.broker.version import Behaviour
+
 Traits = tuple[int, int, int]
 """Priority, time of expiry (ms since 1970, 0: never), bytes of each body.
 
@@ -62,11 +65,16 @@ def returns_of(run: Run) -> int:
     return run[RETURNS] & RETURNS_MAX
 
 
-def delivery_count_of(run: Run) -> int:
-    """The failed deliveries, but at least 1 if a consumer may have processed the messages (AMQP 1.0, 3.2.1)."""
-    return run[FAILURES] or int(
-        run[RETURNS] >= POSSIBLE_DUPLICATE or run[TRAITS][EXPIRES_AT] in REPLAY_RANK_RANGE
-    )
+def redelivery_counts(run: Run, attempts_mask: int, version: int) -> tuple[int, int]:
+    """`Slice.attempts` and `Slice.delivery_count` of a run that has been returned.
+
+    The second is its failed deliveries, but at least 1 if a consumer may have processed it (AMQP 1.0, 3.2.1).
+    """
+    attempts = (run[RETURNS] << RETURNS_SHIFT | run[FAILURES]) & attempts_mask
+    is_replayed = run[TRAITS][EXPIRES_AT] in REPLAY_RANK_RANGE
+    if is_replayed and version >= Behaviour.RELEASE_1_2:
+        attempts |= REPLAYED
+    return attempts, run[FAILURES] or int(run[RETURNS] >= POSSIBLE_DUPLICATE or is_replayed)
 
 
 def expiry_of(run: Run) -> int:
