@@ -15,7 +15,7 @@ from urllib.parse import unquote
 from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of, routing_key_of, topic_of
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
-from node.message.content_header import DELIVERY_TIME_HEADER, DIRECTIVE_HEADERS
+from node.message.content_header import DELIVERY_TIME_HEADER, DIRECTIVE_HEADERS, STAMP_HEADER
 from node.message.field_types import FieldValue, Long, LongstrBytes, Table, encode_shortstr
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, decode_header, encode_header
 from node.message.records import read_record
@@ -55,6 +55,7 @@ _RESERVED_HEADERS: Final = frozenset(
         _REPLY_TO_TOPIC,
         _CORRELATION_ID,
         "x-delivery-count",
+        STAMP_HEADER.decode(),
         *(name.decode() for name in DIRECTIVE_HEADERS - {DELIVERY_TIME_HEADER}),
     )
 )

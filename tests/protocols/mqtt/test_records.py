@@ -100,7 +100,8 @@ def test_a_long_key_is_cut_at_a_character() -> None:
 
 @pytest.mark.parametrize(
     "name",
-    ["CC", "BCC", "x-delay", "x-deliver-at", "x-dedup-id", "x-death", "x-first-death-queue", "x-delivery-count",
+    ["CC", "BCC", "x-delay", "x-deliver-at", "x-dedup-id", "x-dedup-stamp", "x-death", "x-first-death-queue",
+     "x-delivery-count",
      "x-mqtt-topic", "x-mqtt-retain", "x-reply-to-topic", "x-correlation-id"],
 )  # fmt: skip
 def test_a_user_property_is_no_directive(name: str) -> None:
