@@ -226,3 +226,13 @@ def test_topic_permissions_hide_and_protect_retained_messages(fleet: Fleet, api:
         401,
         401,
     ]
+
+
+def test_shared_qos_2_message_that_ends_with_its_member_is_traced(fleet: Fleet, api: ApiDriver) -> None:
+    member = fleet.subscriber("$share/g/t", 2, node=2)
+    fleet.connect().publish("t", qos=2)
+    fleet.subscriber("$share/g/t", 2)
+    member.drop()
+    fleet.wait(1_000)
+    events = api("GET", "trace/losses").json["events"]
+    assert [(each["queue"], each["event"]) for each in events] == [("mqtt-share-g/t", "delivery_limit")]
