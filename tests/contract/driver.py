@@ -43,7 +43,12 @@ class Driver(ABC):
     """The client's side of one connection.
 
     A topic is a routing key of `amq.topic`. Text may hold any bytes, as surrogate escapes, and is sent as it is.
+
+    Attributes:
+        acks_automatically: its next subscriptions need no acks.
     """
+
+    acks_automatically = False
 
     @abstractmethod
     def connect(self, login: Login) -> None: ...

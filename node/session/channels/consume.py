@@ -138,8 +138,9 @@ def _start_consumer(
         value = yield from _attach_link(channel, consumer, options.link, priority)
     else:
         command = partial(
-            _attach_command, reading, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms
-        )
+            _attach_command, reading, exclusive=options.exclusive, priority=priority, timeout_ms=timeout_ms,
+            settles_on_send=options.no_ack,
+        )  # fmt: skip
         value = yield from _attach_after_predecessor(
             channel, consumer, name, partial(command, is_pinned=options.is_pinned)
         )
@@ -389,7 +390,7 @@ def _get_message(  # noqa: C901 - the hot path
     result = None
     while True:
         if result is None and (result := getter.take()) is None:
-            getter.request(channel.request(record.group))
+            getter.request(channel.request(record.group), no_ack=no_ack)
             value = yield
             if isinstance(value, Rejection):
                 raise rejection_error(session, value, record.name)

@@ -68,13 +68,15 @@ class Getter:
         """Return the next message from the read-ahead buffer; None: it is empty."""
         return self._next_result() if self._buffer.count else None
 
-    def request(self, request_id: int) -> None:
+    def request(self, request_id: int, *, no_ack: bool) -> None:
         """Request the next message from the group, and some to read ahead if the client is fast."""
         node = self._consumers.node
         self.return_read_ahead()
         depth = self._ack_rate.target_depth(self._taken_count, node.now_ms(), node.round_ms(self.group))
         ids = (request_id, self._session, self.id, self.uid)
-        if node.has_version(self.group, Behaviour.RELEASE_0_3):
+        if no_ack and node.has_version(self.group, Behaviour.RELEASE_1_2):
+            node.submit(self.group, commands.get_some(*ids, depth, settles_on_send=True))
+        elif node.has_version(self.group, Behaviour.RELEASE_0_3):
             node.submit(self.group, commands.get_some(*ids, depth))
         else:
             node.submit(self.group, commands.get_one(*ids))

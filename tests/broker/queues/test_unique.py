@@ -105,7 +105,10 @@ class Shard(Driver):
 
 EXITS: dict[Exit, tuple[dict[str, Any], Callable[[Shard], Parts]]] = {
     Exit.ACKED: ({"x_retain_acked": "1h"}, lambda shard: shard.held(commands.settle(1, FIRST))),
-    Exit.AUTO_ACKED: ({}, lambda shard: shard.held(commands.settle(1, FIRST), no_ack=True)),
+    Exit.AUTO_ACKED: (
+        {},
+        lambda shard: shard.held(commands.detach(1, 1) + commands.settle(1, FIRST), no_ack=True),
+    ),
     Exit.REJECTED: ({}, lambda shard: shard.held(commands.discard(1, FIRST))),
     Exit.DELIVERY_LIMIT: (
         {"x_delivery_limit": 0},
@@ -364,6 +367,62 @@ def test_a_stored_argument_takes_effect_with_the_upgrade_and_the_ids_stay():
     assert shard.ids() == "aba"
 
 
+# --- automatic acks ---
+
+HAND_OUTS = {
+    "no_ack": commands.attach(1, 1, 1, UID, prefetch=1, no_ack=True, exclusive=False, priority=0),
+    "presettled": commands.attach(
+        1, 1, 1, UID, prefetch=1, no_ack=False, exclusive=False, priority=0, settles_on_send=True
+    ),
+    "get": commands.get_some(1, 1, 1, UID, 9, settles_on_send=True),
+}
+
+
+@pytest.mark.parametrize("more", KINDS, ids=str)
+@pytest.mark.parametrize("way", HAND_OUTS)
+def test_a_job_that_needs_no_ack_frees_its_id_before_the_node_settles_it(way, more):
+    shard = Shard(**more)
+    shard.run(jobs("a"), HAND_OUTS[way])
+    shard.checkpoint()
+    assert shard.restored().stored_queues()[UID].consumers.by_key[1, 1].settles_on_send
+    shard.run(jobs("aa"), origin=2)
+    assert (shard.ids(), shard.dropped) == ("aa", 1)
+
+
+@pytest.mark.parametrize("way", HAND_OUTS)
+def test_a_job_that_a_dead_node_may_have_sent_takes_no_id_again(way):
+    shard = Shard()
+    shard.run(jobs("a"), HAND_OUTS[way])
+    shard.origin_gone(1)
+    shard.run(jobs("a"), origin=2)
+    assert shard.ids() == "aa"
+
+
+def test_each_get_says_whether_it_needs_an_ack():
+    shard = Shard()
+    shard.run(jobs("ab"), HAND_OUTS["get"], commands.get_some(1, 1, 1, UID, 0), jobs("ab"))
+    assert shard.ids() == "aba"
+
+
+def test_a_backfill_gives_no_id_to_what_a_get_without_acks_has_read_ahead():
+    shard = Shard(x_message_deduplication=False)
+    shard.run(jobs("abc"), HAND_OUTS["get"])
+    assert shard.state.unacked_count == 3
+    shard.change(x_message_deduplication=True)
+    shard.backfill(3)
+    shard.run(commands.requeue_unsent(1, [(3, 3)]), jobs("abc"))
+    assert shard.ids() == "abcab"
+
+
+def test_a_consumer_without_acks_that_is_older_than_the_upgrade_frees_ids_after_it():
+    shard = Shard(version=Behaviour.RELEASE_1_1)
+    shard.run(HAND_OUTS["no_ack"])
+    for machine in shard.machines.values():
+        machine.version = Behaviour.RELEASE_1_2
+    shard.run(jobs("a"), jobs("a"))
+    assert shard.ids() == "aa"
+
+
 # --- at random ---
 
 ONLINE = (
@@ -431,7 +490,7 @@ def publish_and_predict(shard: Shard, rng: random.Random) -> None:
 def act(shard: Shard, rng: random.Random) -> None:
     consumer = shard.state.consumers.by_key.get((1, 1))
     if consumer is None:
-        shard.attach(1, prefetch=rng.choice((1, 6)))
+        shard.attach(1, prefetch=rng.choice((1, 6)), no_ack=rng.random() < 0.3)
         return
     first = consumer.first_unacked_id(1) + rng.randrange(2)
     some = [(first, first + rng.randrange(6))]

@@ -43,7 +43,7 @@ class AmqpDriver(Driver):
         queue = f"{self._name}-{topic}"
         self._amqp.declare(CONSUMING, queue, durable=True)
         self._amqp.bind(CONSUMING, queue, "amq.topic", topic)
-        self._amqp.consume(CONSUMING, queue, queue)
+        self._amqp.consume(CONSUMING, queue, queue, no_ack=self.acks_automatically)
 
     def ack(self) -> None:
         if self._last_tag:

@@ -49,7 +49,8 @@ class Amqp10Driver(Driver):
 
     def subscribe(self, topic: str) -> None:
         source = p.Source(f"/topic/{self._text(topic)}", *self._lifetime)
-        self._receivers.append(self._session.receiver(source, CREDIT))
+        mode = {"snd_settle_mode": p.SEND_SETTLED} if self.acks_automatically else {}
+        self._receivers.append(self._session.receiver(source, CREDIT, **mode))
 
     def ack(self) -> None:
         if self._session.expected_id:

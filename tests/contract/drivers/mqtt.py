@@ -49,7 +49,10 @@ class MqttDriver(Driver):
 
     def subscribe(self, topic: str) -> None:
         topic_filter = f"$share/{self._name}/" * self._is_shared + topic.replace(".", "/")
-        self._out.append(wire.subscribe(next(self._ids), (_encoded(topic_filter), 1), version=self._version))
+        qos = 0 if self.acks_automatically else 1
+        self._out.append(
+            wire.subscribe(next(self._ids), (_encoded(topic_filter), qos), version=self._version)
+        )
 
     def ack(self) -> None:
         self._out += self._acks

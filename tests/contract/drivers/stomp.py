@@ -31,7 +31,8 @@ class StompDriver(Driver):
     def subscribe(self, topic: str) -> None:
         self._subscriptions += 1
         headers = {"destination": _destination(topic), "id": f"{self._name}-{self._subscriptions}"}
-        self._send("SUBSCRIBE", {**headers, **self._queue, "ack": "client-individual", "receipt": "r"})
+        mode = "auto" if self.acks_automatically else "client-individual"
+        self._send("SUBSCRIBE", {**headers, **self._queue, "ack": mode, "receipt": "r"})
 
     def ack(self) -> None:
         self._answer("ACK")
@@ -59,7 +60,8 @@ class StompDriver(Driver):
     def receive(self, data: bytes) -> Iterator[Event]:
         for command, headers, body in self._decoder.feed(data):
             if command == "MESSAGE":
-                self._unacked.append(headers["ack" if self._version == "1.2" else "message-id"])
+                if not self.acks_automatically:
+                    self._unacked.append(headers["ack" if self._version == "1.2" else "message-id"])
                 yield Message(headers["destination"].removeprefix("/topic/"), body, headers)
             else:
                 yield Refused(f"ERROR {headers['message']}") if command == "ERROR" else Done()

@@ -18,6 +18,7 @@ from node.broker.queues.commands.framing import (
 ATTACH_STRUCT = struct.Struct(">QQQQIBiQ")
 GET_STRUCT = struct.Struct(">QQQQ")
 GET_SOME_STRUCT = struct.Struct(">QQQQI")
+GET_SETTLES_ON_SEND_BIT = 1 << 31  # in its last field
 SETTLE_STRUCT = struct.Struct(">QI")
 SETTLE_ONE_STRUCT = struct.Struct(">QIQQ")  # with a single range, as most have
 ACK_STRUCT = struct.Struct(">QQQ")  # one of those in `settle_many`
@@ -51,6 +52,7 @@ def attach(
     in_turn: bool = False,
     is_pinned: bool = False,
     is_closed: bool = False,
+    settles_on_send: bool = False,
 ) -> Parts:
     """Start a consumer. The reply is None or a `Rejection`.
 
@@ -66,8 +68,10 @@ def attach(
         is_pinned: a stream replies with its incarnations, packed, and cancels the reader before it begins another
             (`Behaviour.RELEASE_1_0`).
         is_closed: it gets nothing until a `resize_window` (`Behaviour.RELEASE_1_1`).
+        settles_on_send: the session may settle messages as with `no_ack`, so they give up their unique ids when they
+            are assigned (`Behaviour.RELEASE_1_2`).
     """
-    flags = pack_flags(no_ack, exclusive, in_turn, is_pinned, is_closed)
+    flags = pack_flags(no_ack, exclusive, in_turn, is_pinned, is_closed, settles_on_send)
     prefetch, priority = min(prefetch, _PREFETCH_MAX), clamped_priority(priority)
     body = ATTACH_STRUCT.pack(request_id, session, consumer, uid, prefetch, flags, priority, timeout_ms)
     return frame(CommandKind.ATTACH, body)
@@ -211,6 +215,12 @@ def get_one(request_id: int, session: int, consumer: int, uid: int) -> Parts:
     return frame(CommandKind.GET, GET_STRUCT.pack(request_id, session, consumer, uid))
 
 
-def get_some(request_id: int, session: int, consumer: int, uid: int, more: int) -> Parts:
-    """Like `get_one`, with up to `more` messages as read-ahead for the next basic.gets (`Behaviour.RELEASE_0_3`)."""
+def get_some(
+    request_id: int, session: int, consumer: int, uid: int, more: int, *, settles_on_send: bool = False
+) -> Parts:
+    """Like `get_one`, with up to `more` messages as read-ahead for the next basic.gets (`Behaviour.RELEASE_0_3`).
+
+    `settles_on_send` is as in `attach`. An older group must not get it.
+    """
+    more |= settles_on_send * GET_SETTLES_ON_SEND_BIT
     return frame(CommandKind.GET_SOME, GET_SOME_STRUCT.pack(request_id, session, consumer, uid, more))

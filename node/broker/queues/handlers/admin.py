@@ -55,7 +55,7 @@ def change_queue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end
 def upgrade_queues(engine: Engine, meta: ApplyContext) -> Steps[None]:
     """Put the arguments into effect that were stored before the group knew them, as if a policy set them now.
 
-    Also open the books of the queues that are older than these, and pack their deduplication ids.
+    Also open the books of the queues that are older than these, pack their deduplication ids, and mark their consumers.
     """
     engine.upgraded_version = engine.version
     current = None  # the last configuration that needed nothing. Most queues share it
@@ -63,12 +63,23 @@ def upgrade_queues(engine: Engine, meta: ApplyContext) -> Steps[None]:
         queue = engine.queues[uid]
         engine.open_books(queue)
         engine.pack_dedup_ids(queue)
+        if queue.consumers.by_key and engine.version >= Behaviour.RELEASE_1_2:
+            _mark_consumers_without_acks(engine, queue)
         if queue.config is current or not queue.config.awaits_upgrade(engine.version):
             current = queue.config
         else:
             _upgrade(engine, queue, meta)
         if number % STEP_QUEUES_MAX == 0:
             yield
+
+
+def _mark_consumers_without_acks(engine: Engine, queue: Queue) -> None:
+    """Clients reconnect during a rolling upgrade, so most consumers are older than the version."""
+    for consumer in queue.consumers.by_key.values():
+        if consumer.no_ack and not consumer.settles_on_send:
+            consumer.settles_on_send = True
+            queue.consumers.dirty[consumer.key] = None
+            engine.dirty.touch(queue.uid)
 
 
 def _upgrade(engine: Engine, queue: Queue, meta: ApplyContext) -> None:

@@ -24,7 +24,7 @@ def attach(
     request_id, session, number, uid, prefetch, flags, priority, timeout_ms = decode_exact(
         ATTACH_STRUCT, data, body, end
     )
-    no_ack, exclusive, in_turn, is_pinned, is_closed = unpack_flags(flags, 5)
+    no_ack, exclusive, in_turn, is_pinned, is_closed, settles_on_send = unpack_flags(flags, 6)
     key = (meta.origin, number)
     queue = engine.queues.get(uid)
     if queue is None:
@@ -49,6 +49,7 @@ def attach(
             window,
             attached=True,
             no_ack=no_ack,
+            settles_on_send=(no_ack or settles_on_send) and engine.version >= Behaviour.RELEASE_1_2,
             exclusive=exclusive,
             priority=priority,
             timeout_ms=0 if no_ack else timeout_ms or queue.settings.consumer_timeout_ms,

@@ -2,12 +2,13 @@
 
 from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Rejection
-from node.broker.queues.commands.consuming import GET_SOME_STRUCT, GET_STRUCT
+from node.broker.queues.commands.consuming import GET_SETTLES_ON_SEND_BIT, GET_SOME_STRUCT, GET_STRUCT
 from node.broker.queues.commands.framing import decode_exact
 from node.broker.queues.engine import Engine
 from node.broker.queues.reservations import NO_NODE
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
+from node.broker.version import Behaviour
 
 
 def get_one(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
@@ -44,4 +45,7 @@ def _serve_get(engine: Engine, meta: ApplyContext, request: tuple[int, ...]) -> 
         holder = Consumer(key, (meta.origin, session), window=0, attached=False)
         queue.consumers.add(holder)
         engine.consumers.add(holder, queue)
+    if engine.version >= Behaviour.RELEASE_1_2:
+        holder.settles_on_send = more >= GET_SETTLES_ON_SEND_BIT
+        more %= GET_SETTLES_ON_SEND_BIT
     queue.kind.get(queue, engine, holder, meta, request_id=request_id, more=more)

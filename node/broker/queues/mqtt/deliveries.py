@@ -10,11 +10,13 @@ from node.broker.queues.state.books import Exit
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import attempted
+from node.broker.version import Behaviour
 
 
 def attach(engine: Engine, session: Session, queue: Queue, number: int, window: int) -> None:
     """Attach the owner's consumer, and send it the held deliveries again. The caller follows up on the queue."""
     consumer = Consumer((session.node, number), (session.node, session.connection), window, attached=True)
+    consumer.settles_on_send = engine.version >= Behaviour.RELEASE_1_2  # at QoS 0
     consumer.next_id, session.consumer = session.first_new_id, number
     holder = queue.consumers.by_key.get(_reservation_key(session))
     if holder is not None:

@@ -84,6 +84,7 @@ class Shares:
         rejection: Rejection | None = yield from session.script.ask(
             record.group, commands.attach, session.id, consumer.id, record.uid,
             prefetch=consumer.capped_window, no_ack=False, exclusive=False, priority=0,
+            settles_on_send=True,  # at QoS 0
         )  # fmt: skip
         if rejection is not None:
             return rejection
