@@ -78,7 +78,7 @@ def a_planned_switch_counts_as_a_rollback(patch: Patch) -> None:
 MUTANTS = [
     (a_publishers_packet_ids_stay_open, 1),
     (a_subscribers_packet_ids_are_not_freed, 1),
-    (each_connection_frees_the_same_packet_ids, 6),
+    (each_connection_frees_the_same_packet_ids, 3),
     (a_stream_gives_out_lost_offsets, 1),
     (each_restore_of_a_backup_skips_the_same_offsets, 5),
     (a_recovery_tells_no_shard, 6),

@@ -143,3 +143,23 @@ def test_commit_fails_if_the_queue_has_moved_since_the_timeout() -> None:
     wait(cluster, 3_000)
     assert holders(cluster) == {target}
     assert (try_commit(cluster, client), take_all(cluster, reader, "a-out")) == (False, [])
+
+
+@pytest.mark.parametrize("is_exclusive", [False, True])
+def test_queue_of_another_node_takes_no_part_of_a_commit_that_overfills_it(*, is_exclusive: bool) -> None:
+    cluster = started()
+    owner, client = client_of(cluster, 2), SimClient(cluster, 1)
+    limit = {"x-max-length": 2, "x-overflow": "reject-publish"}
+    owner.amqp.declare(1, "q", limit, durable=not is_exclusive, exclusive=is_exclusive)
+    step(cluster, owner, 200)
+    client.amqp.open_channel(1)
+    client.amqp.send(1, methods.TxSelect())
+    for bodies in ([b"fits"], [b"would fit", b"too many"]):
+        for body in bodies:
+            client.amqp.publish(1, "", "q", body)
+            step(cluster, client, 20)
+        client.amqp.send(1, methods.TxCommit())
+        step(cluster, client, 200)
+    assert client.events[-2] == Replied(1, methods.TxCommitOk())
+    assert client.events[-1].reply_code == 406
+    assert take_all(cluster, owner, "q") == [b"fits"]
