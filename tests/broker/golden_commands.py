@@ -34,6 +34,7 @@ from node.broker.queues.commands import (
     links,
     pause_queue,
 )
+from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
 from node.broker.queues.commands.publishing import enqueue_copied, lost_messages_placeholder
@@ -197,6 +198,24 @@ def _unique_jobs(rng: random.Random) -> Parts:
     made += commands.attach(1, 1, uid, uid, prefetch=2, no_ack=False, exclusive=False, priority=0)
     made += rng.choice((commands.settle(uid, [(2, 2)]), commands.purge(1, uid)))
     return made + prepare(1, [Delivery(uid, uid, 1)], jobs)
+
+
+def _jobs_without_ids(rng: random.Random) -> Parts:
+    """Jobs give up their ids at their delivery, and some take them again. Then they come from another queue."""
+    uid = rng.randrange(8_000_000, 9_000_000)
+    arguments = {"x-message-deduplication": True, "x-unique-until": rng.choice(("acked", "delivered"))}
+    headers: list[Table] = [{"x-deduplication-header": each} for each in "abcd"]
+    records = [pack_record("", "", BasicProperties(headers=each), b"") for each in headers]
+    targets = commands.pack_targets([uid])
+    made = commands.create_queue(1, uid, QueueConfig(arguments=encode_table(arguments)).encode())
+    made += commands.enqueue(1, targets, len(records), records)
+    made += commands.get_some(1, 1, uid + 1, uid, 0, settles_on_send=rng.random() < 0.5)
+    made += commands.attach(
+        1, 1, uid, uid, prefetch=3, no_ack=False, exclusive=False, priority=0, settles_on_send=True
+    )
+    made += commands.resize_window(uid, 0) + commands.rewind(uid, 3) + await_acks(uid, [(1, 1)])
+    options = commands.MessageOptions(source_uid=uid + 1, source_low=1, source_seq=1)
+    return made + commands.enqueue_with(1, targets, len(records), records, options)
 
 
 def _commit(rng: random.Random) -> Parts:
@@ -388,6 +407,7 @@ COMMANDS: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
     (3, _link_source),
     (4, _commit),
     (3, _unique_jobs),
+    (3, _jobs_without_ids),
     (2, _quorum_priorities),
     (2, _fan_out),
     (6, _link_destination),

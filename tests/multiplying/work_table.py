@@ -31,6 +31,7 @@ from node.broker.queues.commands import (
     internal,
     links,
 )
+from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.commands.provenance import NO_PROVENANCE
@@ -206,6 +207,7 @@ SHARD_ROWS = (
     Row(K.SETTLE_MANY, lambda _: commands.settle_many([FIRST, 1, 1, FIRST, 2, 2])),
     Row(K.REQUEUE, lambda _: commands.requeue(FIRST, _ALL, failed=True), _RELEASE),
     Row(K.DROP, lambda _: commands.drop(FIRST, _ALL, is_expired=True), _RELEASE),
+    Row(K.AWAIT_ACKS, lambda _: await_acks(FIRST, _ALL)),
     Row(K.DISCARD, lambda _: commands.discard(FIRST, _ALL), _RELEASE),
     Row(K.PREPARE, lambda _: prepare(1, [Delivery(Q, FIRST, 1)])),
     Row(K.UNLESS_REFUSED, lambda _: unless_refused(())),

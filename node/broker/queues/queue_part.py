@@ -59,6 +59,7 @@ HANDLERS: Mapping[int, Callable[[Engine, ApplyContext, bytes, int, int], Steps[N
     CommandKind.REQUEUE: acks.requeue,
     CommandKind.DISCARD: acks.discard,
     CommandKind.DROP: acks.drop,
+    CommandKind.AWAIT_ACKS: acks.await_acks,
     CommandKind.PREPARE: transactions.prepare,
     CommandKind.UNLESS_REFUSED: transactions.unless_refused,
     CommandKind.GET: gets.get_one,

@@ -19,6 +19,7 @@ from node.broker.queues.commands import (
     links,
     pause_queue,
 )
+from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.internal import announce
 from node.broker.queues.commands.provenance import NO_PROVENANCE
@@ -93,6 +94,7 @@ VALID = [
     drop_copy(REQUEST_ID, 9, 1),
     enqueue_copied(NO_PROVENANCE, 5, 1, packed(1), None),
     moving.await_import(REQUEST_ID, 7, 5),
+    await_acks(1, [(1, 2)]),
     moving.keep_queue(REQUEST_ID, 7, 5),
     moving.import_queue(REQUEST_ID, 9, 5, export_queue(Queue(9, commands.QueueConfig()))),
     one_timeline(9),

@@ -10,6 +10,7 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import Overflowed
 from node.broker.queues import commands
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
+from node.broker.queues.commands.consuming import await_acks
 from node.broker.queues.commands.transactions import Delivery, prepare
 from node.broker.queues.ordering.keys import read_keys
 from node.broker.queues.replay.commands import Period, start_replay
@@ -396,6 +397,16 @@ def test_a_job_that_a_dead_node_may_have_sent_takes_no_id_again(way):
     shard.origin_gone(1)
     shard.run(jobs("a"), origin=2)
     assert shard.ids() == "aa"
+
+
+@pytest.mark.parametrize(
+    ("more", "left"), [({}, "abcac"), (UNTIL_DELIVERED, "abcabc")], ids=["acked", "delivered"]
+)
+def test_a_job_that_needs_an_ack_after_all_takes_its_id_again(more, left):
+    shard = Shard(**more)
+    shard.run(jobs("abc"), HAND_OUTS["presettled"], commands.resize_window(1, 3))
+    shard.run(await_acks(1, [(2, 2), (7, 9)]), jobs("abc"))
+    assert shard.ids() == left
 
 
 def test_each_get_says_whether_it_needs_an_ack():

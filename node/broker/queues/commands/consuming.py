@@ -132,6 +132,14 @@ def drop(consumer: int, ranges: Sequence[Range], *, is_expired: bool) -> Parts:
     )
 
 
+def await_acks(consumer: int, ranges: Sequence[Range]) -> Parts:
+    """A consumer that `settles_on_send` has sent these, and they need acks after all (`Behaviour.RELEASE_1_2`).
+
+    So they take their unique ids again. It has the fields of `settle`.
+    """
+    return _frame_with_ranges(CommandKind.AWAIT_ACKS, SETTLE_STRUCT.pack(consumer, len(ranges)), ranges)
+
+
 def decode_settle(data: bytes, body: int, end: int) -> tuple[int, tuple[int, ...]]:
     """Return (consumer, ranges) of settle and discard. `ranges` is flat: first id, last id, first id, ..."""
     if end - body == SETTLE_ONE_STRUCT.size:

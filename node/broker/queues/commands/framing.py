@@ -116,6 +116,7 @@ class CommandKind(IntEnum):
     LOCATE_HELD = 87
     HAND_OVER_TIMELINES = 88
     AWAIT_IMPORT = 89
+    AWAIT_ACKS = 90
 
 
 # Read for each command. A constant is faster than an attribute of an enum.
@@ -129,6 +130,7 @@ _WITHOUT_REPLY = frozenset(
         CommandKind.REQUEUE,
         CommandKind.DISCARD,
         CommandKind.DROP,
+        CommandKind.AWAIT_ACKS,
         CommandKind.RESIZE,
         CommandKind.TICK,
         CommandKind.DEAD_LETTERS_DONE,

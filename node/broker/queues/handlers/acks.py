@@ -65,6 +65,16 @@ def drop(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -
             engine.follow_up(queue)
 
 
+def await_acks(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
+    number, ranges = decode_settle(data, body, end)
+    if engine.version >= Behaviour.RELEASE_1_2 and (key := (meta.origin, number)) in engine.consumers.by_key:
+        consumer, queue = engine.consumers.by_key[key]
+        if queue.unique_ids is not None and not queue.settings.frees_ids_at_delivery:
+            runs = [run for pair in range_pairs(ranges) for run in consumer.held_runs(*pair)]
+            queue.suspend_ids(runs, is_suspended=False)
+            engine.dirty.touch(queue.uid)
+
+
 def requeue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     may_be_timed = engine.version >= Behaviour.RELEASE_1_1
     number, failed, ranges, due_ms = decode_requeue(data, body, end, may_be_timed=may_be_timed)

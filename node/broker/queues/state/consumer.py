@@ -156,6 +156,15 @@ class Consumer(CountedByOwner):
             self.unacked -= run[COUNT]
         return released
 
+    def held_runs(self, first: int, last: int) -> list[Run]:
+        """The deliveries `first..last`, as far as it holds them."""
+        runs: list[Run] = []
+        for number, chunk in self.chunks.items():
+            if first >> HELD_SHIFT <= number <= last >> HELD_SHIFT:
+                stop = bisect_left(chunk, (last + 1, _NO_RUN))
+                runs += _cut_out_id_range(chunk.copy(), first, last, stop)
+        return runs
+
     def first_unacked_id(self, first: int) -> int:
         """The lowest id from `first` on that it holds. 0: there is none."""
         for number, chunk in self.chunks.items():
