@@ -5,6 +5,7 @@ from functools import partial
 
 from node.management import queue_moves, recovery, standbys
 from node.management.api.request import ManagedNode
+from node.management.api.resources.messages.arrivals import ForwardingCounts, answer_forwarding_counts
 from node.management.api.resources.messages.keys import ShardKeys, answer_keys
 from node.management.api.resources.messages.moved_ids import TranslateIds, answer_translation
 from node.management.api.resources.messages.remote_search import MessageSearch, answer_search
@@ -30,6 +31,7 @@ def serve_queries(
     queries, core = managed.queries, managed.core
     queries.serve(MessageSearch, partial(answer_search, core))
     queries.serve(TranslateIds, partial(answer_translation, core))
+    queries.serve(ForwardingCounts, partial(answer_forwarding_counts, core))
     queries.serve(ShardKeys, partial(answer_keys, core))
     queries.serve(AuditPages, partial(answer_pages, core, managed.changes))
     queries.serve(FindMessage, partial(answer_find, core))

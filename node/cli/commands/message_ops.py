@@ -70,14 +70,27 @@ def _remove(api: ApiClient, options: argparse.Namespace) -> None:
 def _move(api: ApiClient, options: argparse.Namespace) -> None:
     done = _apply_action(api, options, "move", {"to": options.to})
     print_line(f"{format_count(done['moved'], 'message', 'd')} moved from {options.queue} to {options.to}")
+    _print_unstored(done, options.to)
 
 
 def _redrive(api: ApiClient, options: argparse.Namespace) -> None:
     done = _apply_action(api, options, "redrive", {})
     print_line(f"{format_count(done['redriven'], 'message', 'd')} sent back from {options.queue}")
+    _print_unstored(done, "their queue")
     if done["left"]:
         print_note(
             f"{format_count(done['left'], 'message', 'd')} stay: they came from no other queue, or it is gone"
+        )
+
+
+def _print_unstored(done: dict[str, int], target: str) -> None:
+    """Only a unique queue leads to these."""
+    if duplicates := done.get("duplicates"):
+        dropped = format_count(duplicates, "duplicate", "d")
+        print_line(f"{dropped} dropped: {target} had a message with the same x-deduplication-header")
+    if pending := done.get("pending"):
+        print_line(
+            f"{format_count(pending, 'message', 'd')} on the way: {target} will drop those that are duplicates"
         )
 
 

@@ -73,27 +73,36 @@ export type MessageAction =
 
 const DONE = { delete: "deleted", move: "moved", redrive: "redriven", reschedule: "rescheduled" } as const;
 
+/** How many messages were changed. A unique queue has dropped `duplicates`, and has yet to get `pending`. */
+export interface ActionResult {
+  done: number;
+  duplicates: number;
+  pending: number;
+}
+
 /**
  * Apply an action in batches of some thousand messages, and report progress after each.
  *
- * Returns how many were changed: a consumer may have taken some meanwhile.
+ * Fewer may be changed than were selected: a consumer may have taken some meanwhile.
  */
 export async function change(
-  queue: QueueName, action: MessageAction, selection: MessageSelection, onProgress: (done: number) => void,
-): Promise<number> {
+  queue: QueueName, action: MessageAction, selection: MessageSelection, onProgress: (result: ActionResult) => void,
+): Promise<ActionResult> {
   const { do: name, ...params } = action;
   const selector = "ids" in selection ? selection : { ...toQuery(selection.filters), all: true };
-  let done = 0;
+  const result = { done: 0, duplicates: 0, pending: 0 };
   let from: string | undefined;
   do {
     const answer: Record<string, number> & { next: string | null } = await request(
       ["queues", ...queue, "messages", name], { method: "POST", body: { ...params, ...selector, from } },
     );
-    done += answer[DONE[name]] ?? 0;
+    result.done += answer[DONE[name]] ?? 0;
+    result.duplicates += answer.duplicates ?? 0;
+    result.pending += answer.pending ?? 0;
     from = answer.next ?? undefined;
-    onProgress(done);
+    onProgress(result);
   } while (from !== undefined);
-  return done;
+  return result;
 }
 
 function toQuery(filters: Filters): Record<string, string> {

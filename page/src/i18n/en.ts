@@ -283,6 +283,8 @@ export const en = {
       redrive: (n: string) => `Messages redriven: ${n}. Those without a source queue stay.`,
       reschedule: (n: string) => `Messages rescheduled: ${n}.`,
     },
+    duplicates: (n: string) => `Dropped as duplicates by the unique queue: ${n}.`,
+    pending: (n: string) => `Still on the way, and dropped if they are duplicates: ${n}.`,
   },
   publish: {
     title: "Publish a message",

@@ -92,10 +92,12 @@ def read_dedup(queue: Queue, key: bytes, value: bytes) -> None:
 
 
 def _encode_source_window(source: SequenceWindow) -> bytes:
-    """Only the window of a link has the second part."""
+    """The second part of a link's window begins with a time. That of another has 0 there, or is left out."""
     pairs = [(source.low, len(source.taken)), *source.taken]
     if source.used_ts:
         pairs += [(source.used_ts, len(source.refused)), *source.refused]
+    elif source.duplicates:
+        pairs.append((0, source.duplicates))
     return b"".join([RANGE.pack(*pair) for pair in pairs])
 
 
@@ -103,5 +105,7 @@ def read_source_window(queue: Queue, key: bytes, value: bytes) -> None:
     (low, count), *pairs = RANGE.iter_unpack(value)
     window = SequenceWindow(low, pairs[:count])
     queue.sources |= {NUMBERED_ROW_KEY.unpack(key)[3]: window}
-    if pairs[count:]:
+    if pairs[count:] and not pairs[count][0]:
+        window.duplicates = pairs[count][1]
+    elif pairs[count:]:
         (window.used_ts, _), *window.refused = pairs[count:]

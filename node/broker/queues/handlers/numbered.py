@@ -7,9 +7,11 @@ from node.broker.queues.commands import MessageOptions, Range
 from node.broker.queues.commands.special_ids import LINKED
 from node.broker.queues.engine import Engine
 from node.broker.queues.handlers.admission import is_linked
+from node.broker.queues.state.books import Exit
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import COUNT, SIZE, TRAITS, Run, first_part, last_part
 from node.broker.queues.state.sequence_window import SequenceWindow
+from node.broker.version import Behaviour
 
 SEQUENCES_MAX: Final = 4_096
 SEQUENCE_RETENTION_MS: Final = 7 * 24 * 3_600_000
@@ -31,6 +33,10 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
         _evict_sequences(engine, queue, meta.ts)
     window = _source_window(engine, queue, options.source_uid)
     rejected: list[Range] = []
+    counts_duplicates = (
+        queue.unique_ids is not None and not is_ordered and engine.version >= Behaviour.RELEASE_1_2
+    )
+    duplicates = queue.books.others.get(Exit.DUPLICATE, 0) if counts_duplicates else 0
     for first, last in window.accept(options.source_low, base, run[COUNT]):
         overflow = [(first - base, last - base)]
         if not is_ordered or window.try_admit_in_order(first, last):
@@ -46,6 +52,8 @@ def admit_numbered(  # noqa: PLR0917 - as `admit`
         rejected += overflow
     if is_ordered:
         window.used_ts = max(meta.ts, 1)
+    if counts_duplicates:
+        window.duplicates += queue.books.others.get(Exit.DUPLICATE, 0) - duplicates
     return rejected
 
 

@@ -20,12 +20,14 @@ class SequenceWindow:
     Attributes:
         refused: numbers of a link that must come again before any higher one is taken.
         used_ts: when a link has last sent something; 0 for other sources.
+        duplicates: how many messages of a source that is no link were dropped for their unique ids.
     """
 
     low: int = 0
     taken: list[Range] = field(default_factory=list)
     refused: list[Range] = field(default_factory=list)
     used_ts: int = 0
+    duplicates: int = 0
 
     def accept(self, low: int, first: int, count: int) -> list[Range]:
         """Mark the numbers `first .. first + count - 1` as taken. Returns the new ones among them, as ranges."""

@@ -1,6 +1,6 @@
 /** Actions on the selected messages: redrive, move, reschedule and delete. */
 import { useState } from "preact/hooks";
-import { change, type MessageSelection, type MessageAction, type QueueName } from "../../api/messages";
+import { change, type ActionResult, type MessageSelection, type MessageAction, type QueueName } from "../../api/messages";
 import { ConfirmDialog } from "../../components/confirm-dialog";
 import { t } from "../../i18n";
 import { errorMessage } from "../../i18n/error-message";
@@ -23,7 +23,11 @@ export function MessageActions({ queue, selection, number, canMove, canReschedul
   const [isBusy, setBusy] = useState(false);
 
   async function perform(action: MessageAction) {
-    const showProgress = (done: number) => setStatus(texts.done[action.do](count(done)));
+    const showProgress = ({ done, duplicates, pending }: ActionResult) => setStatus([
+      texts.done[action.do](count(done)),
+      ...(duplicates ? [texts.duplicates(count(duplicates))] : []),
+      ...(pending ? [texts.pending(count(pending))] : []),
+    ].join(" "));
     setConfirming(false);
     setBusy(true);
     try {

@@ -5,6 +5,7 @@ it is atomic even if a node dies.
 """
 
 from contextlib import aclosing
+from functools import partial
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator
@@ -19,6 +20,7 @@ from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
 from node.management.api.resource import Resource
+from node.management.api.resources.messages.arrivals import Arrivals
 from node.management.api.resources.messages.browse import (
     authorized_queue,
     change_messages,
@@ -71,17 +73,21 @@ class MoveMessages(Resource, path="queues/{vhost}/{queue}/messages/move"):
 
     @takes(MoveBody)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Move them `to` a queue of the same virtual host."""
+        """Move them `to` a queue of the same virtual host.
+
+        If that is unique, `duplicates` counts those that it has dropped, and `pending` those that have not arrived yet.
+        """
         body = request.body(MoveBody)
         record = await authorized_queue(request)
         target = await authorized_queue(request, action="write", name=body.to)
         if target.uid == record.uid:
             raise errors.bad_request("the messages are in this queue")
         matches, rest, _ = await _select(request, body, record, MessageState.READY)
-        moved = await _submit(
-            request, record, MessageAction.MOVE, target.uid, matches, to=f" to queue {body.to!r}"
+        arrivals, to = Arrivals(request, record), f" to queue {body.to!r}"
+        await arrivals.follow(
+            target, partial(_submit, request, record, MessageAction.MOVE, target.uid, matches, to=to)
         )
-        return {"moved": moved, **rest}
+        return {"moved": arrivals.stored, **arrivals.fields, **rest}
 
 
 class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
@@ -89,7 +95,10 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
 
     @takes(Selection)
     async def post(self, request: ApiRequest) -> dict[str, Any]:
-        """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back."""
+        """Send each back to the queue that dead-lettered it. `left` counts those that cannot be sent back.
+
+        `duplicates` and `pending` are as for a move.
+        """
         record = await authorized_queue(request)
         matches, rest, generation = await _select(
             request, request.body(Selection), record, MessageState.READY
@@ -104,21 +113,20 @@ class RedriveMessages(Resource, path="queues/{vhost}/{queue}/messages/redrive"):
             if target is not None and not target.exclusive:
                 # All permissions are checked before anything is sent.
                 targets.append((await authorized_queue(request, action="write", name=name), dead_letters))
-        redriven = 0
+        arrivals = Arrivals(request, record)
         for target, dead_letters in targets:
             to = f" back to queue {target.name!r}"
+            send = partial(_submit, request, record, MessageAction.REDRIVE, target.uid, dead_letters, to=to)
             try:
-                redriven += await _submit(
-                    request, record, MessageAction.REDRIVE, target.uid, dead_letters, to=to
-                )
+                await arrivals.follow(target, send)
             except QueueMovedError:
-                if not redriven:
+                if not arrivals.taken:
                     raise
                 # The caller learns what is done, and that there is more.
                 rest["next"] = cursor_text(matches[0].cursor, generation, matches[0].provenance)
                 break
         left = len(matches) - sum([len(dead_letters) for _, dead_letters in targets])
-        return {"redriven": redriven, "left": left, **rest}
+        return {"redriven": arrivals.stored, "left": left, **arrivals.fields, **rest}
 
 
 class RescheduleMessages(Resource, path="queues/{vhost}/{queue}/messages/reschedule"):
