@@ -20,7 +20,7 @@ class Rule(Enum):
     ROUTES = "routes again"
     """It belongs to the routing key, and stops acting where a link replaces that: `without_routes`."""
     IDENTIFIES = "identifies"
-    """It tells a resend from a new message; see identity.py."""
+    """It tells a message that comes once more from a new one; see identity.py, and node/links/ for bridges."""
     REPORTS = "is ignored"
     """The broker writes it for consumers, and does not act on what a publisher sends."""
 
@@ -28,6 +28,7 @@ class Rule(Enum):
 RULES: Final = {
     "x-dedup-id": Rule.IDENTIFIES,
     "x-dedup-stamp": Rule.IDENTIFIES,
+    "x-bridge-hops": Rule.IDENTIFIES,
     "CC": Rule.ROUTES,
     "BCC": Rule.ONCE,
     "x-delay": Rule.ONCE,
@@ -44,7 +45,6 @@ RULES: Final = {
     "x-trace": Rule.AGAIN,
     "traceparent": Rule.AGAIN,
     "x-received-from": Rule.AGAIN,
-    "x-mqtt-*": Rule.AGAIN,
     "x-death": Rule.REPORTS,
     "x-delivery-count": Rule.REPORTS,
     "x-acquired-count": Rule.REPORTS,

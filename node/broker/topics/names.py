@@ -7,6 +7,8 @@ from node.limits import MQTT_TOPIC_LEVELS_MAX, NAME_BYTES_MAX
 
 SHARE_HEADER: Final = "x-mqtt-share"
 """Of a message that a shared subscription has handed over to a member: the uid of its queue."""
+REPLAY_ID_HEADER: Final = "x-mqtt-replay-id"
+"""Of the copy of a retained message for one session, which drops it if it is stale. It must not leave that queue."""
 TOPIC_HEADER: Final = "x-mqtt-topic"
 """The topic of a message whose routing key does not tell it."""
 SHARE_PREFIX: Final = "$share/"

@@ -12,7 +12,14 @@ from functools import lru_cache
 from typing import Final
 from urllib.parse import unquote
 
-from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of, routing_key_of, topic_of
+from node.broker.topics.names import (
+    REPLAY_ID_HEADER,
+    SHARE_HEADER,
+    TOPIC_HEADER,
+    record_key_of,
+    routing_key_of,
+    topic_of,
+)
 from node.errors import AmqpError
 from node.limits import FRAME_MAX_BYTES_DEFAULT, NAME_BYTES_MAX
 from node.message.content_header import DELIVERY_TIME_HEADER, DIRECTIVE_HEADERS, STAMP_HEADER
@@ -43,7 +50,7 @@ CACHED_HEADERS_MAX: Final = 4096
 CACHED_HEADER_BYTES_MAX: Final = 512
 """The topic and properties of the longest of them."""
 
-_QOS_HEADER, _RETAIN_HEADER, _REPLAY_ID_HEADER = "x-mqtt-qos", "x-mqtt-retain", "x-mqtt-replay-id"
+_QOS_HEADER, _RETAIN_HEADER = "x-mqtt-qos", "x-mqtt-retain"
 _PUBLISHED_MS_HEADER, _PROPERTIES_HEADER = "x-mqtt-published-ms", "x-mqtt-properties"
 _WILL_USER_HEADER = "x-mqtt-will-user"
 _UNMAPPED_PROPERTIES_HEADER = "x-mqtt-unmapped-properties"
@@ -149,7 +156,7 @@ def _record_head(header: Header) -> tuple[bytes, bytes]:
     if header.retain:
         extras[_RETAIN_HEADER] = True
     if header.scan_id >= 0:
-        extras[_REPLAY_ID_HEADER] = header.scan_id
+        extras[REPLAY_ID_HEADER] = header.scan_id
     if header.expiry_s >= 0:
         extras[_PUBLISHED_MS_HEADER] = Long(header.published_ms)
     if not extras and not header.properties:
@@ -215,7 +222,7 @@ def _mqtt_header(key_bytes: bytes, properties: bytes) -> Header:
     topic = _topic(key, headers.get(TOPIC_HEADER))
     qos = 0 if amqp.delivery_mode != 2 else 2 if _number(headers.get(_QOS_HEADER), 2) == 2 else 1
     retain = headers.get(_RETAIN_HEADER) is True
-    scan_id = _number(headers.get(_REPLAY_ID_HEADER), VARINT_MAX)
+    scan_id = _number(headers.get(REPLAY_ID_HEADER), VARINT_MAX)
     share_uid = max(_number(headers.get(SHARE_HEADER), 1 << 62), 0)
     return Header(topic, qos, retain, _forwarded_properties(amqp), *_expiry(amqp), scan_id, share_uid)
 

@@ -26,7 +26,7 @@ from node.broker.queues.death_headers import (
 )
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
-from node.broker.topics.names import SHARE_HEADER, TOPIC_HEADER, record_key_of
+from node.broker.topics.names import REPLAY_ID_HEADER, SHARE_HEADER, TOPIC_HEADER, record_key_of
 from node.broker.version import Behaviour
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
@@ -368,6 +368,7 @@ class DeadLetterForwarder:
             is_dead_letter=arrival.is_dead_letter,
             has_key=own_key is not None,
         )
+        (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
         if own_key is not None and exchange == TOPIC_EXCHANGE:
             _drop_unchecked_topic(properties.headers or {}, own_key)
         view = DecodedMessage(properties, node.random_bytes)
@@ -406,6 +407,7 @@ class DeadLetterForwarder:
             route=(message.exchange, message.routing_key),
             is_redriven=dead_letter.reason == DeathReason.REDRIVEN,
         )
+        (properties.headers or {}).pop(REPLAY_ID_HEADER, None)
         if dead_letter.reason == DeathReason.HANDED_OVER:
             properties.headers = {**(properties.headers or {}), SHARE_HEADER: Long(record.uid)}
         target = self._context.node.metadata.topology.queue_by_uid(dead_letter.target)

@@ -19,7 +19,7 @@ from tests.links.managed import Site
 from tests.links.pair import Network
 
 PAGE = Path(__file__).parents[3] / "docs/reference/message-headers.md"
-TESTED = set()
+TESTED = {"x-bridge-hops"}  # by tests/links/mqtt/test_rings.py
 
 
 def covers(*names):
@@ -174,7 +174,7 @@ def test_a_copy_crosses_a_federation_only_without_its_path():
     assert (a.got(), b.got()) == (["first", "without"], ["with its path", "without"])
 
 
-@covers("x-mqtt-*", "delivery_mode")
+@covers("delivery_mode")
 def test_headers_of_mqtt_count_if_they_agree_with_the_copy(broker):
     first = Header("a/b.c", qos=2, expiry_s=60, published_ms=5000)
     sent = amqp_properties_of(first)
@@ -182,6 +182,17 @@ def test_headers_of_mqtt_count_if_they_agree_with_the_copy(broker):
     assert unpack_records(as_record(got, "a.b.c"), 0, 1)[0][0] == first
     other = replace(got, delivery_mode=1, expiration=None)
     assert unpack_records(as_record(other, "d"), 0, 1)[0][0] == Header("d")
+
+
+def test_a_dead_letter_is_no_copy_of_a_retained_message(broker):
+    """A session would drop it, and each copy of it, once the retained message has changed."""
+    sent = amqp_properties_of(Header("t", qos=1, retain=True, scan_id=0))
+    broker.queue("q")
+    publish_again(
+        broker, sent, "session", message_ttl=1, dead_letter_exchange="", dead_letter_routing_key="q"
+    )
+    broker.network.wait(1)
+    assert unpack_records(as_record(broker.take("q")[0].properties, "t"), 0, 1)[0][0].scan_id == -1
 
 
 @covers("x-death")
