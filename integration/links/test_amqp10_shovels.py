@@ -240,13 +240,68 @@ def test_a_selector_leaves_the_other_messages(route: Route) -> None:
 
 
 @pushed
-def test_an_address_that_artemis_creates_by_itself_has_no_queue(route: Route) -> None:
-    """The manual warns of this."""
+def test_an_address_that_artemis_creates_by_itself_has_a_queue(route: Route) -> None:
     peer = _only(ArtemisPeer, route)
     route.start(dest_address="automatic.orders")
     send(*route.ends[0], [sample(0)])
     route.row(forwarded=1)
-    assert peer.is_empty("automatic.orders")
+    assert peer.declare("automatic.orders") == 1
+
+
+@pushed
+@pytest.mark.parametrize("capability", [None, "topic", "none"])
+@pytest.mark.parametrize("prefix", ["topic.", "automatic.topic."])
+def test_the_subscribers_of_a_topic_get_its_messages(
+    route: Route, prefix: str, capability: str | None
+) -> None:
+    peer, topic = _only(ArtemisPeer, route), prefix + route.name
+    peer.declare(topic)
+    route.start(dest_address=topic, dest_capability=capability)
+    send(*route.ends[0], [sample(0)])
+    assert not route.row(forwarded=1)["last_error"]
+    assert peer.declare(topic) == 1
+
+
+@pulled
+def test_a_subscription_is_read_by_its_full_name(route: Route) -> None:
+    peer, topic = _only(ArtemisPeer, route), f"topic.{route.name}"
+    peer.declare(topic)
+    send(peer.port, topic, [sample(0)])
+    route.start(src_address=f"{topic}::{topic}")
+    route.row(forwarded=1)
+
+
+@pulled
+@pytest.mark.parametrize(
+    ("protocol", "declaration"),
+    [
+        ("amqp10", {"durable": True, "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 3}}),
+        ("amqp091", {"durable": True, "arguments": {"x-queue-type": "quorum", "x-delivery-limit": 3}}),
+        ("amqp091", {"durable": True, "auto_delete": True}),
+        ("amqp091", {"durable": False, "auto_delete": True}),
+    ],
+)
+def test_pauses_of_a_blocked_shovel_lose_nothing(route: Route, protocol: str, declaration: Any) -> None:
+    peer, node, source = _only(RabbitMqPeer, route), route.node, f"{route.name}.source"
+    with pika.BlockingConnection(pika.ConnectionParameters(HOST, peer.port)) as connection:
+        connection.channel().queue_declare(source, **declaration)
+    bodies = [b"%d" % number for number in range(50)]
+    messages = [encode_message(Message(Header(True), body=data_body(body))) for body in bodies]
+    send(peer.port, peer.address(source), messages)
+    full = {"pattern": f"^{route.name}$", "definition": {"max-length": 0, "overflow": "reject-publish"}}
+    node.api("PUT", f"policies/%2F/{route.name}", full)
+    if protocol == "amqp10":
+        route.start(src_address=peer.address(source))
+    else:
+        route.start(src_protocol=protocol, src_address=None, src_queue=source)
+    for _ in range(6):
+        route.row(state="blocked")
+        node.api("PUT", f"links/%2F/shovel/{route.name}/pause")
+        route.row(state="paused")
+        node.api("DELETE", f"links/%2F/shovel/{route.name}/pause")
+    node.api("DELETE", f"policies/%2F/{route.name}")
+    route.row(forwarded=50)
+    assert [decode_message(each).value for each in receive(*route.ends[1], 50)] == bodies
 
 
 @pulled

@@ -6,7 +6,10 @@ link only from its socket's events and from `tick`, and nothing after `failed` o
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Final, Protocol
+
+FULL_HINT: Final = "is it full?"
+"""It ends the reason of a refusal for which the message itself is not to blame."""
 
 
 @dataclass(slots=True, eq=False)

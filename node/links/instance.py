@@ -196,9 +196,16 @@ class Instance:
             warn=lambda text: node.report(Report(f"{link}: {text}", is_warning=True)),
         )
         progress = partial(core.metadata.links.progress, link[:3], link.type_and_name)
-        self._link = spec.build(
-            LinkStart(context, core, progress(), is_cleanup, lambda: progress().checkpoint)
+        start = LinkStart(
+            context,
+            core,
+            progress(),
+            is_cleanup,
+            lambda: progress().checkpoint,
+            self._record.revision,
+            self._record.is_before_1_2,
         )
+        self._link = spec.build(start)
 
     def _has_delivery_limit(self, vhost: str, name: str) -> bool:
         record = self._core.metadata.topology.queue(vhost, name)

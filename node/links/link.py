@@ -12,7 +12,8 @@ limit.
 But another broker may close a consumer that holds messages for long, and drop a message that has come back too often.
 So a stalled link whose source fails does not consume again. It keeps a copy of its first message as a probe, and sends
 that until it arrives. Then its prefetch begins at one, and stays within the number of messages that have arrived since.
-So however often it stalls, a message goes back again only if its distance from the first has halved since.
+So however often it stalls, a message goes back again only if its distance from the first has halved since. A link that
+stops with such messages leaves the probe to its successor (stall.py), so a pause or a move costs no more than that.
 
 A link whose destination takes nothing must not keep the memory that other links wait for. If its source is a Warren, it
 sheds its messages: the source keeps them under their numbers, and delivers them again after a backoff, one at first.
@@ -26,8 +27,9 @@ from typing import Final
 
 from cluster.backoff import Backoff
 from node.errors import AmqpError
-from node.links.ends import Destination, Message, OpenDestination, OpenSource, Rewrite, Source
+from node.links.ends import FULL_HINT, Destination, Message, OpenDestination, OpenSource, Rewrite, Source
 from node.links.interfaces import LinkContext, State, Status, StopReason
+from node.links.stall import ReadyCount, Stall, StallRecord
 
 HELD_BYTES_MAX: Final = 8 << 20
 """A link that holds more does not read its source."""
@@ -39,6 +41,8 @@ STOP_TIMEOUT_MS: Final = 10_000
 """Half of it is for the messages that are under way, and half for the source's clean-up."""
 STALLED_MS: Final = 30_000
 """A link has stalled if it is blocked, or if its messages have waited for so long."""
+SAVE_STALL_MS: Final = 5_000
+"""A link whose messages have waited for so long saves its stall, in case its node crashes."""
 SHED_AFTER_MS: Final = 1_000
 """A link that cannot send keeps its messages for so long, although others wait for their memory."""
 SHED_BLOCKED_MS: Final = 10_000
@@ -61,6 +65,7 @@ class LinkOptions:
         has_demand: it takes new messages only while this is true.
         complete_status: adds what only an end knows.
         may_send: a message for a destination that takes repeats waits until this is true.
+        stalls: it has the link's checkpoint, unless `complete_status` sets another. None: no stall is saved.
     """
 
     rewrite: Rewrite | None = None
@@ -71,6 +76,7 @@ class LinkOptions:
     has_demand: Callable[[], bool] = lambda: True
     complete_status: Callable[[Status], Status] = lambda status: status
     may_send: Callable[[Message], bool] = lambda _: True
+    stalls: StallRecord | None = None
 
 
 @dataclass(slots=True)
@@ -114,8 +120,12 @@ class Link:
             None  # if there is one, it is all that is held, and its source has it back
         )
         self._confirmed_probe: Message | None = None  # until its source delivers it again
-        # Messages that have arrived since the source failed in a stall.
-        self._slow_start_count = SLOW_START_MAX
+        self._inherited_stall = (
+            None if options.stalls is None else options.stalls.stall
+        )  # until the source opens
+        self._ready_count = ReadyCount()
+        # Messages that have arrived since some went back to the source.
+        self._slow_start_count = SLOW_START_MAX if self._inherited_stall is None else 0
         self._prefetch = SLOW_START_MAX
         self._refusal = ""  # until a message arrives again
         self._refusal_backoff = Backoff(*REFUSAL_BACKOFF_MS)
@@ -150,6 +160,7 @@ class Link:
         ):
             self._drop_all_but_probe(None)  # somebody else has taken the message
         self._watch_source(now_ms)
+        self._save_stall(is_stopping=False)
         if self._options.lifetime_ms is not None and self._stop_reason is None:
             if self._expires_ms is None and self._status.state in (State.RUNNING, State.BLOCKED):
                 self._expires_ms = now_ms + self._options.lifetime_ms
@@ -208,6 +219,7 @@ class Link:
             stalled_ms=max(self._last_waiting_ms - self._last_unstalled_ms, 0),
             is_connected=source is not None and source.is_open,
             is_exactly_once=all(end is not None and end.is_numbered for end in (source, destination)),
+            checkpoint="" if self._options.stalls is None else self._options.stalls.checkpoint,
         )
         return self._options.complete_status(status)
 
@@ -223,6 +235,8 @@ class Link:
         if status.remaining == 0 and self._stop_reason is None:
             self._stop_reason, self._stop_began_ms = StopReason.DELETED, self._context.now_ms()
         if source is not None and source.is_open and not self._is_finishing:
+            if self._inherited_stall is not None:
+                self._adopt_stall(self._inherited_stall, source)
             self._control_source_flow(source)
             self._send()
         if self._stop_reason is None:
@@ -232,6 +246,7 @@ class Link:
 
     def delivered(self, messages: list[Message]) -> None:
         assert self._source is not None
+        self._ready_count.update(self._source.backlog, len(messages))
         if not self._unacked:
             self._last_progress_ms = self._context.now_ms()
             if self._suspended_source is not None:
@@ -322,11 +337,11 @@ class Link:
             self._end("" if is_clean else f"source: {reason}")
             return
         is_overdue = self._unacked and self._last_waiting_ms - self._last_unstalled_ms >= STALLED_MS
-        probe = self._probe_message
-        if self._status.state is State.BLOCKED or is_overdue:
+        probe = self._first_to_return()
+        if self._status.state is State.BLOCKED or is_overdue or (probe and self._options.stalls):
             self._slow_start_count = 0
-            if self._unacked and self._source is not None and not self._source.is_numbered:
-                probe = self._unacked[0]
+        else:
+            probe = self._probe_message
         self._drop_source(probe)
         if self._in_flight:  # its answers would be for messages that the next source does not know
             self._drop_destination()
@@ -362,7 +377,7 @@ class Link:
     def _drop_source(self, probe: Message | None = None) -> None:
         if self._source is not None:
             self._source.close()
-        self._source = None
+        self._source, self._ready_count = None, ReadyCount()
         self._drop_all_but_probe(probe)
 
     def _drop_destination(self) -> None:
@@ -377,6 +392,34 @@ class Link:
         if self._suspended_source is not None:
             self._suspended_source.close()
         self._suspended_source = None
+
+    # -- stalls
+
+    def _first_to_return(self) -> Message | None:
+        """Of those that go back to the source when its connection ends, or have. A Warren keeps them for the link."""
+        is_numbered = self._source is not None and self._source.is_numbered and self._probe_message is None
+        return self._unacked[0] if self._unacked and not is_numbered else None
+
+    def _adopt_stall(self, stall: Stall, source: Source) -> None:
+        self._inherited_stall = None
+        if not source.is_numbered and stall.is_probe_at_source(source.backlog):
+            self._drop_all_but_probe(stall.probe)
+
+    def _save_stall(self, *, is_stopping: bool) -> None:
+        if (record := self._options.stalls) is None or self._inherited_stall is not None:
+            return
+        if self._source is not None and self._source.is_open:
+            self._ready_count.update(self._source.backlog)
+        first, saved = self._first_to_return(), record.stall
+        is_saved = saved is not None and saved.probe is first
+        has_waited = self._context.now_ms() >= self._last_progress_ms + SAVE_STALL_MS
+        if first is not None and (is_stopping or (has_waited and not is_saved)):
+            ready = self._ready_count.at_least
+            held = 0 if first is self._probe_message else len(self._unacked)
+            is_suspect = bool(first.fault or (self._refusal and not self._refusal.endswith(FULL_HINT)))
+            record.save(Stall(first, is_suspect, None if ready is None else ready + held))
+        elif saved is not None and (first is None or not is_saved):
+            record.save(Stall() if self._slow_start_count < SLOW_START_MAX else None)
 
     # -- the messages
 
@@ -481,9 +524,11 @@ class Link:
             source.finish(self._returnable(), is_deleted=is_deleted)
 
     def _end(self, error: str) -> None:
+        self._drop_destination()
+        if self._stop_reason is not StopReason.DELETED:
+            self._save_stall(is_stopping=True)
         self._drop_source()
         self._close_suspended()
-        self._drop_destination()
         self._set_state(State.STOPPED, error if self._stop_reason is StopReason.DELETED else "")
         self._context.on_stopped()
 

@@ -46,7 +46,7 @@ class LinkParameter(Generic[S]):
 class LinkStart:
     """What a link is built from. It only reads `node`. `is_cleanup`: it is stopped as deleted before its first tick.
 
-    `saved_checkpoint` reads what `progress.checkpoint` has become since.
+    `saved_checkpoint` reads what `progress.checkpoint` has become since. For the last two see `LinkRecord`.
     """
 
     context: LinkContext
@@ -54,6 +54,8 @@ class LinkStart:
     progress: LinkProgress = field(default_factory=LinkProgress)
     is_cleanup: bool = False
     saved_checkpoint: Callable[[], str] = str
+    revision: int = 0
+    is_before_1_2: bool = False
 
 
 @dataclass(slots=True, frozen=True)

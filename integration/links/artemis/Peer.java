@@ -36,7 +36,7 @@ public class Peer implements ActiveMQSecurityManager {
         for (var input = new Scanner(System.in); input.hasNextLine(); ) {
             String name = input.nextLine();
             if (server.locateQueue(name) == null) {
-                var type = name.startsWith("topic.") ? RoutingType.MULTICAST : RoutingType.ANYCAST;
+                var type = name.contains("topic.") ? RoutingType.MULTICAST : RoutingType.ANYCAST;
                 server.createQueue(QueueConfiguration.of(name).setRoutingType(type).setAutoCreateAddress(true));
             }
             System.out.println(server.locateQueue(name).getMessageCount());

@@ -255,9 +255,8 @@ class AmqpClient(LinkConnection):
         elif isinstance(method, methods.ChannelCloseOk):
             self.close_code = REPLY_SUCCESS
             self.fail("logged out")
-        elif isinstance(method, methods.BasicReturn):
-            names = [name.encode(errors="surrogateescape") for name in (method.exchange, method.routing_key)]
-            self._begin(Message(names[0], names[1], b"", b"", 0))
+        elif isinstance(method, methods.BasicReturn | methods.BasicGetOk):
+            self._begin(_message_of(method))
         elif channel == DATA_CHANNEL:
             self.on_method(method)
         elif not isinstance(method, methods.BasicCancel):  # which answers no request
@@ -332,6 +331,13 @@ class AmqpClient(LinkConnection):
         else:
             user, password = ["guest" if each is None else each for each in (uri.user, uri.password)]
         return methods.ConnectionStartOk(properties, "PLAIN", f"\0{user}\0{password}".encode())
+
+
+def _message_of(method: methods.BasicReturn | methods.BasicGetOk) -> Message:
+    exchange, key = [name.encode(errors="surrogateescape") for name in (method.exchange, method.routing_key)]
+    if isinstance(method, methods.BasicReturn):
+        return Message(exchange, key, b"", b"", 0)
+    return Message(exchange, key, b"", b"", method.delivery_tag, is_redelivered=method.redelivered)
 
 
 def _decode_deliver(arguments: bytes) -> Message | None:

@@ -13,7 +13,7 @@ from typing import Final
 
 from node.links.amqp.client import DATA_CHANNEL, AmqpClient, Script
 from node.links.amqp.declarations import Setup, declare_nothing
-from node.links.ends import DestinationEvents, Message
+from node.links.ends import FULL_HINT, DestinationEvents, Message
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL
@@ -153,7 +153,7 @@ class AmqpDestination(AmqpClient):
             if messages:
                 self._refuse(
                     messages,
-                    f"a queue refuses messages for {self._describe_address(messages[0])}: is it full?",
+                    f"a queue refuses messages for {self._describe_address(messages[0])}: {FULL_HINT}",
                 )
 
     def on_messages(self, messages: list[Message]) -> None:

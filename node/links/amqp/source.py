@@ -19,13 +19,14 @@ from cluster.replication import incarnations
 from node.errors import AmqpError
 from node.links.amqp.client import DATA_CHANNEL, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, declare_nothing
+from node.links.amqp.poller import Poller, needs_polling
 from node.links.amqp.source_lock import SourceLock
 from node.links.amqp.stream_cursor import StreamCursor, rename_offset_header
 from node.links.amqp.stream_tail import StreamError, Tail, TailSearch
 from node.links.checkpointer import Checkpointer
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
-from node.links.rabbitmq.options import SOURCE_LOCK_OPTION
+from node.links.rabbitmq.options import KEEP_AMQP10_OPTION, SOURCE_LOCK_OPTION
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL, without_amqp10_original
 from node.message.field_types import Long, Table
@@ -52,6 +53,8 @@ IDLE_POLL_MS: Final = 30_000
 class SourceOptions:
     """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest.
 
+    With `may_poll`, poller.py reads an auto-delete queue of RabbitMQ.
+
     A stream needs a `checkpointer`. With `keeps_offsets` its messages pass `rename_offset_header`.
     """
 
@@ -63,6 +66,7 @@ class SourceOptions:
     consumer_tag: str = "link"
     arguments: Table = field(default_factory=dict)
     checkpointer: Checkpointer | None = None
+    may_poll: bool = False
     keeps_offsets: bool = False
 
 
@@ -82,6 +86,7 @@ class AmqpSource(AmqpClient):
         self._cursor: StreamCursor | None = None  # None: it is no stream, as far as is known
         self._tail_search: TailSearch | None = None
         self._lock: SourceLock | None = None  # from the first `consume` on
+        self._poller: Poller | None = None  # None: it consumes
         self._is_finishing = self._is_suspended = False
         self._polled_ms = self._delivered_ms = 0
         self._next_numbering = LinkDeliveries(int.from_bytes(context.random_bytes(8), "big"), 1)
@@ -108,7 +113,13 @@ class AmqpSource(AmqpClient):
         return "" if self._lock is None else self._lock.wait_reason
 
     def _open(self) -> Script:
-        yield from self._options.setup(self)
+        options = self._options
+        yield from options.setup(self)
+        may_poll = (
+            options.may_poll and self.is_rabbitmq and self.uri.options.get(KEEP_AMQP10_OPTION) != "true"
+        )
+        if may_poll and (yield from needs_polling(options.queue)):
+            self._poller = Poller(options.queue, self.send_method)
         yield from self._poll()
         self.is_open = True
         self._link.changed()
@@ -158,6 +169,8 @@ class AmqpSource(AmqpClient):
                 self.run(self._poll())
         if self._lock is not None:
             self._lock.tick()
+        if self._poller is not None:
+            self._poller.tick()
 
     def consume(self, count_max: int | None) -> None:
         if not self._try_lock():
@@ -190,12 +203,18 @@ class AmqpSource(AmqpClient):
         return False
 
     def _start_consumer(self, prefetch: int, arguments: Table) -> None:
+        if self._poller is not None:
+            self._poller.set_prefetch(prefetch)
+            return
         options = self._options
         self.send_method(methods.BasicQos(prefetch_count=prefetch))
         self.send_method(methods.BasicConsume(0, options.queue, options.consumer_tag, arguments=arguments))
 
     def cancel(self) -> None:
-        if not self._is_cancelled:
+        if self._poller is not None:
+            self._poller.set_prefetch(0)
+            self.is_consuming = self._poller.is_active
+        elif not self._is_cancelled:
             self._is_cancelled = True
             self.send_method(methods.BasicCancel(self._options.consumer_tag))
 
@@ -208,6 +227,8 @@ class AmqpSource(AmqpClient):
         if self._cursor is not None:
             self._cursor.acked(messages)
         self._send_acks(messages, is_oldest=is_oldest)
+        if self._poller is not None:
+            self._poller.on_acked(len(messages))
 
     def _send_acks(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
         tags = [message.tag for message in messages]
@@ -216,6 +237,10 @@ class AmqpSource(AmqpClient):
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         return message.body == earlier.body and _stable_fields(message) == _stable_fields(earlier)
+
+    def close(self) -> None:
+        super().close()
+        self._poller = None  # otherwise both would keep each other in memory
 
     def suspend(self) -> None:
         """The consumer of a queue stays until its successor ends it: in 1.0 an auto-delete queue would go with it."""
@@ -246,6 +271,8 @@ class AmqpSource(AmqpClient):
         if is_deleted:
             with suppress(ChannelError):
                 yield from self._options.cleanup(self)
+                if self._poller is not None:  # as it would go with a consumer
+                    yield methods.QueueDelete(queue=self._options.queue, if_unused=True)
         yield from self.log_out()
 
     # -- events
@@ -277,6 +304,8 @@ class AmqpSource(AmqpClient):
         self._take_in(messages)
 
     def _take_in(self, messages: list[Message]) -> None:
+        if self._poller is not None:
+            self._poller.on_messages(len(messages))
         if self._cursor is not None:
             self._on_stream_messages(self._cursor, messages)
             return
@@ -307,10 +336,15 @@ class AmqpSource(AmqpClient):
         if delivered and self.is_open and not self.is_closed:
             self._delivered_ms = self.context.now_ms()
             self._link.delivered(delivered)
+        if self._poller is not None and self.is_consuming and not (self._poller.is_active or self.is_closed):
+            self.is_consuming = False
+            self._link.changed()
 
     def on_method(self, method: methods.Method) -> None:
         if isinstance(method, LinkDeliveries):
             self._next_numbering = method
+        elif isinstance(method, methods.BasicGetEmpty) and self._poller is not None:
+            self._poller.on_empty()
         elif isinstance(method, methods.BasicCancelOk):
             self.on_read()
             self.is_consuming = False

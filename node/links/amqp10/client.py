@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final
 
 from node.errors import AmqpError
-from node.links.amqp10 import login, management
+from node.links.amqp10 import capability, login, management
 from node.links.amqp10.session import Session
 from node.links.connection import LinkConnection, printable
 from node.links.interfaces import LinkContext
@@ -36,11 +36,20 @@ _WRONG_HEADER_TEXTS: Final = {
 
 @dataclass(slots=True, frozen=True)
 class Terminus:
-    """`address` goes to the broker as it is. `declares`: at RabbitMQ or Warren, a missing queue is declared."""
+    """`address` goes to the broker as it is. `declares`: at RabbitMQ or Warren, a missing queue is declared.
+
+    `capability` is one of `capability.CHOICES`. None: a queue, unless the broker says that the address is a topic.
+    """
 
     uris: Sequence[Uri]
     address: str
     declares: bool = True
+    capability: str | None = capability.NONE
+
+    @property
+    def queue(self) -> str:
+        """The queue that it names at RabbitMQ or Warren; "" if it names none."""
+        return management.queue_of_address(self.address, is_topic=self.capability == capability.TOPIC)
 
 
 class Amqp10Client(LinkConnection):
@@ -68,6 +77,9 @@ class Amqp10Client(LinkConnection):
         self.lookup: management.QueueLookup | None = None
         self._sessions_by_channel: dict[int, Session] = {}  # by our channel
         self._sessions: dict[int, Session] = {}  # by the broker's
+        self._capability = terminus.capability or capability.QUEUE
+        self._is_guessing = terminus.capability is None  # until the broker has attached the link
+        self._is_inquiring = self._is_detaching_inquiry = False  # see `capability.inquiry`
         self._attached_ms = 0
         self._buffer = b""
         self._sasl = login.sasl_init(self.uri)  # until its outcome
@@ -77,6 +89,11 @@ class Amqp10Client(LinkConnection):
 
     def attach(self) -> p.Attach:
         raise NotImplementedError
+
+    @property
+    def asked_capabilities(self) -> tuple[str, ...]:
+        """For the terminus in `attach`."""
+        return () if self._capability == capability.NONE else (self._capability,)
 
     @property
     def is_idle(self) -> bool:
@@ -108,11 +125,21 @@ class Amqp10Client(LinkConnection):
         is_forced = detach.error is not None and detach.error.condition == Condition.DETACH_FORCED
         has_lasted = self.is_attached and self.context.now_ms() >= self._attached_ms + IDLE_DETACH_MS_MIN
         self.is_attached = False
-        self.session.send(p.Detach(HANDLE, detach.closed))
-        if is_forced and has_lasted and self.is_idle:
+        if not self._is_detaching_inquiry:
+            self.session.send(p.Detach(HANDLE, detach.closed))
+        self._is_detaching_inquiry = False
+        fact = f"the broker has detached the link of {self.terminus.address!r}"
+        if self._is_guessing and capability.says_topic(detach.error):
+            self._capability, self._is_guessing, self._is_inquiring = capability.NONE, False, False
             self._attach()
+        elif self._is_inquiring or (is_forced and has_lasted and self.is_idle):
+            self._is_inquiring = False
+            self._attach()
+        elif self._is_guessing and not self.is_rabbitmq:
+            key = "src-capability" if self.role == "source" else "dest-capability"
+            self._fail_with(detach.error, f"{fact} (if that is no queue, set {key} to topic)")
         else:
-            self._fail_with(detach.error, f"the broker has detached the link of {self.terminus.address!r}")
+            self._fail_with(detach.error, fact)
 
     # -- LinkConnection
 
@@ -204,11 +231,11 @@ class Amqp10Client(LinkConnection):
         self.is_rabbitmq = (
             product == "RabbitMQ" and management.LINK_PAIR_CAPABILITY in body.offered_capabilities
         )
-        if (
-            self.is_rabbitmq
-            and body.channel_max
-            and (queue := management.queue_of_address(self.terminus.address))
-        ):
+        if self._is_guessing and product == capability.ARTEMIS_PRODUCT:
+            if capability.ARTEMIS_QUEUE_SEPARATOR in self.terminus.address:
+                self._capability, self._is_guessing = capability.NONE, False
+            self._is_inquiring = self._is_guessing and self.role != "source"
+        if self.is_rabbitmq and body.channel_max and (queue := self.terminus.queue):
             session = self._sessions_by_channel[1] = Session(1, self.write)
             self.lookup = management.QueueLookup(
                 session, queue, self.on_lookup, declares=self.terminus.declares
@@ -268,9 +295,12 @@ class Amqp10Client(LinkConnection):
         match body:
             case p.Begin():
                 self._attach()
+            case p.Attach(source=p.Source()) if self._is_inquiring:
+                self._is_detaching_inquiry = True
+                self.session.send(p.Detach(HANDLE, closed=True))
             # Without its terminus it is a refusal, whose reason follows.
             case p.Attach() if (body.target if body.role == p.RECEIVER else body.source) is not None:
-                self.is_attached, self._attached_ms = True, self.context.now_ms()
+                self.is_attached, self._is_guessing, self._attached_ms = True, False, self.context.now_ms()
                 self.on_attached(body)
             case p.Flow() | p.Transfer() | p.Disposition() if self.is_attached:
                 self.on_frame(body, payload)
@@ -281,7 +311,10 @@ class Amqp10Client(LinkConnection):
 
     def _attach(self) -> None:
         self._renew_deadline()
-        self.session.send(self.attach())
+        address = self.terminus.address
+        self.session.send(
+            capability.inquiry(self.name, HANDLE, address) if self._is_inquiring else self.attach()
+        )
 
     def _fail_with(self, error: p.Error | None, fact: str) -> None:
         self.is_attached, self.condition = False, "" if error is None else error.condition

@@ -18,7 +18,7 @@ from node.links.amqp10.client import (
 )
 from node.links.amqp10.messages import records_of
 from node.links.budget import LARGE_BYTES
-from node.links.ends import DestinationEvents, Message
+from node.links.ends import FULL_HINT, DestinationEvents, Message
 from node.links.interfaces import LinkContext
 from node.protocols.amqp10.connection.serial import MASK, remaining_credit, unwrap
 from node.protocols.amqp10.wire import performatives as p
@@ -59,7 +59,7 @@ class Amqp10Destination(Amqp10Client):
         if (
             self._unsent or self.session.holds_frames
         ) and self.context.now_ms() >= self._last_progress_ms + BLOCKED_AFTER_MS:
-            return f"{self.uri} grants no credit for {self.terminus.address!r}: is it full?"
+            return f"{self.uri} grants no credit for {self.terminus.address!r}: {FULL_HINT}"
         return ""
 
     @property
@@ -67,7 +67,7 @@ class Amqp10Destination(Amqp10Client):
         return not self._unsettled
 
     def attach(self) -> p.Attach:
-        target = p.Target(self.terminus.address, TERMINUS_DURABILITY)
+        target = p.Target(self.terminus.address, TERMINUS_DURABILITY, capabilities=self.asked_capabilities)
         return p.Attach(
             self.name,
             HANDLE,
@@ -187,7 +187,7 @@ class Amqp10Destination(Amqp10Client):
                 message.is_in_doubt |= self.lookup is None and not isinstance(state, p.Released)
             error = state.error if isinstance(state, p.Rejected) else None
             fact = f"the broker refuses messages for {address!r}"
-            self._refuse(messages, append_error_text(fact, error) if error else f"{fact}: is it full?")
+            self._refuse(messages, append_error_text(fact, error) if error else f"{fact}: {FULL_HINT}")
 
     def _settle(self, first_id: int, last_id: int) -> list[Message]:
         unsettled, first = self._unsettled, unwrap(first_id, near=self._next_id)

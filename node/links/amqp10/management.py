@@ -26,10 +26,10 @@ REPLY_BYTES_MAX: Final = 1 << 20
 _REQUEST_HANDLE, _REPLY_HANDLE = 0, 1
 
 
-def queue_of_address(address: str) -> str:
+def queue_of_address(address: str, *, is_topic: bool = False) -> str:
     """The queue that an address names at these brokers; "" if it names none."""
     try:
-        path = parse_source(address)
+        path = parse_source(address, is_topic=is_topic)
     except Amqp10Error:
         return ""
     return "" if path.exchange else path.key
@@ -40,6 +40,7 @@ class QueueLookup:
 
     Attributes:
         count: of the queue's ready messages. None: unknown.
+        goes_with_link: it is an auto-delete queue that has no consumer, so a link would be its last one.
     """
 
     def __init__(
@@ -47,7 +48,7 @@ class QueueLookup:
     ) -> None:
         self.session = session
         self.count: int | None = None
-        self.is_stream = self._has_ended = False
+        self.is_stream = self.goes_with_link = self._has_ended = False
         self.is_busy = True
         self._queue, self._on_answer, self._declares_if_missing = queue, on_answer, declares
         self._unsent_verb = "GET"
@@ -137,4 +138,5 @@ class QueueLookup:
         count = queue.get("message_count")
         self.count = int(count) if isinstance(count, int) else None
         self.is_stream, self.is_busy = queue.get("type") == "stream", False
+        self.goes_with_link = queue.get("auto_delete") is True and not queue.get("consumer_count")
         self._on_answer()

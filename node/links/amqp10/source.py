@@ -1,7 +1,7 @@
 """An address of any AMQP 1.0 broker as the source of a link.
 
-The credit and the unsettled messages together stay within the prefetch. Credit is never taken back, because not all
-brokers say when that has taken effect. So a few messages may still come after `cancel`.
+The credit and the unsettled messages together stay within the prefetch. Credit is taken back at `cancel`, and while a
+message is overdue (locks.py). Not all brokers say when that has taken effect, so a few messages may still come.
 """
 
 from collections.abc import Callable, Sequence
@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from node.links.amqp.client import PREFETCH_MAX
 from node.links.amqp.source import BUSY_POLL_MS, IDLE_POLL_MS
 from node.links.amqp10.client import HANDLE, OUTCOMES, TERMINUS_DURABILITY, Terminus
+from node.links.amqp10.locks import Locks
 from node.links.amqp10.messages import Decoder, stable_fields
 from node.links.amqp10.transfers import TransferReader
 from node.links.ends import Message, Source, SourceEvents
@@ -24,13 +25,17 @@ from node.protocols.amqp10.wire.types import Described, Symbol
 
 @dataclass(slots=True, frozen=True)
 class ReceiverOptions:
-    """`open_stream` makes the source that takes over at a stream of RabbitMQ or Warren, and keeps the link's offset."""
+    """`open_stream` makes the source that takes over at a stream of RabbitMQ or Warren, and keeps the link's offset.
+
+    With `spares_auto_delete`, it does not attach to a queue that the broker would delete when the link pauses.
+    """
 
     terminus: Terminus
     open_stream: Callable[[SourceEvents, int], Source]
     prefetch: int = 1_000
     link_name: str = ""
     filters: Table = field(default_factory=dict)
+    spares_auto_delete: bool = False
 
 
 class Amqp10Source(TransferReader):
@@ -51,6 +56,7 @@ class Amqp10Source(TransferReader):
         self._sequence_id, self._next_number = int.from_bytes(context.random_bytes(8), "big"), 1
         self._decoder = Decoder(is_rabbitmq=False)
         self._delivered: list[Message] = []  # in this read
+        self._locks = Locks(context.now_ms)
         self._polled_ms, self._delivered_ms = context.now_ms(), 0
 
     @property
@@ -71,12 +77,15 @@ class Amqp10Source(TransferReader):
             filter=filters or None,
             default_outcome=p.RELEASED,
             outcomes=OUTCOMES,
+            capabilities=self.asked_capabilities,
         )
         name = self._options.link_name or self.name
         return p.Attach(name, HANDLE, p.RECEIVER, p.SEND_UNSETTLED, source=source, target=p.Target())
 
     def tick(self) -> None:
         super().tick()
+        if self._locks.is_overdue:
+            self._withdraw_credit()
         lookup, now_ms = self.lookup, self.context.now_ms()
         if self.is_open and lookup is not None and lookup.count is not None and not lookup.is_busy:
             is_idle = not lookup.count and self._delivered_ms < self._polled_ms
@@ -91,16 +100,17 @@ class Amqp10Source(TransferReader):
 
     def cancel(self) -> None:
         self.is_consuming = False
+        self._withdraw_credit()
 
     def set_reading(self, *, is_reading: bool) -> None:
         self.intake.request_reading(
             is_reading=is_reading, needs_answers=not (self.is_attached and self.is_consuming)
         )
 
-    def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:  # noqa: ARG002 - an override
-        self.write(self.dispositions([message.tag for message in messages], p.ACCEPTED))
-        self._unsettled_count -= len(messages)
-        self._renew_credit()
+    def ack(self, messages: Sequence[Message], *, is_oldest: bool) -> None:
+        is_last = len(messages) == self._unsettled_count
+        self._locks.settle(messages, is_oldest=is_oldest, is_last=is_last)
+        self._accept(messages)
 
     def is_repeat(self, message: Message, earlier: Message) -> bool:
         return message.body == earlier.body and stable_fields(message) == stable_fields(earlier)
@@ -118,13 +128,25 @@ class Amqp10Source(TransferReader):
         self.intake.after_read()
         self.session.send(p.Detach(HANDLE, closed=is_deleted))
 
+    def _accept(self, messages: Sequence[Message]) -> None:
+        self.write(self.dispositions([message.tag for message in messages], p.ACCEPTED))
+        self._unsettled_count -= len(messages)
+        self._renew_credit()
+
+    def _withdraw_credit(self) -> None:
+        if self.is_attached and self._delivery_limit > self._delivery_count:
+            self._delivery_limit = self._delivery_count
+            self._send_flow()
+
     def _renew_credit(self) -> None:
         """A quarter of the prefetch at a time."""
-        count_max = self._delivery_count + self._prefetch - self._unsettled_count
+        prefetch = min(self._prefetch, self._locks.prefetch_max)
+        count_max = self._delivery_count + prefetch - self._unsettled_count
         if (
             self.is_consuming
             and self.is_attached
-            and 4 * (count_max - self._delivery_limit) >= self._prefetch
+            and 4 * (count_max - self._delivery_limit) >= prefetch
+            and not self._locks.is_overdue
         ):
             self._delivery_limit = count_max
             self._send_flow()
@@ -143,8 +165,20 @@ class Amqp10Source(TransferReader):
             self.fail(
                 "the broker keeps no subscription to an exchange: bind a queue, and name it in src-address"
             )
+        elif self._would_delete_queue:
+            self._has_finished = True
+            self.fail(
+                f"the broker would delete the auto-delete queue {self.terminus.queue!r} with its messages when "
+                "the shovel pauses: use the src-protocol amqp091, or a queue without auto-delete"
+            )
         else:
             super().on_lookup()
+
+    @property
+    def _would_delete_queue(self) -> bool:
+        is_first_answer = not (self.is_open or self._is_finishing)
+        goes_with_link = self.lookup is not None and self.lookup.goes_with_link
+        return self._options.spares_auto_delete and is_first_answer and goes_with_link
 
     @property
     def _lacks_subscription(self) -> bool:
@@ -170,6 +204,7 @@ class Amqp10Source(TransferReader):
             self.fail(f"the broker has no filter {ignored[0]!r}: remove it from src-consumer-args")
         elif not self._is_finishing:
             self.is_open, self._decoder = True, Decoder(is_rabbitmq=self.is_rabbitmq)
+            self._locks.may_expire = not self.is_rabbitmq
             self._delivery_count = self._delivery_limit = attach.initial_delivery_count or 0
             self._renew_credit()
             self._link.changed()
@@ -205,7 +240,12 @@ class Amqp10Source(TransferReader):
         delivered, self._delivered = self._delivered, []
         if delivered and self.is_open and self.is_attached:
             self._delivered_ms = self.context.now_ms()
-            self._link.delivered(delivered)
+            if repeats := dict.fromkeys(self._locks.find_repeats(delivered)):
+                self._accept(list(repeats))
+                delivered = [each for each in delivered if each not in repeats]
+            if delivered:
+                self._locks.hold(delivered)
+                self._link.delivered(delivered)
 
     def on_detached(self, detach: p.Detach) -> None:
         if self._is_finishing:

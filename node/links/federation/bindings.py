@@ -19,6 +19,8 @@ from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeUnbind
 BOUND_FROM: Final = "x-bound-from"
 BATCH_MAX: Final = 100
 """Bindings for each round trip."""
+RENEWAL_STEPS: Final = 40
+"""A renewal takes at most so many steps, one a tick. Between them, new bindings are copied without waiting for it."""
 
 BindingCopy = tuple[str, bytes]
 """A routing key, and encoded arguments."""
@@ -51,7 +53,7 @@ class BindingCopies:
         self._hop = {**own.as_hop(), "exchange": target, "nonce": nonce}
         self._copies: dict[BindingCopy, None] = {}
         self._copied_version = (0, 0)
-        self._renewal_cursor = 0
+        self._unrenewed: list[BindingCopy] = []
         self.refused: dict[BindingCopy, str] = {}
 
     @property
@@ -66,11 +68,19 @@ class BindingCopies:
         self._copies = wanted
         self.refused = {each: reason for each, reason in self.refused.items() if each in wanted}
 
-    def renew(self) -> Script:
-        """Bind the next batch again. An upstream exchange that was deleted and declared anew has lost its copies."""
-        start = self._renewal_cursor if self._renewal_cursor < len(self._copies) else 0
-        self._renewal_cursor = start + BATCH_MAX
-        yield from self._request(ExchangeBind, list(self._copies)[start : self._renewal_cursor])
+    @property
+    def is_renewing(self) -> bool:
+        return bool(self._unrenewed)
+
+    def begin_renewal(self) -> None:
+        """An upstream exchange that was deleted and declared anew has lost its copies, so all are bound again."""
+        self._unrenewed = self._unrenewed or list(self._copies)
+
+    def renew_some(self) -> Script:
+        count = max(BATCH_MAX, -(-len(self._copies) // RENEWAL_STEPS))
+        step = [each for each in self._unrenewed[:count] if each in self._copies]
+        del self._unrenewed[:count]
+        yield from self._request(ExchangeBind, step)
 
     def _bindings_version(self) -> tuple[int, int]:
         """It changes with the bindings, because a new one has a higher uid than all before it."""

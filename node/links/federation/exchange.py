@@ -38,6 +38,7 @@ from node.links.federation.federated import INTERNAL_ARGUMENTS, FederatedResourc
 from node.links.interfaces import State, Status, StopReason
 from node.links.link import Link, LinkOptions
 from node.links.spec import LinkStart
+from node.links.stall import StallRecord
 from node.message.field_types import Long, Table
 from node.protocols.amqp091.wire.methods import (
     ExchangeDeclare,
@@ -100,6 +101,7 @@ class ExchangeLink:
                     message, upstream, self._hop, self._site
                 ),
                 reconnect_ms=upstream.reconnect_ms,
+                stalls=StallRecord(start),
             ),
         )
 
@@ -134,6 +136,8 @@ class ExchangeLink:
             client.run(self._declare_all(client) if copies is None else self._renew(client, copies))
         elif copies is not None and copies.is_stale:
             client.run(copies.update())
+        elif copies is not None and copies.is_renewing:
+            client.run(copies.renew_some())
 
     # -- scripts
 
@@ -255,7 +259,8 @@ class ExchangeLink:
             yield from self._copy_bindings(client, has_lock=True)
         else:
             yield QueueBind(queue=self._buffer_queue, exchange=copies.target)
-            yield from copies.renew()
+            copies.begin_renewal()
+            yield from copies.renew_some()
 
     def _clean_up(self, _client: AmqpClient) -> Script:
         """The exchanges that are bound to the buffer end with it.

@@ -20,6 +20,7 @@ from node.links.interfaces import LinkContext, Status, StopReason
 from node.links.link import Link, LinkOptions
 from node.links.rabbitmq.stream_source import StreamSource
 from node.links.spec import LinkStart
+from node.links.stall import StallRecord
 from node.message.field_types import Long, Table
 from node.protocols.amqp091.wire.link_methods import LinkRelease
 from node.protocols.amqp091.wire.methods import QueueDeclare
@@ -86,6 +87,7 @@ class QueueLink:
                 has_demand=self._has_demand,
                 complete_status=self._checkpointer.complete,
                 may_send=self._checkpointer.may_send,
+                stalls=StallRecord(start),
             ),
         )
 

@@ -12,6 +12,7 @@ from node.links.amqp.client import AmqpClient, Script
 from node.links.amqp.declarations import Setup, declare_nothing, ensure_queue
 from node.links.amqp.destination import AmqpDestination, DestinationOptions
 from node.links.amqp.source import SourceOptions
+from node.links.amqp10 import capability
 from node.links.amqp10.client import Terminus
 from node.links.amqp10.destination import Amqp10Destination
 from node.links.amqp10.management import queue_of_address
@@ -24,6 +25,7 @@ from node.links.link import Link, LinkOptions
 from node.links.rabbitmq.whole_source import LosslessSource
 from node.links.shovel.settings import AMQP10, QUEUE_LENGTH, ShovelEnd, ShovelSettings, parse_shovel
 from node.links.spec import LinkKind, LinkParameter, LinkSpec, LinkStart
+from node.links.stall import StallRecord
 from node.message.field_types import Long, Table
 from node.message.properties import AMQP10_ORIGINAL_HEADER, decode_header, encode_header
 from node.protocols.amqp091.wire import methods
@@ -70,8 +72,9 @@ def _build(shovel: Shovel, start: LinkStart) -> Link:
         ends_with_backlog=settings.delete_after == QUEUE_LENGTH,
         lifetime_ms=settings.lifetime_ms,
         complete_status=checkpointer.complete,
+        stalls=StallRecord(start),
     )
-    return Link(context, _source(shovel, start, checkpointer), _destination(settings, context), options)
+    return Link(context, _source(shovel, start, checkpointer), _destination(settings, start), options)
 
 
 def _source(shovel: Shovel, start: LinkStart, checkpointer: Checkpointer) -> OpenSource:
@@ -87,23 +90,27 @@ def _source(shovel: Shovel, start: LinkStart, checkpointer: Checkpointer) -> Ope
         consumer_tag=settings.consumer_tag or "shovel",
         arguments=settings.consumer_arguments,
         checkpointer=checkpointer,
+        may_poll=not (is_tap or settings.consumer_arguments or end.speaks_amqp10),
         keeps_offsets=settings.is_verbatim,
     )
     open_queue = partial(LosslessSource, start.context, options, is_amqp10_stream=end.speaks_amqp10)
     if not end.speaks_amqp10:
         return open_queue
-    terminus = Terminus(end.uris, end.address or "", declares=not (end.is_predeclared or start.is_cleanup))
     receiver = ReceiverOptions(
-        terminus, open_queue, settings.prefetch, settings.consumer_tag, settings.consumer_arguments
+        _terminus(end, start),
+        open_queue,
+        settings.prefetch,
+        settings.consumer_tag,
+        settings.consumer_arguments,
+        spares_auto_delete=not start.is_before_1_2,
     )
     return partial(Amqp10Source, start.context, receiver)
 
 
-def _destination(settings: ShovelSettings, context: LinkContext) -> OpenDestination:
-    end = settings.destination
+def _destination(settings: ShovelSettings, start: LinkStart) -> OpenDestination:
+    end, context = settings.destination, start.context
     if end.speaks_amqp10:
-        terminus = Terminus(end.uris, end.address or "", declares=not end.is_predeclared)
-        return partial(Amqp10Destination, context, terminus, is_mandatory=settings.is_mandatory)
+        return partial(Amqp10Destination, context, _terminus(end, start), is_mandatory=settings.is_mandatory)
     options = DestinationOptions(
         end.uris,
         *settings.address,
@@ -112,6 +119,12 @@ def _destination(settings: ShovelSettings, context: LinkContext) -> OpenDestinat
         is_verbatim=settings.is_verbatim,
     )
     return partial(AmqpDestination, context, options)
+
+
+def _terminus(end: ShovelEnd, start: LinkStart) -> Terminus:
+    """A shovel of release 1.1 has asked for no capability, and its address may be a topic for that reason."""
+    asked = end.capability or (capability.NONE if start.is_before_1_2 else None)
+    return Terminus(end.uris, end.address or "", not (end.is_predeclared or start.is_cleanup), asked)
 
 
 def _source_queue(shovel: Shovel) -> str:

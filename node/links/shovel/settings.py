@@ -6,7 +6,7 @@ from typing import Any, Final
 from node.broker.argument_tables import check_fits_frame
 from node.broker.queue_arguments import EXPIRY_MS_MAX
 from node.errors import AmqpError
-from node.links.amqp10 import login
+from node.links.amqp10 import capability, login
 from node.links.amqp10.management import queue_of_address
 from node.links.spec import Unsupported
 from node.links.uri import Uri
@@ -30,7 +30,7 @@ _AMQP091_KEYS: Final = ("queue", "queue-args", "exchange", "exchange-key")
 _END_KEYS: Final = ("uri", "protocol", "address", "predeclared", *_AMQP091_KEYS)
 _AMQP10_SECTION_KEYS: Final = ("dest-properties", "dest-application-properties", "dest-message-annotations")
 """RabbitMQ takes these, and has ignored them since 4.2."""
-WARREN_ONLY_KEYS: Final = ("dest-verbatim", "dest-mandatory")
+WARREN_ONLY_KEYS: Final = ("dest-verbatim", "dest-mandatory", "src-capability", "dest-capability")
 """RabbitMQ does not know these."""
 RABBITMQ_4_3_KEYS: Final = ("src-consumer-name", "src-delete-after-duration")
 """RabbitMQ knows these from 4.3."""
@@ -54,6 +54,7 @@ class ShovelEnd:
     """The keys that begin with `src-`, or with `dest-`.
 
     An `address` in this cluster also gives the queue or the exchange: the ordinary local end keeps messages whole too.
+    Its `capability` is None if the key is left out.
     """
 
     uris: tuple[Uri, ...]
@@ -64,6 +65,7 @@ class ShovelEnd:
     exchange_key: str | None
     is_predeclared: bool
     address: str | None = None
+    capability: str | None = None
 
     @property
     def speaks_amqp10(self) -> bool:
@@ -158,8 +160,8 @@ def _parse_end(values: Values, side: str) -> ShovelEnd:
     )
     if end.protocol == AMQP10:
         return _with_address(end, values, side)
-    if f"{side}-address" in values.given:
-        raise ValueError(f"{side}-address needs the {side}-protocol {AMQP10}")
+    for key in filter(values.given.__contains__, (f"{side}-address", f"{side}-capability")):
+        raise ValueError(f"{key} needs the {side}-protocol {AMQP10}")
     if end.queue == "":
         raise ValueError(f"{side}-queue is empty: name a queue, or leave the key out")
     if end.queue is not None and end.exchange is not None:
@@ -180,11 +182,13 @@ def _with_address(end: ShovelEnd, values: Values, side: str) -> ShovelEnd:
         raise ValueError(f"{side}-uri: {error}") from None
     if len({uri.is_local for uri in uris}) > 1:
         raise ValueError(f"{side}-uri names both this cluster and other brokers")
-    end = ShovelEnd(uris, AMQP10, None, {}, None, None, end.is_predeclared, address)
+    key = f"{side}-capability"
+    asked = values.choice(key, capability.CHOICES) if key in values.given else None
+    end = ShovelEnd(uris, AMQP10, None, {}, None, None, end.is_predeclared, address, asked)
     if end.speaks_amqp10:
         return end
     try:
-        path = (parse_source if side == "src" else parse_target)(address)
+        path = (parse_source if side == "src" else parse_target)(address, is_topic=asked == capability.TOPIC)
     except AmqpError:
         raise ValueError(f"{side}-address is no address of Warren, such as /queues/orders") from None
     if path.has_key and not path.exchange:

@@ -1,6 +1,6 @@
 """An AMQP 1.0 broker with one queue, which behaves as users report of Azure Service Bus and IBM MQ."""
 
-from node.protocols.amqp10.connection.serial import MASK
+from node.protocols.amqp10.connection.serial import MASK, unwrap
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.frames import (
     AMQP_HEADER,
@@ -23,6 +23,7 @@ class MockPeer:
     credit, window, delay_ticks, frame_max, message_bytes_max = 100, 1_000, 0, 512, None
     idle_ticks_max = 1 << 30
     settles = True
+    product = "mock"
 
     def __init__(self, **options):
         vars(self).update(options)
@@ -94,7 +95,15 @@ class MockPeer:
                 self._expected = AMQP_HEADER
                 self.send(p.SaslOutcome(int(b"wrong" in body.initial_response)), channel=0)
             case p.Open():
-                self.send(p.Open("mock", max_frame_size=self.frame_max, idle_time_out=2_000), channel=0)
+                self.send(
+                    p.Open(
+                        "mock",
+                        max_frame_size=self.frame_max,
+                        idle_time_out=2_000,
+                        properties={"product": self.product},
+                    ),
+                    channel=0,
+                )
             case p.Begin():
                 self.send(
                     p.Begin(
@@ -114,7 +123,7 @@ class MockPeer:
                     )
                 )
             case p.Flow() if self._link is not None and self._link.role:
-                self._count_max = self._count + (body.delivery_count + body.link_credit - self._count & MASK)
+                self._count_max = unwrap(body.delivery_count, near=self._count) + body.link_credit
             case p.Transfer() if self._link is not None:
                 self._on_transfer(body, payload)
             case p.Disposition(role=p.RECEIVER, state=p.ACCEPTED):
