@@ -80,6 +80,16 @@ def is_copy(headers: Table) -> bool:
     return id_of(headers[_STAMP_NAME]).startswith(b"%08x" % crc32(id_of(headers.get(_ID_NAME))))
 
 
+def stamp_as_copy(headers: Table, passage: int) -> None:
+    """For a link that knows that a message comes round again, although its source may have added no new stamp.
+
+    `passage` tells this round from earlier ones, and is the same for each delivery of the message in this round.
+    """
+    if dedup_id := id_of(headers.get(_ID_NAME)):
+        place = _digest((id_of(headers.get(_STAMP_NAME)), passage))[:PLACE_BYTES]
+        headers[_STAMP_NAME] = f"{crc32(dedup_id):08x}{place.hex()}"
+
+
 def id_of_step(dedup_id: bytes, headers: Table) -> bytes:
     """The id of a publish that is no copy. That of a task's first attempt is the x-dedup-id itself."""
     marks = [

@@ -8,6 +8,7 @@ from node.broker.exchanges.federation_upstream import ORIGIN_HEADER, RECEIVED_FR
 from node.links.ends import Message
 from node.links.federation.upstreams import Upstream
 from node.message.field_types import Long, LongstrBytes, Table
+from node.message.identity import is_copy, stamp_as_copy
 from node.message.properties import BasicProperties, decode_header, encode_header
 
 VISIT_COUNT_MAX: Final = 1 << 62
@@ -21,6 +22,8 @@ def rewrite_for_exchange(message: Message, upstream: Upstream, hop: Table, own: 
         _add_origin_to_hop(path, headers.pop(ORIGIN_HEADER))
     if not may_forward(path, own, upstream.hops_max):
         return False
+    if "x-death" in headers and not is_copy(headers):  # a dead letter is no resend of its message
+        stamp_as_copy(headers, 0)
     headers[RECEIVED_FROM] = [{**hop, "redelivered": message.is_redelivered}, *path]
     message.header = encode_header(len(message.body), properties)
     return True
@@ -40,6 +43,8 @@ def rewrite_for_queue(message: Message, upstream: Upstream, hop: Table) -> bool:
             others.append(each)
         elif type_class(each.get("visit-count")) == "int":
             visits = max(visits, min(each["visit-count"], VISIT_COUNT_MAX))
+    if has_moved:  # this queue may remember its id
+        stamp_as_copy(headers, visits)
     visit: Table = {**hop, "redelivered": message.is_redelivered, "visit-count": Long(visits + 1)}
     headers[RECEIVED_FROM] = [visit, *others]
     message.header = encode_header(len(message.body), properties)

@@ -45,6 +45,18 @@ def test_a_resend_at_another_site_is_stored_once_and_a_retry_crosses(net, pair):
     assert down.got() == ["eu.1"]
 
 
+def test_each_dead_letter_crosses_although_its_message_has_crossed(net, pair):
+    up, down = pair
+    up.queue(name="work", arguments={"x-dead-letter-exchange": "x"})
+    client = up.do(methods.QueueBind(0, "work", "x", "eu.1")).client()
+    up.publish("eu.1", headers={"x-dedup-id": "1"})
+    for tag in (1, 2):
+        client.send(1, methods.BasicGet(queue="work"))
+        client.send(1, methods.BasicReject(tag, requeue=False))
+        net.wait(1)
+    assert [each.properties.headers["x-dedup-id"] for each in down.take()] == ["1"] * 3
+
+
 def test_a_copy_lasts_as_long_as_one_of_its_bindings(net, pair):
     up, down = pair
     down.queue("other").do(

@@ -145,6 +145,18 @@ def test_a_message_follows_the_consumers_there_and_back(net, pair):
     assert b.take("other") == []
 
 
+def test_a_message_returns_through_nodes_that_add_no_stamps(net, pair, monkeypatch):
+    """As RabbitMQ and release 1.1 do."""
+    monkeypatch.setattr("node.session.channels.channel.places_of", lambda *_: [])
+    a, b = pair
+    fill(a, 1, headers={"x-dedup-id": "1"})
+    for site in (b, a) * 3:
+        worker = Worker(site)
+        net.wait(1)
+        assert site.counts()[1] == 1
+        worker.leave()
+
+
 HOP = {"uri": "amqp://a/%2F", "queue": "q"}
 
 
