@@ -56,7 +56,6 @@ class Chain:
                 hop.way = rng.choice(WAYS if number > 1 else FIRST_WAYS)
         for stage, before, after in zip(self.stages, (None, *self.hops), (*self.hops, None), strict=True):
             stage.arguments = stage.arguments or _draw_arguments(rng, before, after, stream_ratio)
-        self.links = [hop for hop in self.hops if isinstance(hop, Link)]
         first, second, last = self.stages[0], self.stages[1], self.stages[-1]
         way, aside = getattr(self.hops[0], "way", ""), f"{name}-aside"
         self.ends = [last]

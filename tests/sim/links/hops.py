@@ -30,6 +30,11 @@ class Stage:
     def is_stream(self) -> bool:
         return self.arguments.get("x-queue-type") == "stream"
 
+    @property
+    def has_moved(self) -> bool:
+        """Whether a move of its queue to another shard has ever come to its cutover."""
+        return self.queue in self.site.moved_queues
+
     def set_bound(self, *, is_bound: bool) -> None:
         change = changes.bind_queue if is_bound else changes.unbind_queue
         self.site.change(
@@ -117,6 +122,7 @@ class Link(Hop):
 class Shovel(Link):
     title = component = "shovel"
     way = "queue"
+    adds_timestamps = False
 
     @property
     def direction(self) -> str:
@@ -133,6 +139,8 @@ class Shovel(Link):
             "dest-uri": self.uris(self.destination.site),
             "dest-add-forward-headers": self.site.rng.random() < 0.2,
         }
+        if self.adds_timestamps:
+            value["dest-add-timestamp-header"] = True
         if self.source.is_stream:
             value["src-consumer-args"] = {"x-stream-offset": "first"}
         if self.way in ("queue", "verbatim"):

@@ -26,7 +26,7 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.injector import Faults
 from tests.sim.links.chain import Chain, ChainHistory, Reader, StageCreator
 from tests.sim.links.faults import LinkFaults
-from tests.sim.links.hops import FederatedQueue, Hop, Shovel, StreamShovel
+from tests.sim.links.hops import FederatedQueue, Hop, Link, Shovel, Stage, StreamShovel
 from tests.sim.links.network import Network
 from tests.sim.links.site import Site
 from tests.sim.part import Part
@@ -59,8 +59,9 @@ CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
 
 
 class Links(Part):
-    """`plans`: the kinds of hops of each chain. `nodes`: of the second cluster. `stream_ratio`: see `Chain`.
+    """`plans`: the kinds of hops of each chain. `nodes`: of the second cluster, if any.
 
+    `stream_ratio`: see `Chain`.
     `has_backlog`: each chain begins in the run's own cluster, with a shovel whose destination is often unbound.
     """
 
@@ -82,9 +83,38 @@ class Links(Part):
         self._has_backlog = has_backlog
         self._history = ChainHistory()
         self._is_over = False
+        self._stages: list[Stage] = []
+        self._hops: list[Hop] = []
+        self._links: list[Link] = []
         self._injectors: list[Faults | LinkFaults] = []
 
     def watch(self) -> None:
+        run, rng = self.run, self._rng
+        clusters = {"a": run.cluster} | ({"b": self._make_second_cluster()} if self._nodes else {})
+        self._network = Network(rng)
+        self.sites = [
+            Site(name, cluster, self._network, self._history, run.changes)
+            for name, cluster in clusters.items()
+        ]
+        if self._nodes:
+            self._run_second_world()
+        self._chains = [
+            Chain(
+                f"c{number}",
+                rng,
+                self.sites if self._has_backlog or StreamShovel in kinds else rng.sample(self.sites, 2),
+                kinds,
+                self._stream_ratio,
+            )
+            for number, kinds in enumerate(self._plans)
+        ]
+        for chain in self._chains:
+            self.add(chain.stages, chain.hops)
+        for chain in self._chains if self._has_backlog else ():
+            if chain.hops[0].way in ("queue", "verbatim"):
+                chain.hops[0].way = "exchange"
+
+    def _make_second_cluster(self) -> SimCluster:
         run, rng = self.run, self._rng
         faults = {kind: weight for kind, weight in run.limits.faults.items() if kind not in LEFT_OUT}
         limits = replace(run.limits, faults=faults | {"crash": 6}, fault_ms=rng.choice((200, 400, 800)))
@@ -97,30 +127,17 @@ class Links(Part):
             old_version=self.since,
         )
         second.world.trace, second.world.label = run.world.trace, "b"
-        self._network = Network(rng)
-        self._sites = [
-            Site(name, cluster, self._network, self._history, run.changes)
-            for name, cluster in (("a", run.cluster), ("b", second))
-        ]
-        self._run_second_world()
-        self._chains = [
-            Chain(
-                f"c{number}",
-                rng,
-                self._sites if self._has_backlog or StreamShovel in kinds else rng.sample(self._sites, 2),
-                kinds,
-                self._stream_ratio,
-            )
-            for number, kinds in enumerate(self._plans)
-        ]
-        self._links = [each for chain in self._chains for each in chain.links]
-        for chain in self._chains if self._has_backlog else ():
-            if chain.hops[0].way in ("queue", "verbatim"):
-                chain.hops[0].way = "exchange"
+        return second
+
+    def add(self, stages: Sequence[Stage], hops: Sequence[Hop]) -> None:
+        """They are created with all others, share their faults, and are deleted with them."""
+        self._stages += stages
+        self._hops += hops
+        self._links += [hop for hop in hops if isinstance(hop, Link)]
 
     def _run_second_world(self) -> None:
         if not self._is_over:
-            self._sites[1].world.run(until_ms=self.run.world.now_ms)
+            self.sites[1].world.run(until_ms=self.run.world.now_ms)
             self.run.world.after(SKEW_MS, self._run_second_world)
 
     def _until(self, holds: Callable[[], bool], what: str, again: Callable[[], None] = lambda: None) -> None:
@@ -131,16 +148,16 @@ class Links(Part):
             if holds():
                 return
             self.run.wait(50)
-        rows = [row for site in self._sites for row in site.rows()]
+        rows = [row for site in self.sites for row in site.rows()]
         links = [(row["name"], row["state"], row["reason"], row["pending"]) for row in rows]
-        lengths = [stage.site.length(stage.queue) for chain in self._chains for stage in chain.stages]
+        lengths = {stage.queue: stage.site.length(stage.queue) for stage in self._stages}
         raise Violation("no progress", f"{what} within {STALL_TIMEOUT_MS} ms: {links}, lengths {lengths}")
 
     # -- the play --------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
         """A link that reads an exchange is owed only what is published once it runs."""
-        creators = [StageCreator(stage) for chain in self._chains for stage in chain.stages]
+        creators = [StageCreator(stage) for stage in self._stages]
         self._until(lambda: all(each.stopped for each in creators), "the queues are declared")
         self._until(
             lambda: all(each.rows() if each.source.queue else each.is_running for each in self._links),
@@ -170,7 +187,7 @@ class Links(Part):
     def play(self) -> None:
         if not self.run.is_calm:
             self._injectors = [
-                Faults(self._sites[1], spares_stores=True),
+                *[Faults(site, spares_stores=True) for site in self.sites[1:]],
                 LinkFaults(self.run.world, self._network, self._links),
             ]
 
@@ -188,12 +205,7 @@ class Links(Part):
         if self._has_backlog:
             self._has_backlog = False
             self._bind_first_hops(is_bound=True)
-        hops = [hop for chain in self._chains for hop in chain.hops]
-        self._until(
-            lambda: all(each.is_running for each in self._links) and all(hop.is_through() for hop in hops),
-            "all messages arrive",
-            self._repair,
-        )
+        self.until_through(lambda: True, "all messages arrive")
         with self.run.step_of_its_own():
             for reader in self._demand:
                 reader.stop()
@@ -214,9 +226,21 @@ class Links(Part):
             lambda: [each.delete() for each in self._links],
         )
         self._is_over = True
-        for core in self._sites[1].cores():
+        for core in [core for site in self.sites[1:] for core in site.cores()]:
             for machine in core.queues.values():
                 audit(f"n{core.node_id} of b", machine)
+
+    def until_through(self, holds: Callable[[], bool], what: str) -> None:
+        """Until it holds at an instant at which all links run, and no message is under way."""
+        self._until(
+            lambda: (
+                holds()
+                and all(each.is_running for each in self._links)
+                and all(hop.is_through() for hop in self._hops)
+            ),
+            what,
+            self._repair,
+        )
 
     def _repair(self) -> None:
         """A fault's command may be applied late."""
@@ -239,7 +263,7 @@ class Links(Part):
 
     def check_restore(self, cluster: SimCluster, client: SimClient, taken: Taken) -> None:
         """A restored stream lacks messages that the link has forwarded. The new messages arrive all the same."""
-        second = self._sites[1]
+        second = self.sites[-1]
         for hop in [each for each in self._links if isinstance(each, StreamShovel)]:
             hop.site = Site("a", cluster, self._network, self._history, Counter())
             hop.control(LinkAction.RESUME)  # a restore pauses all links

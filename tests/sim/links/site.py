@@ -9,6 +9,7 @@ from typing import Any
 from cluster.multiraft.host import TASK_PERIOD_TICKS
 from cluster.replication.turn import Turn
 from cluster.types import METADATA_GROUP
+from node.broker.queues.books_summary import BooksSummary
 from node.core import NodeCore
 from node.links.manager import LinkManager, ManagerOptions, Report
 from node.links.rows import Row
@@ -51,6 +52,7 @@ class Site:
         self.rng = random.Random(self.seed)
         self.cluster, self.world, self.seen = cluster, cluster.world, seen
         self.usurpers: set[int] = set()
+        self.moved_queues: set[str] = set()
         self._managers: dict[int, LinkManager] = {}
         self._network = network
         network.add(name, self.cluster)
@@ -92,6 +94,13 @@ class Site:
             return None
         return sum(machine.counts(record.uid)[:2]) + sum(machine.waiting(record.uid))
 
+    def books(self, queue: str) -> BooksSummary | None:
+        """As the replica has them that is furthest."""
+        record = self.cores()[0].metadata.topology.queue("/", queue)
+        assert record is not None
+        machine = max(self.cluster.replicas(record.group).values(), key=lambda each: each.applied).machine
+        return machine.books(record.uid) if machine.has_queue(record.uid) else None
+
     def are_empty(self, prefixes: str | tuple[str, ...]) -> bool:
         """Whether all queues are whose names begin so."""
         names = [each.name for core in self.cores()[:1] for each in core.metadata.topology.queues()]
@@ -127,6 +136,9 @@ class Site:
     def _on_turn(self, sim: SimNode, turn: Turn) -> None:
         for found in turn.divergences:
             raise Violation("replicas differ", f"n{sim.id} of {self.name} finds {found}")
+        metadata = self.cluster.cores[sim.id].metadata
+        for record in filter(None, map(metadata.topology.queue_by_uid, metadata.moves.active)):
+            self.moved_queues.add(record.name)
         for output in turn.outputs:
             if isinstance(output, QueueMoved):
                 self.seen["moved queues of a chain"] += output.is_done and output.queue.startswith("c")
