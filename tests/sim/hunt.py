@@ -41,6 +41,7 @@ from tests.sim.mutants import (
     relay,
     released,
     replay,
+    republishing,
     returns,
     rollbacks,
     stalls,
@@ -94,6 +95,7 @@ MUTANTS = {
     "expiry": released.EXPIRY_MUTANTS,
     "restored-link": released.RESTORED_LINK_MUTANTS,
     "links": links.MUTANTS,
+    "republishing": republishing.MUTANTS,
     "mqtt": mqtt.MUTANTS,
     "late-filters": mqtt.LATE_FILTER_MUTANTS,
     "succession": mqtt.SUCCESSION_MUTANTS,
@@ -191,6 +193,7 @@ RUNS = {
         name: _failure_of(name)
         for name in ("streams", "groups", "limits", "links", "mqtt", "recovery", "rollbacks", "standby")
     },
+    "republishing": _failure_of("republishing"),
     "relay": _relay_failure,
     "backup": _failure_of("backups"),
     "rollback": lambda seed: disasters.tell(disasters.Rollback, seed).failure,

@@ -39,6 +39,7 @@ from tests.sim.play import Play
 from tests.sim.protocols.parts import Amqp10, Stomp
 from tests.sim.protocols.stream import StreamProtocol
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues
+from tests.sim.republishing.part import Republishing
 from tests.sim.run import Report, Run
 from tests.sim.standby.part import PlannedSwitch, Standby
 from tests.sim.streams.part import Streams
@@ -106,6 +107,8 @@ CHAINS: dict[str, type[Hop]] = {
     "AMQP 1.0 shovels": Amqp10Shovel,
 }
 """The first hop of each. Others may follow."""
+CROSSINGS = {name: kind for name, kind in CHAINS.items() if kind is not DeadLetters}
+"""The links that can carry republished messages to the second cluster, and back."""
 FEATURES: dict[str, Row] = {
     "AMQP 0-9-1": Row(0.25, "amqp091 confirms"),
     "AMQP 1.0": Row(0.2, "amqp10 deliveries"),
@@ -126,6 +129,11 @@ FEATURES: dict[str, Row] = {
         0, *[f"through {each.title} to a stream" for each in (Shovel, FederatedExchange, Bridge)]
     ),
     "dead letters to streams": Row(0, "through dead letters to a stream"),
+    "republishing": Row(0.1, "republished"),
+    **{
+        f"republishing through {name}": Row(0, f"republished through {kind.title}")
+        for name, kind in CROSSINGS.items()
+    },
     "restored links": Row(0, "restored links"),
     "tracing": Row(0.3, "notes of timelines"),
     "policies": Row(0.25, "policies for all queues"),
@@ -148,6 +156,7 @@ FEATURES: dict[str, Row] = {
     "lasting faults": Row(0.12, "lasting faults"),
     # The rest counts for no pair. Most are traits of `Run`.
     "links": Row(0.27),  # without it no chain is drawn, since a second cluster is costly
+    "republishing across": Row(0.6),  # of a seed with a second cluster
     "planned switch": Row(0.5),  # of a standby, if it may close all clients
     "calm": Row(0.15),
     "processes": Row(0.25),
@@ -168,6 +177,7 @@ TOURED = (
     "deduplication",
 )
 TOURED_A_RUN = 4
+REPUBLISHING = {"republishing", "republishing across"}
 OCCASIONS = ("backups", "standby", "upgrade")
 NOT_ON_TOUR = {
     *QUEUE_FEATURES,
@@ -176,6 +186,7 @@ NOT_ON_TOUR = {
     *CHAINS,
     *OCCASIONS,
     *("MQTT", "wide fanouts", "streams", "links", "moves to clients", "calm"),
+    *REPUBLISHING,
 }
 """They make way, so that a tour costs no more than another seed."""
 
@@ -231,19 +242,34 @@ def _with_clients(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Par
         yield StrandedLetters(run, rng)
     if "MQTT" in names:
         yield Mqtt(run)
-    plans = [_draw_hops(rng, first) for name, first in CHAINS.items() if name in names]
-    if names >= {"links", "backups"}:
-        plans.append([StreamShovel])
-    if plans and "tour" in names:
-        yield Links(run, rng, plans[:1], 1, has_backlog=True)
-    elif plans:
-        yield Links(run, rng, plans, rng.choice((1, 1, 1, 3)), stream_ratio=rng.choice((0, 0.5, 1)))
+    yield from _with_links(run, rng, names)
     if "streams" in names:
         yield Streams(run, rng)
     if "stream protocol" in names:
         yield StreamProtocol(run, rng)
     if "wide fanouts" in names:
         yield WideFanout(run, rng)
+
+
+def _with_links(run: Run, rng: random.Random, names: Set[str]) -> Iterator[Part]:
+    """Republishing across two clusters takes the place of one chain, so that it adds little to a seed's time."""
+    firsts = [first for name, first in CHAINS.items() if name in names]
+    crossings = [kind for kind in firsts if kind in CROSSINGS.values() and "republishing across" in names]
+    crossing = rng.choice(crossings) if crossings else None
+    plans = [_draw_hops(rng, first) for first in firsts if first is not crossing]
+    if names >= {"links", "backups"}:
+        plans.append([StreamShovel])
+    if plans and "tour" in names:
+        links = Links(run, rng, plans[:1], 1, has_backlog=True)
+    elif plans or crossing:
+        links = Links(run, rng, plans, rng.choice((1, 1, 1, 3)), stream_ratio=rng.choice((0, 0.5, 1)))
+    elif "republishing" in names:
+        links = Links(run, rng, [], 0)
+    else:
+        return
+    yield links
+    if crossing or "republishing" in names:
+        yield Republishing(run, rng, links, crossing)
 
 
 def _draw_hops(rng: random.Random, first: type[Hop]) -> list[type[Hop]]:
@@ -282,8 +308,10 @@ def run(seed: int, *, keep_trace: bool = False) -> Report:
 
 
 def run_without_limits(seed: int) -> Report:
-    """For the recorded seeds of other features, whose stories these three would change."""
-    return staged(seed, drawn(seed) - {"delivery limits", "unique jobs", "dedup window"}).execute()
+    """For the recorded seeds of other features, whose stories the newer ones would change."""
+    return staged(
+        seed, drawn(seed) - {"delivery limits", "unique jobs", "dedup window", *REPUBLISHING}
+    ).execute()
 
 
 def coverage(runs: Iterable[Set[str]]) -> list[str]:

@@ -23,6 +23,7 @@ from tests.sim.part import Part
 from tests.sim.play import Play
 from tests.sim.protocols.stream import StreamProtocol
 from tests.sim.queues import Amqp091, Declarations, ExclusiveQueues, OneQueue, Purges, Queues, SteadyConsumers
+from tests.sim.republishing.part import Republishing
 from tests.sim.rollbacks import story
 from tests.sim.run import Report, Run
 from tests.sim.standby import disasters
@@ -122,14 +123,29 @@ def limits(seed: int, mode: str = "safety") -> Run:
 
 
 def links(seed: int, mode: str = "safety") -> Run:
-    """The clusters fail seldom enough for the links to get somewhere between their own faults."""
     rng = random.Random(f"links of {seed}")
     nodes, second = rng.choice(((3, 3), (3, 1), (3, 1), (3, 1), (4, 1), (1, 1)))
+    run = _run_for_links(seed, mode, rng, nodes)
+    run.parts = [Links(run, rng, [[Shovel] * rng.choice((1, 2, 2, 2, 3))], second), Play(run, ms=1_500)]
+    return run
+
+
+def republishing(seed: int, mode: str = "safety") -> Run:
+    """Each seed has the next kind of link between two clusters, or has one cluster."""
+    rng, crossings = random.Random(f"republishing of {seed}"), (None, *swarm.CROSSINGS.values())
+    crossing = crossings[seed % len(crossings)]
+    run = _run_for_links(seed, mode, rng, rng.choice((1, 3)))
+    sites = Links(run, rng, [], int(crossing is not None))
+    run.parts = [sites, Republishing(run, rng, sites, crossing), Play(run, ms=900, quiet_ms=200)]
+    return run
+
+
+def _run_for_links(seed: int, mode: str, rng: random.Random, nodes: int) -> Run:
+    """The clusters fail seldom enough for the links to get somewhere between their own faults."""
     run = Run(seed, mode, has_fixed_members=True, nodes=nodes, traits=set())
     limits = run.limits
     limits.faults["crash"], limits.fault_ms, limits.actor_ms = 6, rng.choice((200, 400, 800)), 40
     limits.election_ticks, limits.heartbeat_ticks, limits.silent_ms_max = 5, 2, rng.choice((400, 1_000))
-    run.parts = [Links(run, rng, [[Shovel] * rng.choice((1, 2, 2, 2, 3))], second), Play(run, ms=1_500)]
     return run
 
 
@@ -169,6 +185,7 @@ WORKLOADS: dict[str, Workload] = {
     "groups": _mix("the stream protocol: named publishers, and single active consumers", groups),
     "limits": _mix("delivery rates, limits and fairness, with the faults and operators of the swarm", limits),
     "links": _mix("a chain of shovels in two clusters", links),
+    "republishing": _mix("workers publish their jobs again, through wait queues and links", republishing),
     "rebuilds": _mix("nodes lose single replicas; every third seed changes its members", rebuilds),
     "backups": _mix("backups during the faults, and their restores", backups),
     "standby": Workload(

@@ -1,0 +1,84 @@
+"""Planted bugs in how a copy is told from a resend, and in what links do with CC. Release 1.1.0 had the first four."""
+
+from itertools import count
+from typing import Any
+from zlib import crc32
+
+import pytest
+
+from node.links.amqp import destination
+from node.links.amqp10 import messages
+from node.message import identity
+from node.message.records import Record
+from node.session.channels import channel
+from node.session.publishing import uncached
+from tests.sim.mutants.members import found_as
+
+Patch = pytest.MonkeyPatch
+
+
+@found_as("dropped: the copy")
+def a_retry_passes_for_a_resend(patch: Patch) -> None:
+    patch.setattr(
+        uncached, "id_of_copy", lambda record: identity.id_of(record.properties.headers["x-dedup-id"])
+    )
+
+
+@found_as("dropped: the dead letter")
+def a_shovel_destroys_the_dead_letters_that_it_sends_back(patch: Patch) -> None:
+    places_of = channel.places_of
+    patch.setattr(
+        channel,
+        "places_of",
+        lambda session, holder, slices: [] if holder.options.link else places_of(session, holder, slices),
+    )
+
+
+@found_as(("multiplied", "misrouted"))
+def a_shovel_routes_by_cc(patch: Patch) -> None:
+    patch.setattr(destination, "without_routes", lambda header: header)
+
+
+@found_as(("multiplied", "misrouted"))
+def a_shovel_of_amqp_1_0_routes_by_cc(patch: Patch) -> None:
+    patch.setattr(messages, "without_routes", lambda header: header)
+
+
+@found_as("dropped")
+def all_deliveries_of_an_id_have_one_stamp(patch: Patch) -> None:
+    places_of = channel.places_of
+    patch.setattr(channel, "places_of", lambda *arguments: [0] * len(places_of(*arguments)))
+
+
+@found_as("multiplied: the copy")
+def a_redelivery_has_a_new_stamp(patch: Patch) -> None:
+    places_of, numbers = channel.places_of, count()
+    patch.setattr(channel, "places_of", lambda *arguments: [next(numbers) for _ in places_of(*arguments)])
+
+
+@found_as("multiplied: the copy")
+def the_resend_of_a_copy_is_stored(patch: Patch) -> None:
+    numbers = count()
+    patch.setattr(uncached, "id_of_copy", lambda _record: b"copy %d" % next(numbers))
+
+
+@found_as("multiplied")
+def the_marks_of_a_shovel_make_its_resend_new(patch: Patch) -> None:
+    def id_of_copy(record: Record) -> bytes:
+        marks = [each for each in sorted(record.properties.headers.items()) if "shovel" in each[0]]
+        return identity.id_of_copy(record) + b"%d" % crc32(repr(marks).encode())
+
+    patch.setattr(uncached, "id_of_copy", id_of_copy)
+
+
+MUTANTS: list[tuple[Any, int]] = [
+    (a_retry_passes_for_a_resend, 6),
+    (a_shovel_destroys_the_dead_letters_that_it_sends_back, 6),
+    (a_shovel_routes_by_cc, 1),
+    (a_shovel_of_amqp_1_0_routes_by_cc, 11),
+    (all_deliveries_of_an_id_have_one_stamp, 1),
+    (a_redelivery_has_a_new_stamp, 6),
+    (the_resend_of_a_copy_is_stored, 6),
+    (the_marks_of_a_shovel_make_its_resend_new, 17),
+]
+"""Each with a seed that notices it."""
