@@ -7,7 +7,7 @@ duplicates. Any other publish is known by its id alone, unless a framework has m
 
 import hashlib
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from operator import attrgetter
 from typing import Final
 from zlib import crc32
@@ -40,7 +40,14 @@ _PER_ATTEMPT_HEADERS: Final = frozenset(
 )
 """These can differ between a copy and its resend. A missing name costs a duplicate, and never a message."""
 _compared_properties: Final = attrgetter(
-    "correlation_id", "reply_to", "type", "app_id", "priority", "expiration"
+    "content_type",
+    "content_encoding",
+    "correlation_id",
+    "reply_to",
+    "type",
+    "app_id",
+    "priority",
+    "expiration",
 )
 """Not `message_id` and `timestamp`, which JMS, aio-pika and others set anew for each attempt."""
 _STAMP_FIELD: Final = b"S" + struct.pack(">I", 8 + 2 * PLACE_BYTES) + b"%08x%016x"
@@ -107,13 +114,17 @@ def id_of_step(dedup_id: bytes, headers: Table) -> bytes:
     return _digest((dedup_id, marks)) if marks else dedup_id
 
 
-def id_of_copy(record: Record) -> bytes:
-    """A consumer can make several messages of one delivery. So their content counts too, beside the stamp."""
+def id_of_copy(record: Record, unmapped_fields: Callable[[Table], object]) -> bytes:
+    """A consumer can make several messages of one delivery. So their content counts too, beside the stamp.
+
+    `unmapped_fields` finds in the headers what only the publisher's protocol can read.
+    """
     properties = record.properties
     headers = properties.headers or {}
     kept = {name: value for name, value in headers.items() if name not in _PER_ATTEMPT_HEADERS}
     address = (id_of(headers[_STAMP_NAME]), record.exchange, record.routing_key)
-    return _digest((*address, _compared_properties(properties), _sorted(kept)), record.body)
+    fields = (_compared_properties(properties), unmapped_fields(headers))
+    return _digest((*address, *fields, _sorted(kept)), record.body)
 
 
 def _sorted(value: object) -> object:

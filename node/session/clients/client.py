@@ -179,6 +179,10 @@ class ClientSession(ClientConnection):
         """Stats for the API: its sessions with their links, in a protocol that has such."""
         return ()
 
+    def unmapped_fields(self, _headers: Table) -> list[bytes]:
+        """What a client has set in a message that it has published, and no property or header of the record shows."""
+        return []
+
     def answer_ping(self, _data: bytes) -> bytes:
         """See `Frontend.answer_ping`. Not every protocol has pings that want an answer."""
         return b""

@@ -293,7 +293,8 @@ def _route_with_directives(
         messages.skip()
         record = messages.take()
         if options and directives.is_copy:
-            options = options._replace(dedup_id=id_of_copy(read_record(record, 0)[0]))
+            copy = read_record(record, 0)[0]
+            options = options._replace(dedup_id=id_of_copy(copy, session.unmapped_fields))
         stored = messages.rewritten(record, header) if header else record
         parts.append(RoutedPart(plan, 1, stored, len(record), options))
     return parts, None

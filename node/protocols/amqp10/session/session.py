@@ -42,6 +42,7 @@ from node.protocols.amqp10.session.subscriptions import subscription_of
 from node.protocols.amqp10.session.work import SignalQueue, Work
 from node.protocols.amqp10.wire.errors import Amqp10Error, Condition
 from node.protocols.amqp10.wire.performatives import Target
+from node.protocols.amqp10.wire.stamps import unmapped_properties
 from node.session.access import login
 from node.session.channels.channel import ClientChannel
 from node.session.channels.session import SessionWithChannels
@@ -227,6 +228,9 @@ class Amqp10Session(SessionWithChannels[LinkChannel, ControlEvent]):
     def _update_held_bytes(self) -> None:
         """Frames may wait for a session window."""
         self.set_held_output(self.core.held_bytes)
+
+    def unmapped_fields(self, headers: Table) -> list[bytes]:
+        return unmapped_properties(headers)
 
     # Stats
 

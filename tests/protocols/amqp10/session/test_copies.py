@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from node.protocols.amqp10.wire.sections import Message, data_body, value_body
+from node.protocols.amqp10.wire.sections import Message, Properties, data_body, value_body
 from node.protocols.amqp10.wire.types import Symbol
 from tests.protocols.amqp10.session.simulated import Site
 
@@ -33,6 +33,17 @@ def test_each_copy_arrives_once(nodes, message, copy):
         site.wait()
         assert len(link.deliveries) == count
         message = copy(link.deliveries[-1].message)
+
+
+@pytest.mark.parametrize("name", ["to", "subject", "content_type", "group_sequence", "reply_to_group_id"])
+def test_copies_that_differ_in_one_property_all_arrive_once(name):
+    site = Site()
+    site.declare()
+    site.fill(AS_PROPERTY)
+    got = site.receiver(1).deliveries[0].message
+    values = (1, 2) if name == "group_sequence" else ("mail", "sms")
+    site.fill(*[replace(got, properties=Properties(**{name: value})) for value in values * 2])
+    assert site.ready() == 2
 
 
 def test_the_bare_message_stays_as_it_is_if_the_id_is_an_annotation():
