@@ -1,4 +1,4 @@
-"""A job that needs no ack has left its queue when the worker has it, in every protocol and for every node."""
+"""The id of a unique job ends at the same step in every protocol, and for every node."""
 
 import pytest
 
@@ -11,11 +11,11 @@ from tests.contract.drivers import amqp091
 JOB = {"x-deduplication-header": "page"}
 
 
-def with_unique_queues(start, nodes: int) -> Broker:
+def with_unique_queues(start, nodes: int, until: str = "acked") -> Broker:
     broker: Broker = start(nodes)
     if not broker.dialect.has_topics or broker.dialect.variant == "clean":
         pytest.skip("the subscription has no queue")
-    definition = {"message-deduplication": True}
+    definition = {"message-deduplication": True, "unique-until": until}
     broker.change(changes.set_policy(0, VHOST, "unique", pattern="", definition=definition))
     return broker
 
@@ -49,3 +49,14 @@ def test_request_after_a_delivery_without_ack_is_not_dropped(start, has_replica:
         publisher.link.send(publisher.driver.data_to_send())
         broker.wait_until(lambda body=body: body in worker.bodies)
     assert worker.bodies == bodies
+
+
+@pytest.mark.parametrize(("until", "bodies"), [("acked", b"ac"), ("delivered", b"abc")])
+def test_job_that_awaits_its_ack_is_unique_as_its_queue_says(start, until: str, bodies: bytes) -> None:
+    broker = with_unique_queues(start, 1, until)
+    worker, publisher = broker.subscriber(), broker.client(WITNESS, dialect=amqp091.DIALECTS[0])
+    for body in (b"a", b"b"):
+        publisher.publish(body=body, headers=JOB)
+    worker.ack()
+    publisher.publish(body=b"c", headers=JOB)
+    assert b"".join(worker.bodies) == bodies

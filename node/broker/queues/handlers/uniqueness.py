@@ -3,7 +3,8 @@
 A message takes its id when it is admitted or backfilled, and `Queue.count_exit` frees it. A replayed message has none.
 
 `Queue.hand_out` ends an id earlier: for `x-unique-until: delivered`, and for a consumer that may never acknowledge. The
-message takes it again only if it comes back unsent. After a requeue, the queue may thus have the same job twice.
+message takes it again only if it comes back unsent, or by the command `await_acks`. After a requeue, the queue may thus
+have the same job twice.
 """
 
 from collections.abc import Iterator, Sequence

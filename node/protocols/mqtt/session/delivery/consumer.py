@@ -8,6 +8,7 @@ from cluster.interfaces import RepairPending
 from node.broker.effects import Slice
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
+from node.broker.queues.commands.consuming import await_acks
 from node.broker.topics.subscriptions import Subscription
 from node.broker.version import Behaviour
 from node.errors import InternalError
@@ -166,11 +167,22 @@ class QueueConsumer(ClientConsumer, ABC):
         *,
         is_dup: bool,
     ) -> None:
+        self._await_acks(first, len(payloads))
         packet_ids = self._packet_ids(first, len(payloads))
         held = self._outbound.held
         for delivery_id, packet_id in enumerate(packet_ids, first):
             held[packet_id] = (self, delivery_id)
         self._outbound.write(header, payloads, packet_ids, options, is_dup=is_dup, queue=self.queue)
+
+    def _await_acks(self, first: int, count: int) -> None:
+        """The group must assume QoS 0, so it has freed the unique ids of these deliveries. They last until the ack."""
+        node = self.session.node
+        if (
+            self.is_ordered
+            and self.settings.is_unique
+            and node.has_version(self.group, Behaviour.RELEASE_1_2)
+        ):
+            node.submit(self.group, await_acks(self.id, [(first, first + count - 1)]))
 
     def write_shared(self, _consumer: ClientConsumer, _piece: Slice, _records: SharedRecords) -> bool:
         return False

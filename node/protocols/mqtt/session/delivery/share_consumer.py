@@ -129,6 +129,7 @@ class ShareConsumer(QueueConsumer):
         session, outbound, last = self.session, self._outbound, first + len(payloads) - 1
         packet_ids = outbound.new_packet_ids(len(payloads))
         outbound.stages.update(dict.fromkeys(packet_ids, Stage.HAND_OVER_COMMITTED))
+        self._await_acks(first, len(payloads))
         can_keep = session.node.has_version(self.group, Behaviour.RELEASE_1_2)
         command = (keep_with_member if can_keep else commands.settle)(self.id, [(first, last)])
         session.node.submit(self.group, command + commands.sync_point(task.request(self.group)))
