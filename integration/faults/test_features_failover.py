@@ -105,6 +105,19 @@ def test_unique_job_and_id_in_its_window_are_known(scenario: Scenario) -> Steps:
 
 
 @across_leaders
+def test_job_that_was_delivered_can_be_queued_once_more(scenario: Scenario) -> Steps:
+    declare(scenario.first, "latest", message_deduplication=True, unique_until="delivered")
+    job = {"x-deduplication-header": "report"}
+    send(scenario.first, "latest", "a", headers=job)
+    scenario.first.basic_reject(scenario.first.basic_get("latest")[0].delivery_tag, requeue=True)
+    scenario.first.queue_declare("latest", passive=True)  # its answer follows the requeue
+    yield
+    channel = scenario.verifier()
+    send(channel, "latest", "b", "c", headers=job)
+    assert drain(channel, "latest") == ["a", "b"]
+
+
+@across_leaders
 def test_rates_stay_spent(scenario: Scenario) -> Steps:
     """A new leader gives neither the queue nor a key a second burst, and serves the other keys."""
     declare(scenario.first, "rate", delivery_rate="1/h")
