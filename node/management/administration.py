@@ -35,6 +35,7 @@ from node.management.interfaces import Caller, Command, QueueMovedError, Retired
 from node.management.links import await_stopped
 from node.management.queries import Queries
 from node.session.access.token_scopes import Identity
+from node.session.audited_change import AuditedChange
 from node.session.flow_control import charges
 from node.session.pending_requests import Args, T, Task
 from node.session.topology.queue_creation import arguments_command, create_command
@@ -294,23 +295,25 @@ class Administration:
         if queue is not None:
             self.check_not_moved(queue)
 
+        def count_affected(reply: object) -> int | None:
+            if isinstance(reply, Rejection) or reply is False:
+                return None
+            return count(reply) if count else subject.messages
+
         def change_and_record(task: Task) -> Generator[None, Any, object]:
-            """The shard may apply the command after the request has timed out."""
-            reply = yield from task.ask(group, command)
-            if not (isinstance(reply, Rejection) or reply is False):
-                detail = subject._replace(text=change, messages=count(reply) if count else subject.messages)
-                prefix = audit.actor_prefix(self._actor(caller))
-                yield from task.ask(
-                    METADATA_GROUP, lambda number: prefix + audit.record_external_change(number, detail)
+            actor = audit.actor_prefix(self._actor(caller))
+            with AuditedChange(self._core, subject._replace(text=change), actor) as audited:
+                yield from audited.announce(task)
+                if queue is not None:
+                    self.check_not_moved(queue)
+                return (
+                    yield from task.shield(audited.make, group, command, count_affected, has_deadline=True)
                 )
-            return reply
 
         if group == METADATA_GROUP and subject is DEFAULT_AUDIT_DETAIL:
             reply = await self._request_as(caller, Detail(text=change), command)
         else:
-            reply = await self.run(
-                lambda task: task.shield(change_and_record, has_deadline=True), user=caller.name
-            )
+            reply = await self.run(change_and_record, user=caller.name)
         self.check_not_retired(caller)
         return reply
 
@@ -343,15 +346,18 @@ class Administration:
     ) -> object:
         """Like `submit`. A shard learns of a queue on its first use, so the queue may have to be created there."""
         core = self._core
-        is_deleted = core.metadata.topology.queue_by_uid(record.uid) is None
-        is_new = not (is_deleted or core.knows_queue(record.group, record.uid))
-        before = create_command(core.metadata, record) if is_new else ()
+
+        def create_if_new() -> commands.Parts:
+            is_deleted = core.metadata.topology.queue_by_uid(record.uid) is None
+            is_new = not (is_deleted or core.knows_queue(record.group, record.uid))
+            return create_command(core.metadata, record) if is_new else ()
+
         subject = Detail("queue", action, record.vhost, record.name)
         return await self.submit(
             caller,
             change,
             record.group,
-            lambda request_id: before + command(request_id),
+            lambda request_id: create_if_new() + command(request_id),
             subject=subject,
             count=count,
             queue=record,

@@ -519,6 +519,15 @@ def _audit_stream(rng: random.Random) -> int:
     return rng.choice((0, 1, *streams_of(UserClass.EXTERNAL, rng.choice(list(Tier)))[:4]))
 
 
+def _intent(rng: random.Random) -> Parts:
+    number, detail = rng.randint(1, 2), audit.Detail("queue", "purged", "/", _name(rng))
+    ends = (
+        audit.end_intent(1, number, is_in_doubt=rng.random() < 0.5),
+        audit.record_external_change(1, detail._replace(messages=3), number),
+    )
+    return audit.note_intent(1, number, detail) if rng.random() < 0.6 else rng.choice(ends)
+
+
 def _move_queues(rng: random.Random) -> Parts:
     """Many uids, because nobody knows here which are queues."""
     first, made = rng.randint(1, 130), list[bytes]()
@@ -637,6 +646,7 @@ CHANGES: tuple[tuple[int, Callable[[random.Random], Parts]], ...] = (
             1, audit.Detail("queue", "purged", "/", _name(rng), messages=3)
         ),
     ),
+    (3, _intent),
     (1, lambda rng: audit.drop_archived(1, _audit_stream(rng), rng.randint(1, 200) << 16)),
     (1, lambda rng: audit.note_displaced(1, _audit_stream(rng), rng.randint(1, 200))),
     (1, lambda rng: audit.drop_sections(1, rng.choice((0, 1 << 60)))),

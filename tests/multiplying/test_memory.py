@@ -59,7 +59,12 @@ WITHOUT_A_ROW = {
         *("stalled", "successions", "tickets", "timers", RowKind.AUDIT_MAKER),
     },
     "it is what stays of a connection or a queue, which was charged more": {"closes", RowKind.TOMBSTONE},
-    "it lasts for a request, which back-pressure counts": {"dirty", "outputs", "requests"},
+    "it lasts for a request, which back-pressure counts": {
+        "dirty",
+        "outputs",
+        "requests",
+        RowKind.AUDIT_INTENT,
+    },
     "the audit trail bounds its outboxes and its tallies": {
         *(RowKind.AUDIT_SECTION, RowKind.AUDIT_RECORD, RowKind.AUDIT_TALLY, RowKind.AUDIT_MIXED_TALLY),
     },

@@ -341,6 +341,7 @@ def _move(replica: Replica, steps: int) -> Parts:
 
 
 C = ChangeKind
+_PURGE = audit.Detail("queue", "purged", "v", "q")
 _BY_ANN = audit.actor_prefix(audit.Actor("n1", "ann"))
 _RECORD = LinkRecord("v", "shovel", "s", LINK)
 
@@ -424,12 +425,17 @@ METADATA_ROWS = (
     ),
     Row(
         C.DETAIL,
-        lambda _: _BY_ANN + audit.record_external_change(1, audit.Detail("queue", "purged", "v", "q")),
+        lambda _: _BY_ANN + audit.record_external_change(1, _PURGE),
     ),
     Row(
         C.DROP_ARCHIVED, lambda _: _BY_ANN + changes.add_vhost(1, "new") + audit.drop_archived(1, 0, 1 << 60)
     ),
     Row(C.NOTE_DISPLACED, lambda _: audit.note_displaced(1, 2, 1)),
+    Row(C.NOTE_INTENT, lambda _: _BY_ANN + audit.note_intent(1, 1, _PURGE)),
+    Row(
+        C.END_INTENT,
+        lambda _: _BY_ANN + audit.note_intent(1, 1, _PURGE) + audit.end_intent(1, 1, is_in_doubt=True),
+    ),
     Row(C.DROP_SECTIONS, lambda _: audit.drop_sections(1, 1 << 60)),
     Row(None, Replica.end_node, {"exclusive queues": EACH, "connections": EACH}, "a node dies"),
     Row(None, Replica.save, {}, "a checkpoint"),

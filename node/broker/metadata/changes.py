@@ -90,6 +90,8 @@ class ChangeKind(IntEnum):
     DROP_ARCHIVED = 58
     NOTE_DISPLACED = 59
     DROP_SECTIONS = 60
+    NOTE_INTENT = 61
+    END_INTENT = 62
     RETIRE = 64
     CLEAR_RETIREMENT = 65
     SET_STANDBY = 66
@@ -148,6 +150,8 @@ FIELD_FORMATS: dict[int, str] = {
     ChangeKind.DROP_ARCHIVED: "QQQ",
     ChangeKind.NOTE_DISPLACED: "QQQ",
     ChangeKind.DROP_SECTIONS: "QQ",
+    ChangeKind.NOTE_INTENT: "QQ",
+    ChangeKind.END_INTENT: "QQB",
     ChangeKind.RETIRE: "QsBBs",
     ChangeKind.CLEAR_RETIREMENT: "Q",
     ChangeKind.SET_STANDBY: "QsQQ",

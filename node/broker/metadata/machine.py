@@ -49,6 +49,8 @@ _KINDS_WITHOUT_INVALIDATION = (
     ChangeKind.SETTLE_MOVE,
     ChangeKind.JOIN_SUBSCRIBERS,
     ChangeKind.SAVE_LINK,
+    ChangeKind.NOTE_INTENT,
+    ChangeKind.END_INTENT,
 )
 """Their replies promise no client that other nodes know of them."""
 

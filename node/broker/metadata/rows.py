@@ -77,6 +77,7 @@ class RowKind(IntEnum):
     AUDIT_MIXED_TALLY = 57
     AUDIT_TALLY = 58
     AUDIT_MAKER = 59
+    AUDIT_INTENT = 60
     RETIREMENT = 64
     CLEARED_RETIREMENT = 65
     STANDBY = 66
@@ -99,6 +100,7 @@ BOOKKEEPING_KINDS = frozenset(
         RowKind.AUDIT_MIXED_TALLY,
         RowKind.AUDIT_TALLY,
         RowKind.AUDIT_MAKER,
+        RowKind.AUDIT_INTENT,
     )
 )
 """No node routes or checks a permission by these rows."""
@@ -228,6 +230,7 @@ FIELD_FORMATS: dict[int, str] = {
     RowKind.AUDIT_MIXED_TALLY: "sssBQQQQQQQsss",
     RowKind.AUDIT_TALLY: "sssBQQQQQQQsssQB",
     RowKind.AUDIT_MAKER: "QQQQs",
+    RowKind.AUDIT_INTENT: "QQss",
     RowKind.RETIREMENT: "QsQBBs",
     RowKind.CLEARED_RETIREMENT: "Q",
     RowKind.STANDBY: "QsQQ",
@@ -320,6 +323,7 @@ _MEMORY_BY_KIND: dict[int, tuple[Holder, int]] = {
     RowKind.CONNECTION: (Holder.CONNECTIONS, 500),
     RowKind.AUDIT_RECORD: (Holder.AUDIT, 300),
     RowKind.AUDIT_TALLY: (Holder.AUDIT, 700),
+    RowKind.AUDIT_INTENT: (Holder.AUDIT, 500),
 }
 """The holder of a row, and the memory of its objects and of its places in the tables of its part, beside its texts."""
 _DEFAULT_ROW_MEMORY = (Holder.DEFINITIONS, 700)

@@ -22,7 +22,6 @@ from node.broker.metadata.audit.commands import (
     Detail,
     delete_ended_queue,
     detail_prefix,
-    record_external_change,
 )
 from node.broker.metadata.effects import QueueDeclared
 from node.broker.metadata.records import BindingRecord, QueueRecord
@@ -39,6 +38,7 @@ from node.session.access.access_control import (
 from node.session.access.forwarding import Target, dead_letter_target, forwarding_error
 from node.session.access.remote_checks import decided
 from node.session.access.waiting_routes import check_new_topic_exchange
+from node.session.audited_change import AuditedChange
 from node.session.clients.sequencer import Sequencer
 from node.session.flow_control import charges
 from node.session.pending_requests import Fields, Script, Task
@@ -234,7 +234,12 @@ def purge_queue(script: Sequencer[Any], name: str) -> Generator[None, Any, int]:
     """Returns how many messages were removed."""
     yield from require_access(script, "read", "queue", name)
     record = yield from find_queue(script, name)
-    value = yield from _remove(script, _purge_and_audit, record, partial(commands.purge, uid=record.uid))
+    with AuditedChange(script.session.node, Detail("queue", "purged", record.vhost, record.name)) as change:
+        yield from change.announce(script)
+        record = yield from find_queue(script, name)
+        value = yield from _remove(
+            script, partial(_purge, change), record, partial(commands.purge, uid=record.uid)
+        )
     if isinstance(value, Rejection):
         raise rejection_error(script.session, value, name)
     return value
@@ -263,12 +268,11 @@ def _delete_and_audit(task: Task, record: QueueRecord, command: Command) -> Remo
     return value
 
 
-def _purge_and_audit(task: Task, record: QueueRecord, command: Command) -> RemovalScript:
-    value: int | Rejection = yield from task.ask(record.group, command)
-    if isinstance(value, int) and value:
-        detail = Detail("queue", "purged", record.vhost, record.name, messages=value)
-        yield from task.ask(METADATA_GROUP, record_external_change, detail)
-    return value
+def _purge(change: AuditedChange, task: Task, record: QueueRecord, command: Command) -> RemovalScript:
+    """That of an empty queue leaves no record."""
+    return change.make(
+        task, record.group, command, lambda value: value if isinstance(value, int) and value else None
+    )
 
 
 def bind(script: Sequencer[Any], binding: BindingRecord) -> Script:

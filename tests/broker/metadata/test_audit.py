@@ -65,6 +65,23 @@ def purge(name: str) -> changes.Parts:
     return audit.record_external_change(1, audit.Detail("queue", "purged", "/", name, messages=1))
 
 
+def test_intent_is_restored_and_becomes_one_record_or_none() -> None:
+    driver, detail = Audited(), audit.Detail("queue", "purged", "/", "q")
+    driver.do(*[audit.note_intent(1, number, detail) for number in (1, 2, 3, 4)])
+    assert driver.records() == []
+    driver.machine.restore(driver.machine.checkpoint(full=True))
+    driver.do(audit.record_external_change(1, detail._replace(messages=7), intent=1))
+    driver.do(audit.end_intent(1, 2, is_in_doubt=False), user="")
+    driver.do(*[audit.end_intent(1, 3, is_in_doubt=True)] * 2, user="")
+    driver.machine.origin_gone(ApplyContext(1_000, driver.now_ms, NODE + 1))
+    assert driver.machine.audit.intents.numbers_of(NODE) == [4]
+    for index in (1_001, 1_002):
+        driver.machine.origin_gone(ApplyContext(index, driver.now_ms, NODE))
+    purged = "queue 'q' in vhost '/': purged"
+    assert driver.sentences() == [f"{purged}, with 7 messages", *[f"{purged} ({trail.IN_DOUBT_CAUSE})"] * 2]
+    assert {each["user"] for each in driver.records()} == {"ann"}
+
+
 def test_repeated_change_leaves_nothing() -> None:
     driver = Audited()
     commands = (

@@ -1,6 +1,7 @@
 """The audit trail across the loss of nodes, and beside an older release."""
 
 import random
+from collections.abc import Callable
 from dataclasses import replace
 
 import pytest
@@ -9,13 +10,14 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.sections import BROKER_OWNER, Tier, streams_of
-from node.broker.metadata.audit.trail import LEGACY_LASTING_STREAM
+from node.broker.metadata.audit.trail import IN_DOUBT_CAUSE, LEGACY_LASTING_STREAM
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.version import Behaviour
 from node.control import audit_archiver
 from node.control.audit_archiver import AUDIT_SHARD
 from node.core import NodeCore
 from node.protocols.amqp091.wire import methods
+from node.session.audited_change import AuditedChange
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
@@ -61,17 +63,19 @@ def test_answered_change_has_its_record_although_its_node_dies_at_once(action: s
         assert (record["user"], record["messages"], record["node"]) == ("guest", 3, f"n{node}")
 
 
-@pytest.mark.parametrize("action", ["deleted", "purged", "truncated"])
-def test_change_that_is_applied_after_its_request_has_timed_out_has_its_record(action: str) -> None:
+def with_orders(action: str) -> tuple[SimCluster, SimClient]:
+    """Three messages in a queue, or in a stream if they are to be truncated. The client is at node 1."""
     cluster = started(shards=1)
     client = client_of(cluster, 1)
     declare(
         cluster, client, "orders", {"x-queue-type": "stream"} if action == "truncated" else None, durable=True
     )
     assert publish(cluster, client, "orders", 3) == [True] * 3
-    cluster.cores[1].frontend.context.requests.timeout_ms = 200
-    for node in cluster.running():
-        cluster.world.stall_disk(node)
+    return cluster, client
+
+
+def request_change(cluster: SimCluster, client: SimClient, action: str) -> None:
+    """It must get no answer."""
     if action == "truncated":
         assert apis_of(cluster)[1]("POST", "queues/%2F/orders/truncate", {"before_offset": 3}).status == 503
     else:
@@ -79,11 +83,111 @@ def test_change_that_is_applied_after_its_request_has_timed_out_has_its_record(a
         client.flush()
         wait(cluster, 500)
         assert "due to timeout" in str(client.events)
+
+
+def stall_disks(cluster: SimCluster, *, is_stalled: bool = True) -> None:
     for node in cluster.running():
-        cluster.world.stall_disk(node, is_stalled=False)
+        cluster.world.stall_disk(node, is_stalled=is_stalled)
+
+
+def after_intent(monkeypatch: pytest.MonkeyPatch, fault: Callable[[], object]) -> None:
+    """Let a fault come between the intent and the command for the shard."""
+    make = AuditedChange.make
+    monkeypatch.setattr(AuditedChange, "make", lambda *arguments: (fault(), make(*arguments))[1])
+
+
+def count_intents(cluster: SimCluster) -> int:
+    return len(cluster.cores[2].metadata.audit.intents.numbers_of(1))
+
+
+def count_orders(cluster: SimCluster, node: int = 2) -> int:
+    core = cluster.cores[node]
+    record = core.metadata.topology.queue("/", "orders")
+    return core.shards[record.group].counts(record.uid)[0]
+
+
+@pytest.mark.parametrize("action", ["deleted", "purged", "truncated"])
+def test_change_that_is_applied_after_its_request_has_timed_out_has_its_record(
+    monkeypatch: pytest.MonkeyPatch, action: str
+) -> None:
+    cluster, client = with_orders(action)
+    cluster.cores[1].frontend.context.requests.timeout_ms = 200
+    if action == "deleted":
+        stall_disks(cluster)
+    else:
+        after_intent(monkeypatch, lambda: stall_disks(cluster))
+    request_change(cluster, client, action)
+    stall_disks(cluster, is_stalled=False)
     wait(cluster, 1_000)
     (record,) = audit_at(cluster, 2, f"name=orders&action={action}")
-    assert (record["user"], record["messages"]) == ("guest", 3)
+    assert (record["user"], record["messages"], count_intents(cluster)) == ("guest", 3, 0)
+
+
+@pytest.mark.parametrize("action", ["purged", "truncated"])
+def test_change_whose_intent_times_out_is_not_made_later(action: str) -> None:
+    cluster, client = with_orders(action)
+    cluster.cores[1].frontend.context.requests.timeout_ms = 200
+    stall_disks(cluster)
+    request_change(cluster, client, action)
+    stall_disks(cluster, is_stalled=False)
+    wait(cluster, 1_000)
+    assert audit_at(cluster, 2, f"name=orders&action={action}") == []
+    assert (count_orders(cluster), count_intents(cluster)) == (3, 0)
+
+
+@pytest.mark.parametrize("restarts", [False, True], ids=["stays down", "restarts"])
+def test_purge_has_its_record_although_its_node_dies_before_it_knows_the_outcome(restarts: bool) -> None:
+    """The node dies as soon as the leader of the shard has the purge."""
+    cluster = started(shards=1)
+    node = next(each for each in cluster.running() if each != leader_of(cluster, 1))
+    client = client_of(cluster, node)
+    declare(cluster, client, "orders", durable=True)
+    assert publish(cluster, client, "orders", 3) == [True] * 3
+    wait(cluster, 500)
+    log = cluster.replicas(1)[leader_of(cluster, 1)].raft
+    last_index = log.last_index
+    client.amqp.purge(1, "orders")
+    client.flush()
+    deadline_ms = cluster.world.now_ms + 1_000
+    while log.last_index == last_index:
+        assert cluster.world.now_ms < deadline_ms
+        cluster.world.run(steps=1)
+    cluster.crash(node)
+    if restarts:
+        cluster.world.start(node)
+    wait(cluster, 10_000)
+    assert count_orders(cluster, leader_of(cluster, 1)) == 0
+    for other in cluster.running():
+        (record,) = audit_at(cluster, other, "name=orders&action=purged")
+        assert (record["user"], record["node"], record["cause"]) == ("guest", f"n{node}", IN_DOUBT_CAUSE)
+
+
+def test_purge_without_an_answer_is_made_before_its_connection_closes_and_an_empty_one_leaves_nothing() -> (
+    None
+):
+    cluster, client = with_orders("purged")
+    for _ in range(2):
+        client.amqp.send(1, methods.QueuePurge(queue="orders", no_wait=True))
+    client.amqp.send(0, methods.ConnectionClose(reply_code=200))
+    client.flush()
+    wait(cluster, 1_000)
+    assert [each["messages"] for each in audit_at(cluster, 2, "name=orders&action=purged")] == [3]
+    assert (count_orders(cluster), count_intents(cluster)) == (0, 0)
+
+
+def test_purge_beside_the_last_release_has_its_record_without_an_intent() -> None:
+    cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_1_1)
+    wait(cluster, 1_500)
+    client = client_of(cluster, 1)
+    declare(cluster, client, "orders", durable=True)
+    assert publish(cluster, client, "orders", 3) == [True] * 3
+    client.amqp.purge(1, "orders")
+    client.flush()
+    deadline_ms = cluster.world.now_ms + 1_000
+    while "QueuePurgeOk" not in str(client.events):
+        assert cluster.world.now_ms < deadline_ms and count_intents(cluster) == 0
+        cluster.world.run(steps=1)
+    assert [each["messages"] for each in audit_at(cluster, 2, "name=orders&action=purged")] == [3]
 
 
 def test_page_that_is_stored_twice_by_two_leaders_shows_once_also_without_a_replica(

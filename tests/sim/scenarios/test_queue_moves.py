@@ -106,7 +106,7 @@ def with_queue(nodes: int = 3, shards: int = 2) -> tuple[SimCluster, SimClient]:
     until(cluster, cluster.is_placed)
     client = client_of(cluster, 1)
     declare(cluster, client, "q", durable=True)
-    client.amqp.purge(1, "q")  # so that its shard has it
+    client.amqp.get(1, "q")  # so that its shard has it
     step(cluster, client, 100)
     client.events.clear()
     return cluster, client

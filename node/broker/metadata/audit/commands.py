@@ -59,11 +59,11 @@ class Detail(NamedTuple):
 @lru_cache(CACHED_ACTORS_MAX)
 def actor_prefix(actor: Actor) -> Parts:
     """Only a command that has this prefix is audited."""
-    return changes.command(ChangeKind.ACTOR, 0, _join_texts(actor))
+    return changes.command(ChangeKind.ACTOR, 0, join_texts(actor))
 
 
 def detail_prefix(detail: Detail) -> Parts:
-    return changes.command(ChangeKind.DETAIL, 0, _join_texts(detail[:-1]), detail.messages)
+    return changes.command(ChangeKind.DETAIL, 0, join_texts(detail[:-1]), detail.messages)
 
 
 @lru_cache(CACHED_ACTORS_MAX)
@@ -77,9 +77,21 @@ def read_detail(joined: str, messages: int) -> Detail:
     return Detail(kind, action, vhost, name, text, cause, messages)
 
 
-def record_external_change(request_id: int, detail: Detail) -> Parts:
-    """Record a change that was made outside the metadata. Reply: None."""
+def record_external_change(request_id: int, detail: Detail, intent: int = 0) -> Parts:
+    """Record a change that was made outside the metadata, in place of its intent if it has one. Reply: None."""
+    if intent:
+        return detail_prefix(detail) + end_intent(request_id, intent, is_in_doubt=False)
     return detail_prefix(detail) + changes.close_session(request_id, NO_SESSION)
+
+
+def note_intent(request_id: int, intent: int, detail: Detail) -> Parts:
+    """The node is about to make a change outside the metadata (`Behaviour.RELEASE_1_2`). Reply: None."""
+    return detail_prefix(detail) + changes.command(ChangeKind.NOTE_INTENT, request_id, intent)
+
+
+def end_intent(request_id: int, intent: int, *, is_in_doubt: bool) -> Parts:
+    """Drop an intent of this node. If its outcome is in doubt, it becomes a record. Reply: None."""
+    return changes.command(ChangeKind.END_INTENT, request_id, intent, is_in_doubt)
 
 
 def drop_archived(request_id: int, stream: int, last_id: int) -> Parts:
@@ -107,7 +119,7 @@ def delete_ended_queue(request_id: int, record: QueueRecord, messages: int | Non
     return actor_prefix(Actor()) + detail_prefix(detail) + changes.delete_queue(request_id, record.uid)
 
 
-def _join_texts(texts: Iterable[str]) -> str:
+def join_texts(texts: Iterable[str]) -> str:
     """A name from JSON may have a lone surrogate, which no command can carry."""
     text = _SEPARATOR.join([each[:TEXT_SIZE_MAX].replace(_SEPARATOR, r"\x00") for each in texts])
     try:

@@ -20,10 +20,12 @@ from node.broker.metadata.audit.commands import (
     CACHED_ACTORS_MAX,
     Actor,
     Detail,
+    join_texts,
     read_actor,
     read_detail,
 )
 from node.broker.metadata.audit.facts import KINDS_WITH_MAKER, Fact, creation_fact, facts_of, is_temporary
+from node.broker.metadata.audit.intents import Intent, Intents
 from node.broker.metadata.audit.makers import Makers, MakerUidRange
 from node.broker.metadata.audit.outboxes import AuditOutboxes, UnarchivedRecord
 from node.broker.metadata.audit.sections import (
@@ -54,6 +56,7 @@ TALLIES_MAX: Final = 1_000
 BUSY_USER_RECORDS_MIN: Final = 10
 """A user who has so many records of one kind in a window may open a reserved section."""
 TOPOLOGY_KINDS: Final = ("queue", "exchange", "binding")
+IN_DOUBT_CAUSE: Final = "outcome unknown: its node ended or was cut off before the answer"
 
 LEGACY_USER_CLASS: Final = 0
 """In place of a class, for what release 1.0 records: all users share two streams."""
@@ -155,7 +158,7 @@ class AuditTrail(MetadataPart):
 
     ROW_KINDS = (
         *(RowKind.AUDIT_SECTION, RowKind.AUDIT_RECORD, RowKind.AUDIT_MAKER),
-        *(RowKind.AUDIT_MIXED_TALLY, RowKind.AUDIT_TALLY),
+        *(RowKind.AUDIT_MIXED_TALLY, RowKind.AUDIT_TALLY, RowKind.AUDIT_INTENT),
     )
 
     def __init__(self, context: MetadataContext, topology: Topology, accounts: Accounts) -> None:
@@ -167,6 +170,7 @@ class AuditTrail(MetadataPart):
         self.effects: list[AuditLogEffect] = []
         self.outboxes = AuditOutboxes(context)
         self._makers = Makers(context)
+        self.intents = Intents(context)
         self._tallies: dict[tuple[object, ...], Tally] = {}
         self._oldest_tally: Tally | None = None
         self._tally_counts: Counter[int] = Counter()  # by class
@@ -192,6 +196,8 @@ class AuditTrail(MetadataPart):
             ChangeKind.DROP_ARCHIVED: self._apply_drop_archived,
             ChangeKind.NOTE_DISPLACED: self._apply_note_displaced,
             ChangeKind.DROP_SECTIONS: self._apply_drop_sections,
+            ChangeKind.NOTE_INTENT: self._apply_note_intent,
+            ChangeKind.END_INTENT: self._apply_end_intent,
         }
 
     def _apply_actor(self, meta: ApplyContext, joined: str) -> None:
@@ -210,6 +216,19 @@ class AuditTrail(MetadataPart):
 
     def _apply_drop_sections(self, meta: ApplyContext, before_ms: int) -> None:
         self.outboxes.drop_unused_sections(before_ms)
+
+    def _apply_note_intent(self, meta: ApplyContext, number: int) -> None:
+        if self.actor is not None:
+            texts = (join_texts(self.actor), join_texts(self._detail[:-1]))
+            self.intents.put(self._context.new_uid(meta), Intent(meta.origin, number, *texts))
+        self.clear_actor_and_detail()
+
+    def _apply_end_intent(self, meta: ApplyContext, number: int, is_in_doubt: bool) -> None:
+        """`end_command` then records an intent in doubt, as if it had come with its own prefixes."""
+        intent = self.intents.take(meta.origin, number)
+        if intent is not None and is_in_doubt:
+            self.actor = read_actor(intent.actor)
+            self._detail = read_detail(intent.detail, NO_COUNT)._replace(cause=IN_DOUBT_CAUSE)
 
     def end_command(self, meta: ApplyContext, command: int, changed: Sequence[RowChange]) -> Steps[None]:
         """Record what a command that is no prefix has changed."""
@@ -264,7 +283,10 @@ class AuditTrail(MetadataPart):
         self.actor, self._detail = None, _NO_DETAIL
 
     def record_node_loss(self, meta: ApplyContext, changed: Sequence[RowChange]) -> Steps[None]:
-        """Record what has ended with a node."""
+        """Record what has ended with a node, and what it may have done in a shard."""
+        for number in self.intents.numbers_of(meta.origin):
+            self._apply_end_intent(meta, number, is_in_doubt=True)
+            yield from self.end_command(meta, ChangeKind.END_INTENT, ())
         if self._context.version >= _RECORDS_VERSION_MIN:
             self.actor, self._detail = Actor(), Detail(cause="the node of its connection has ended")
             yield from self.end_command(meta, 0, changed)
@@ -402,6 +424,8 @@ class AuditTrail(MetadataPart):
             self.outboxes.put_section(uid, Section(*fields))
         elif kind is RowKind.AUDIT_RECORD:
             self.outboxes.put_record(uid, UnarchivedRecord(*fields))
+        elif kind is RowKind.AUDIT_INTENT:
+            self.intents.put(uid, Intent(*fields))
         elif kind is RowKind.AUDIT_MAKER:
             first, last, left, user_class, user = fields
             self._makers.restore(MakerUidRange(uid, first, last, left, _cached_owner(user_class, user)))

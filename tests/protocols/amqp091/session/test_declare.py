@@ -205,7 +205,7 @@ def test_waiting_channel_does_not_hold_up_another() -> None:
     client.send(1, m.ExchangeDelete(exchange="x"))
     client.send(1, m.BasicQos())
     client.take()
-    client.call(m.QueuePurge(queue="q"), m.QueuePurgeOk, channel=2)
+    client.call(m.BasicGet(queue="q"), m.BasicGetEmpty, channel=2)
     del broker.held[0]
     broker.run()
     assert [m.ExchangeDeleteOk(), m.BasicQosOk()] == client.take_methods()
