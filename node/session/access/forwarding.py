@@ -9,10 +9,10 @@ from collections.abc import Iterable, Iterator
 from node.broker.argument_tables import Arguments
 from node.broker.metadata.accounts.permissions import resource_access_error
 from node.broker.metadata.accounts.topic_patterns import ALLOW_ALL, allows_key
+from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.policies.definition import ALTERNATE, FEDERATION_KEYS
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
-from node.broker.metadata.state.topology import Topology
 from node.errors import AccessRefused
 from node.session.access.access_control import ANY_KEY, Principal, is_topic_restricted, topic_error
 from node.session.access.remote_grant import RemoteGrant
@@ -76,7 +76,7 @@ def dead_letter_target(table: Arguments, prefix: str = "x-") -> Target | None:
 
 
 def targets_of_policy(
-    topology: Topology, policy: Policy, exchanges: Iterable[str]
+    metadata: MetadataMachine, policy: Policy, exchanges: Iterable[str]
 ) -> Iterator[Target | None]:
     """Where a policy sends messages, also with the arguments of queues. None is a step of the search without a find.
 
@@ -88,7 +88,7 @@ def targets_of_policy(
         yield alternate, None
     yield dead_letter_target(definition, prefix="")
     if (key := _text_argument(definition, _DLX_KEY_ARGUMENT)) is not None:
-        for queue in list(topology.queues(policy.vhost)):
+        for queue in list(metadata.topology.queues(policy.vhost)):
             yield _target_with_key(queue, policy, key)
     if any(each in definition for each in FEDERATION_KEYS):  # a link publishes as its upstream's creator
         for name in exchanges:

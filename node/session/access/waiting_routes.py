@@ -95,6 +95,6 @@ def _routes_into(metadata: MetadataMachine, vhost: str, exchange: str) -> Iterat
         )
     for policy in metadata.policies.in_vhost(vhost, is_operator=False):
         if (author := metadata.authors.get(vhost, POLICY_COMPONENT, policy.name)) is not None:
-            for target in targets_of_policy(metadata.topology, policy, [exchange]):
+            for target in targets_of_policy(metadata, policy, [exchange]):
                 name, key = target or (None, None)
                 yield route(f"policy '{policy.name}'", author.user, key) if name == exchange else None

@@ -216,8 +216,8 @@ async def _check_topic_permissions(request: ApiRequest, policy: Policy) -> None:
     maker = DetachedPrincipal(
         request.node.core, request.caller.name, request.caller.grant, policy.vhost, None
     )
-    topology = request.metadata.topology
-    targets = targets_of_policy(topology, policy, [each.name for each in topology.exchanges(policy.vhost)])
+    exchanges = [each.name for each in request.metadata.topology.exchanges(policy.vhost)]
+    targets = targets_of_policy(request.metadata, policy, exchanges)
     for target in dict.fromkeys(await filter_cooperatively(bool, targets)):
         if target and (error := await request.decided(partial(forwarding_error, maker, target))):
             raise errors.not_allowed(error.text)
