@@ -20,6 +20,17 @@ WAIT_S_MAX = 60
 PREFETCH = 2
 _, PUBLISH, WORK = map(shlex.split, block("celery", "sh").splitlines())
 
+GATED_TASK = """
+import os
+
+@app.task(queue="reports")
+def rebuild(version):
+    print(f"event began {version}")
+    while not os.path.exists("open"):
+        time.sleep(0.01)
+    print(f"event ended {version}")
+"""
+
 pytestmark = [pytest.mark.timeout(300), pytest.mark.filterwarnings("ignore:BlockingConnection")]
 
 
@@ -31,6 +42,11 @@ class Shop:
             program = program.replace(f"localhost:{shown}", f"{HOST}:{node.amqp}")
         assert "localhost" not in program
         (folder / "shop.py").write_text(program)
+
+    def add(self, code: str) -> None:
+        """Add tasks or settings to the program."""
+        with (self._folder / "shop.py").open("a") as program:
+            program.write(code)
 
     def run(self, *command: str) -> None:
         subprocess.run(command, cwd=self._folder, env=ENVIRONMENT, check=True)
@@ -91,3 +107,48 @@ def test_quiet_customer_comes_within_one_prefetch(cluster: Cluster, shop: Shop, 
     shop.run("python", "-c", send.format("bob"))
     with shop.worker("--pool", "solo"):  # it starts the tasks in the order of their delivery
         assert "bob 0" in shop.printed("imported", PREFETCH)[:PREFETCH]
+
+
+@pytest.mark.long
+def test_request_during_a_job_runs_once_afterwards(cluster: Cluster, shop: Shop, tmp_path: Path) -> None:
+    node = cluster.nodes[0]
+    shop.add(GATED_TASK)
+    send = (
+        "import shop\nfor v in {}: shop.rebuild.apply_async([v], headers={{'x-deduplication-header': 'r'}})"
+    )
+    with shop.worker():
+        shop.run("python", "-c", send.format([1]))
+        shop.printed("event", 1)
+        shop.run("python", "-c", send.format([2, 3, 4]))
+        assert cluster.counts("reports", node) == (1, 1)
+        (tmp_path / "open").touch()
+        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
+        assert shop.printed("event", 4) == ["began 1", "ended 1", "began 2", "ended 2"]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("header", ["x-deduplication-header", "x-dedup-id"])
+def test_chord_ends_on_the_unique_queue(cluster: Cluster, shop: Shop, tmp_path: Path, header: str) -> None:
+    """The task that polls has the callback's headers, and has to retry before the members end."""
+    node = cluster.nodes[0]
+    (tmp_path / "results").mkdir()
+    shop.add(f"app.conf.result_backend = 'file://{tmp_path}/results'\n{GATED_TASK}")
+    callback = f"build_report.si('all').set(headers={{'{header}': 'all'}})"
+    members = "[rebuild.si(1).set(headers={'x-deduplication-header': 'one'}), call_partner.si(1)]"
+    shop.run("python", "-c", f"from shop import *; import celery; celery.chord({members})({callback})")
+    with shop.worker("--loglevel", "info"):
+        shop.printed(r"Task celery.chord_unlock\S+ retry:", 2)
+        (tmp_path / "open").touch()
+        assert shop.printed("built", 1) == ["all"]
+        assert wait_for(lambda: cluster.counts("reports", node) == (0, 0), WAIT_S_MAX)
+
+
+@pytest.mark.long
+def test_chain_keeps_its_customer(cluster: Cluster, shop: Shop) -> None:
+    """The worker does not serve `imports`, so the last task stays there."""
+    chain = "call_partner.si(1) | call_partner.si(2) | import_row.si('ann', 0)"
+    shop.run("python", "-c", f"from shop import *; ({chain}).apply_async(headers={{'customer': 'ann'}})")
+    with shop.worker("-Q", "partner"):
+        path = "queues/%2F/imports/messages"
+        (last,) = wait_for(lambda: cluster.nodes[0].api("GET", path)["messages"], WAIT_S_MAX)
+    assert last["properties"]["headers"]["customer"] == "ann"
