@@ -29,6 +29,9 @@ SHORT_LIVED_JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 SCENES_S_MAX = 240
 STOMP_PY = "stomp.py==9.0.0"
 PROTON = "python-qpid-proton==0.40.0"
+DRAMATIQ = "dramatiq==2.2.1"
+TASKIQ = "taskiq-aio-pika==0.6.1"
+RASCAL = "rascal@21.0.1", "amqplib@2.4.4"
 
 
 def build(target: Path, command: list[str], *sources: Path) -> None:
@@ -56,6 +59,16 @@ def _python(script: str, requirement: str) -> list[str]:
 def _node(script: str) -> list[str]:
     install_modules()
     return ["env", f"CHROMIUM={CHROMIUM}", *WITHOUT_NETLINK, "node", str(PROGRAMS / script)]
+
+
+def _celery() -> list[str]:
+    return [sys.executable, str(PROGRAMS / "frameworks/with_celery.py")]
+
+
+def _rascal() -> list[str]:
+    target = BUILT / RASCAL[0]
+    build(target, ["npm", "install", "--silent", "--ignore-scripts", f"--prefix={target}", *RASCAL])
+    return ["env", f"NODE_PATH={target}/node_modules", "node", str(PROGRAMS / "frameworks/with_rascal.cjs")]
 
 
 def _go() -> list[str]:
@@ -106,7 +119,9 @@ class Library:
     def running(self, mode: str, variables: Mapping[str, str]) -> Iterator["subprocess.Popen[str]"]:
         """At a low priority, so that a JVM or a browser that starts does not starve the nodes."""
         command, environment = ["nice", *self.install(), mode], {**os.environ, **variables}
-        with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, encoding="utf-8") as process:
+        with subprocess.Popen(
+            command, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, encoding="utf-8"
+        ) as process:
             try:
                 yield process
             finally:
@@ -143,6 +158,17 @@ SPRING_TOPICS = Library("spring-topics", "amqp", partial(_java, "SpringTopics"),
 """For test_spring_topics.py."""
 JMS_REDELIVERY = Library("jms-redelivery", "amqp", partial(_java, "JmsRedelivery"), ("mvn", "javac"))
 """Its scenes have queues of their own: test_jms_redelivery.py."""
+FRAMEWORKS = {
+    library.name: library
+    for library in (
+        Library("celery", "amqp", _celery),
+        Library("dramatiq", "amqp", partial(_python, "frameworks/with_dramatiq.py", DRAMATIQ)),
+        Library("taskiq", "amqp", partial(_python, "frameworks/with_taskiq.py", TASKIQ)),
+        Library("spring-amqp", "amqp", partial(_java, "Jobs", "spring_amqp"), ("mvn", "javac")),
+        Library("rascal", "amqp", _rascal, ("npm",)),
+    )
+}
+"""They publish and work on jobs: test_frameworks.py."""
 
 
 def declare_queues(node: Node, name: str) -> None:
