@@ -95,3 +95,22 @@ def test_a_dead_letter_that_a_unique_queue_drops_is_in_its_books() -> None:
     wait(cluster, 1_000)
     shown = api("GET", "queues/%2F/q").json
     assert (shown["messages"], shown["books"]["left"]) == (2, {"duplicate": 1})
+
+
+def test_unique_until_is_checked_and_can_be_set_by_a_policy_or_live() -> None:
+    cluster, api = with_jobs("", q=UNIQUE)
+    worker = client_of(cluster, 2)
+    wrong = api("PUT", "policies/%2F/p", {"pattern": "", "definition": {"unique-until": "started"}})
+    assert "expected acked or delivered" in wrong.json["reason"]
+    changes = [
+        ("PUT", "policies/%2F/p", {"pattern": "", "definition": {"unique-until": "delivered"}}, 0),
+        ("PATCH", "queues/%2F/q", {"arguments": {"x-unique-until": "acked"}}, 1),
+    ]
+    for *request, ids_in_use in changes:
+        assert api(*request).status < 300
+        wait(cluster, 1_000)
+        submit(worker, "q", "a")
+        worker.amqp.get(1, "q")
+        worker.flush()
+        wait(cluster, 1_000)
+        assert api("GET", "queues/%2F/q").json["unique_ids"] == ids_in_use
