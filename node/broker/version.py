@@ -68,7 +68,15 @@ class Behaviour(IntEnum):
 
     The reply `Overflowed` names the queues that have rejected messages."""
     RELEASE_1_2 = version.RELEASE_1_2
-    """It behaves like the release before."""
+    """With x-unique-until, a message frees its unique id when it is assigned, and takes it again if it returns unsent.
+    So does one for a consumer or a get that may settle on sending. A unique queue counts the duplicates of each source.
+    Acks of a holder of basic.get do not count against its read-ahead. The slices of a replay say that they are.
+    The messages of a commit depend on room for all of them.
+    A stream's size limit rounds towards keeping. Streams that are created within a week of a rollback skip offsets.
+    A queue notes which deduplication ids it had at its last dead letter, and forgets those in a recovery.
+    A consumer's deliveries can be last attempts, which become dead letters unless it settles them.
+    The metadata keeps a node's intent to change a shard, which becomes an audit record if that node ends first.
+    The record of a new link says that it was created since this release."""
 
 
 NEWEST = max(Behaviour)
