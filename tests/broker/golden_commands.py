@@ -227,7 +227,7 @@ def _commit(rng: random.Random) -> Parts:
     made += commands.enqueue(1, commands.pack_targets([uid]), 2, [_records(rng, 2)])
     messages = commands.enqueue(1, commands.pack_targets([rng.choice((1, 8))]), 4, [_records(rng, 4)])
     acks = unless_refused(commands.settle(uid, [(1, 1)]))
-    return made + prepare(1, [Delivery(uid, uid, rng.choice((1, 1, 3)))], messages + acks)
+    return made + prepare(1, [Delivery(uid, uid, rng.choice((1, 1, 3)))], unless_refused(messages) + acks)
 
 
 def _link_source(rng: random.Random) -> Parts:
