@@ -137,9 +137,10 @@ class QueuePart(ShardPart):
 
     def restore(self, version: int, rows: StoredRows) -> Steps[None]:
         engine = self._engine
-        origins = {key for key, _ in rows if key[:1] == _OVERFLOW_PREFIX and len(key) == OVERFLOW_KEY.size}
-        times = [U64.unpack(value)[0] for key, value in rows if key == _ROLLBACK_KEY]
-        self._rollback_ts = self._saved_rollback_ts = max(times, default=0)
+        own = {key: value for key, value in rows if key[:1] in (_OVERFLOW_PREFIX, _ROLLBACK_KEY)}
+        origins = {key for key in own if len(key) == OVERFLOW_KEY.size}
+        rollback_ts = U64.unpack(own[_ROLLBACK_KEY])[0] if _ROLLBACK_KEY in own else 0
+        self._rollback_ts = self._saved_rollback_ts = rollback_ts
         rows[:] = [row for row in rows if row[0] not in origins and row[0] != _ROLLBACK_KEY]
         dirty = machine_rows.DirtyQueues(is_started=bool(rows))
         dirty.take_orphan_rows(rows)
