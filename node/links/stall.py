@@ -6,11 +6,13 @@ taking it. So the successor gets a copy of the first message, and takes none fro
 
 import json
 from base64 import b64decode, b64encode
-from typing import Final, NamedTuple
+from typing import TYPE_CHECKING, Final, NamedTuple
 
 from node.broker.version import NEWEST
 from node.links.ends import Message
-from node.links.spec import LinkStart
+
+if TYPE_CHECKING:  # commands import link.py, and must not load the broker
+    from node.links.spec import LinkStart
 
 PROBE_BYTES_MAX: Final = 64 << 10
 """The checkpoint is in the metadata, which every node keeps in memory. A larger message is taken again, but alone."""
@@ -45,7 +47,7 @@ class StallRecord:
         checkpoint: see `Status`.
     """
 
-    def __init__(self, start: LinkStart) -> None:
+    def __init__(self, start: "LinkStart") -> None:
         # Under other settings or another release, the link may read or rewrite the message differently.
         self._settings = [start.revision, start.context.message_bytes_max, int(NEWEST)]
         self._random_bytes = start.context.random_bytes
