@@ -110,6 +110,7 @@ class Dialect(NamedTuple):
     needs_credit: bool = False
     has_topics: bool = True
     has_transactions: bool = False
+    has_automatic_acks: bool = True
 
     def __str__(self) -> str:
         return f"{self.column} {self.variant}".strip().replace(" ", "-")

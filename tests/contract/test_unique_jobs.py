@@ -30,6 +30,8 @@ def subscribed_worker(broker: Broker, node: int) -> Client:
 @pytest.mark.parametrize("has_replica", [True, False], ids=["follower", "relayed"])
 def test_request_after_a_delivery_without_ack_is_not_dropped(start, has_replica: bool) -> None:
     broker = with_unique_queues(start, 4)
+    if not broker.dialect.has_automatic_acks:
+        pytest.skip("each delivery needs an ack")
     first = subscribed_worker(broker, 1)
     (queue,) = broker.cores[1].metadata.topology.queues()
     if queue.exclusive:

@@ -497,7 +497,12 @@ QUEUES: dict[str, dict[str, Any]] = {
         "x-key-delivery-rate": "5/s",
         "x-key-max-unacked": 2,
     },
-    "queue that deduplicates": {"x-dedup-window": "10m", "x-dedup-max": 100, "x-message-deduplication": True},
+    "queue that deduplicates": {
+        "x-dedup-window": "10m",
+        "x-dedup-max": 100,
+        "x-message-deduplication": True,
+        "x-unique-until": "delivered",
+    },
     "queue that retains": {"x-retain-acked": "1h", "x-retain-acked-bytes": 1_000_000, "x-stuck-after": 0},
     "queue of RabbitMQ 4.3": {
         "x-queue-type": "quorum",

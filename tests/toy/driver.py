@@ -52,4 +52,4 @@ class ToyDriver(Driver):
         self._output += line_of(*encoded)
 
 
-DIALECTS = [Dialect("toy", "toy", ToyDriver)]
+DIALECTS = [Dialect("toy", "toy", ToyDriver, has_automatic_acks=False)]
