@@ -71,7 +71,8 @@ class Getter:
     def request(self, request_id: int, *, no_ack: bool) -> None:
         """Request the next message from the group, and some to read ahead if the client is fast."""
         node = self._consumers.node
-        self.return_read_ahead()
+        if self.id in self._consumers.getters:
+            self.return_read_ahead()
         depth = self._ack_rate.target_depth(self._taken_count, node.now_ms(), node.round_ms(self.group))
         ids = (request_id, self._session, self.id, self.uid)
         if no_ack and node.has_version(self.group, Behaviour.RELEASE_1_2):
