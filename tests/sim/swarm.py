@@ -197,8 +197,8 @@ def drawn(seed: int) -> set[str]:
     }
     if seed % TOUR_EVERY in TOUR_RESTS:
         names = names - NOT_ON_TOUR | _draw_tour(seed)
-    if "upgrade" in names:  # no older release has them
-        names -= {"AMQP 1.0 shovels", "stream protocol", "late commits", "dedup window", "unique jobs"}
+    if "upgrade" in names:  # their parts need the newest release from the start
+        names -= {"AMQP 1.0 shovels", "stream protocol", "late commits", "unique jobs"}
     return names if "links" in names else names - CHAINS.keys()
 
 
