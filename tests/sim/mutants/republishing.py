@@ -20,7 +20,7 @@ Patch = pytest.MonkeyPatch
 @found_as("dropped: the copy")
 def a_retry_passes_for_a_resend(patch: Patch) -> None:
     patch.setattr(
-        uncached, "id_of_copy", lambda record: identity.id_of(record.properties.headers["x-dedup-id"])
+        uncached, "id_of_copy", lambda record, _: identity.id_of(record.properties.headers["x-dedup-id"])
     )
 
 
@@ -59,14 +59,14 @@ def a_redelivery_has_a_new_stamp(patch: Patch) -> None:
 @found_as("multiplied: the copy")
 def the_resend_of_a_copy_is_stored(patch: Patch) -> None:
     numbers = count()
-    patch.setattr(uncached, "id_of_copy", lambda _record: b"copy %d" % next(numbers))
+    patch.setattr(uncached, "id_of_copy", lambda *_: b"copy %d" % next(numbers))
 
 
 @found_as("multiplied")
 def the_marks_of_a_shovel_make_its_resend_new(patch: Patch) -> None:
-    def id_of_copy(record: Record) -> bytes:
+    def id_of_copy(record: Record, unmapped_fields: Any) -> bytes:
         marks = [each for each in sorted(record.properties.headers.items()) if "shovel" in each[0]]
-        return identity.id_of_copy(record) + b"%d" % crc32(repr(marks).encode())
+        return identity.id_of_copy(record, unmapped_fields) + b"%d" % crc32(repr(marks).encode())
 
     patch.setattr(uncached, "id_of_copy", id_of_copy)
 
