@@ -113,8 +113,7 @@ def test_steps_of_the_manual(old: Node, new: Node, shop: None) -> None:
     fill(new, "newer", 3)
     Command(STOP, old, new).end()
     assert "done: moved 26, doubtful 0, left 0" in Command(BACK, old, new, *SOON).end()
-    copies = 21 if old.name == "rabbit" else 20  # RabbitMQ follows the header CC again
-    assert ready(old, "orders", "copy", "late", "newer") == [1, copies, 2, 3]
+    assert ready(old, "orders", "copy", "late", "newer") == [1, 20, 2, 3]
 
 
 def settings(node: Node, queue: str) -> dict[str, Any]:
