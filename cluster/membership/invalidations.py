@@ -89,7 +89,7 @@ class Invalidations:
     def is_settled(self, index: int) -> bool:
         """Not before all of the entry is applied here. While a node runs a release without leases, that must do."""
         if self.settled < index <= self._group.applied and (
-            self._group.version < version.RELEASE_1_0 or self._is_known_everywhere(index)
+            self._group.version < version.LEASES or self._is_known_everywhere(index)
         ):
             self._advance_settled(index)
         return index <= self.settled

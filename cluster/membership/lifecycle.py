@@ -100,7 +100,7 @@ class Lifecycle:
         # Full nodes need the new shards most: their queues can move there.
         may_refine = {*unfit.values()} <= {LOW_ON_DISK_REASON} and self._groups[
             METADATA_GROUP
-        ].version >= version.RELEASE_0_4
+        ].version >= version.USAGE_REPORTS
         if may_refine:
             planned = planner.add_and_regroup_shards(planned, voting, self.usage)
         if planned == roster:
@@ -160,7 +160,7 @@ class Lifecycle:
         return roster_changes.set_state(roster, member.id, State.LEAVING, departure)
 
     def _has_caught_up(self, node: int) -> bool:
-        if node not in self.usage.free and self._groups[METADATA_GROUP].version >= version.RELEASE_0_4:
+        if node not in self.usage.free and self._groups[METADATA_GROUP].version >= version.USAGE_REPORTS:
             return False  # the planner must know its room
         reports = self._detector.reports_health
         return reports(node, Health.LEASED) and not reports(node, Health.RECOVERING)

@@ -158,11 +158,11 @@ class MetadataLease:
         That goes by the program of each peer: a replica that lags does not know that its group has been upgraded.
         """
         times = self._received_promise_ms | {self._detector.node: NEVER_MS - self._lease_ms}
-        if self._group.version < version.RELEASE_1_0:
+        if self._group.version < version.LEASES:
             times |= {
                 node: peer.contact_ms
                 for node, peer in self._peers.items()
-                if version.FIRST <= peer.version < version.RELEASE_1_0
+                if version.FIRST <= peer.version < version.LEASES
             }
         configuration = self._configuration
         return joint_value(configuration.voters, configuration.outgoing, times) if configuration.voters else 0

@@ -126,16 +126,14 @@ class Moves:
         )
 
     def _has_surplus_copies(self, group: Handle) -> bool:
-        is_relayed = (
-            self._groups[METADATA_GROUP].version >= version.RELEASE_0_4 and group.id != METADATA_GROUP
-        )
+        is_relayed = self._groups[METADATA_GROUP].version >= version.GATEWAYS and group.id != METADATA_GROUP
         return is_relayed and bool(group.configuration.learners)
 
     def _is_being_founded(self, group: Handle) -> bool:
         """Whether a shard was added, and its voters have yet to bring it to the version of the others."""
         return (
             group.id > self._roster.formation.shards
-            and group.version < version.RELEASE_0_4
+            and group.version < version.ROSTERS
             and all(map(self._lifecycle.is_running, group.configuration.voters))
         )
 

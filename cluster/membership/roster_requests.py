@@ -55,7 +55,7 @@ class RosterRequests:
     @property
     def is_enabled(self) -> bool:
         """Whether every node runs a release that knows rosters. Until then requests wait."""
-        return self._metadata.machine.version >= version.RELEASE_0_4
+        return self._metadata.machine.version >= version.ROSTERS
 
     def submit(self, change: Change, on_done: Callable[[Outcome], None]) -> RosterRequest:
         """`on_done` is called once, from a later tick, unless the request is cancelled."""

@@ -131,7 +131,7 @@ def _check_survivors(roster: Roster, survivors: list[int], reports: Mapping[int,
             "and name all others in --lost"
         )
     replicas = [replica for node in survivors for replica in reports[node].replicas.values()]
-    if max([replica.version for replica in replicas]) < version.RELEASE_0_4 and any(
+    if max([replica.version for replica in replicas]) < version.ROSTERS and any(
         r.last_index for r in replicas
     ):
         raise ChangeRefused(

@@ -102,7 +102,7 @@ class Group:
         self.latencies = Latencies(raft, pipeline)
         self.state, self.gateway = SERVING if gateway is None else MUTE, gateway
         machine.relayed = self.outboxes = RelayBuffers(outbox_retention_ticks // IDLE_CHECK_TICKS)
-        self.supports_gateways = False  # the shard has reached `version.RELEASE_0_4`
+        self.supports_gateways = False  # the shard has reached `version.GATEWAYS`
         self.is_relay_status_due = False  # the relay has to tell the gateways, and clears this
         self._status_due_index = 0  # once this is applied, the relay sends another status
         # The first batch that is formed during the life of this replica.
@@ -173,7 +173,7 @@ class Group:
 
     def _update_outboxes(self) -> None:
         self.supports_gateways = self.is_relay_status_due = (
-            self.id != METADATA_GROUP and self.version >= version.RELEASE_0_4
+            self.id != METADATA_GROUP and self.version >= version.GATEWAYS
         )
         self.outboxes.set_origins(
             [node for node, _ in self.origins.alive() if self._relays_to(node)], self.begun
@@ -294,7 +294,7 @@ class Group:
 
     def propose_roster(self, roster: Roster) -> None:
         """As the leader, propose a newer roster, unless one is in flight. Repeat this until it is applied."""
-        if self._is_roster_settled and self.machine.version >= version.RELEASE_0_4:
+        if self._is_roster_settled and self.machine.version >= version.ROSTERS:
             index = self.raft.propose(EntryKind.ROSTER, [roster_register.encode(self.id, roster)])
             if index is not None:
                 self._roster_proposal_position = (self.raft.term, index)
@@ -381,7 +381,7 @@ class Group:
             self.compactor.step(self.applied, self.applied_term, self.last_ts, output)
         raft.has_next_batch = pipeline.is_awaited
         is_lazy = not self.machine.serves() and (
-            self.machine.version >= version.RELEASE_0_5 or not (pipeline.pending or barriers.waiting)
+            self.machine.version >= version.IMPLIED_WAITS or not (pipeline.pending or barriers.waiting)
         )
         if is_lazy is not raft.is_lazy:
             raft.set_lazy(is_lazy=is_lazy)
@@ -557,7 +557,7 @@ class Group:
             self._update_outboxes()
 
     def _begin_incarnation(self, entry: Entry) -> None:
-        if self.machine.version >= version.RELEASE_1_0:
+        if self.machine.version >= version.INCARNATIONS:
             self.incarnations.begin(entry)
 
     def _apply_batch(self, entry: Entry) -> Steps[None]:

@@ -39,7 +39,7 @@ def unpack(packed: bytes) -> tuple[Incarnation, ...]:
 
 
 class Incarnations:
-    """Part of the checkpoint from `version.RELEASE_1_0` on. Until then there is none, and `present` is 0."""
+    """Part of the checkpoint from `version.INCARNATIONS` on. Until then there is none, and `present` is 0."""
 
     __slots__ = ("_is_dirty", "known", "present")
 

@@ -12,17 +12,25 @@ import struct
 FIRST = 2
 """The version of a group whose log names none. A program that does not name its newest version knows this one."""
 RELEASE_0_4 = 18
-"""From this version on the members can change: logs have ROSTER entries, and peers send roster proposals. Only the
-voters of a shard keep a replica, and its leader relays effects to the other nodes."""
 RELEASE_0_5 = 19
-"""From this version on, a leader knows that a follower waits for its own batches, and the follower need not say so."""
 RELEASE_1_0 = 20
-"""From this version on, a node acts on its copy of the metadata only under a lease."""
 RELEASE_1_1 = 21
 RELEASE_1_2 = 22
 UNRELEASED = dict.fromkeys(range(3, 13), 13) | dict.fromkeys(range(14, RELEASE_0_4), RELEASE_0_4)
 """The versions that only development builds wrote, each with the one that has replaced it. No log of a release has
 them, because a leader goes at once to the newest version that all programs know."""
+
+# The capabilities of this package, each with the release that has brought it. Other modules name only these.
+BACKGROUND_BATCHES = RELEASE_0_4  # a command may wait for a tick at the leader
+BACKUPS = RELEASE_0_4
+GATEWAYS = RELEASE_0_4  # only a shard's voters keep a replica, and its leader relays effects to the others
+ROSTERS = RELEASE_0_4  # members can change: logs have ROSTER entries, and peers send roster proposals
+USAGE_REPORTS = RELEASE_0_4  # nodes tell each other their load, and their room on disk and in memory
+IMPLIED_WAITS = RELEASE_0_5  # a follower need not tell its leader that it waits for its own batches
+BULK_PIECES = RELEASE_1_0  # a large message between peers may come in pieces
+INCARNATIONS = RELEASE_1_0  # a group notes those of its log, and so do streams and the checkpoints of links
+LEASES = RELEASE_1_0  # a node acts on its copy of the metadata only under one, and changes wait for that
+STANDBYS = RELEASE_1_0  # also a retirement and a predecessor
 
 _VERSION_LAYOUT = struct.Struct(">I")
 

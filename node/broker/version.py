@@ -1,7 +1,7 @@
-"""Behaviour versions of the queue and metadata machines. docs/internals/versioning.md says when and how to add one.
+"""Behaviour versions, and the capabilities that each has brought; see docs/internals/versioning.md.
 
-`apply` checks `self.version >= Behaviour.X` wherever behaviour has changed. The sender of a new command checks
-`NodeInterface.has_version` first. The numbers are stored in logs, so they are never changed or reused.
+`apply` checks `self.version >= Behaviour.X` wherever behaviour has changed. All other code names a `Capability`, as in
+a call of `NodeInterface.has_version`. The numbers are stored in logs, so they are never changed or reused.
 """
 
 from enum import IntEnum
@@ -10,74 +10,106 @@ from cluster.replication import version
 
 
 class Behaviour(IntEnum):
-    """What each release adds. A group starts at 2, the behaviour of Warren 0.1."""
+    """What each release changes in `apply`, besides its capabilities and queue arguments. A group starts at 2."""
 
     RELEASE_0_3 = 13
-    """Read-ahead, online changes of queue arguments, policies, parameters, limits, topic permissions, message
-    operations, paused queues and x-rtopic. A redeclaration may name another x-queue-type. The next single active
-    consumer waits for the unsent messages of the previous one."""
+    """The next single active consumer waits for the unsent messages of the previous one."""
     RELEASE_0_4 = version.RELEASE_0_4
-    """Nodes join and leave, and use a shard without a replica through its leader. Queues move between shards.
-    Checkpoints store runs in packed blocks, and save unreported overflows. Due retries wait while very many returned
-    runs are ready. Arguments, headers and permission patterns are accepted as in RabbitMQ 4.2. Shards and the metadata
-    keep the state of a second protocol, and transient groups have an inbox."""
+    """Queues move between shards. Checkpoints store runs in packed blocks, and save unreported overflows. Due retries
+    wait while very many returned runs are ready. Headers are accepted as in RabbitMQ 4.2."""
     RELEASE_0_5 = version.RELEASE_0_5
-    """A connection ends another user's stored session only if it names that session. A consumer can wait for the
-    node of its predecessor, and a connection for the owner of its stored session. The times of messages can be
-    columns of an enqueue command, and consumers share its runs as one."""
+    """Consumers share the runs of an enqueue command as one."""
     RELEASE_1_0 = version.RELEASE_1_0
-    """A change of the metadata is answered when no node can act on the older state, and a node that joins the
-    subscribers again gets a new uid. The outbox of a queue outlives it, with a tombstone in the metadata. The history
-    of a queue outlives its setting, has a limit of bytes, and is replayed in the order of the first acks. A stream
-    counts headers, takes dropped messages from its readers, and notes the incarnations of its log. Consumers without
-    acks can have small windows, a sync point can ask for the end of a drain, and x-order-by takes group-id. A full
-    queue takes messages whose node did not know that it refuses. The checkpoint of an ordered queue has the index of
-    its parked messages. A read-ahead of 0 takes a consumer out of the rotation for read-ahead. A queue keeps
-    books, each run has the size of its bodies, and the leader reports the dead letters that it gave up. Messages can
-    be marked for a timeline, a vhost can have the firehose on, and changes of the metadata leave audit records.
-    The metadata has the standbys, a retirement and a predecessor, and notes who has gained the tag standby.
-    A stream has the last ids of named publishers, offsets that clients store, readers that get the times of their
-    messages, and groups of single active consumers. A consumer can drop deliveries as expired or forbidden."""
+    """A node that joins the subscribers again gets a new uid. The outbox of a queue outlives it, with a tombstone in
+    the metadata. A history is replayed in the order of the first acks. A stream counts headers, takes dropped messages
+    from its readers, and tells them the times of messages. The checkpoint of an ordered queue has the index of its
+    parked messages. A read-ahead of 0 takes a consumer out of that rotation. Each run has the size of its bodies."""
     RELEASE_1_1 = version.RELEASE_1_1
-    """A queue saves digests in place of its deduplication ids. An operator can make queues forget these ids and
-    the sequences of links, and streams their stored offsets and the names of their publishers.
-    With x-dedup-window or x-dedup-max, deduplication ids have times and limits, and timers free them.
-    An auto-delete queue waits for a link that has consumed from it, until the link is deleted.
-    With x-message-deduplication, a queue drops a message while another with its id is there.
-    A stream can have an initial offset, and a redeclaration may give its age in another unit.
-    A stream takes any number of names, and an attach counts as a use of a stored offset.
-    The commands of a commit depend on its deliveries, and its acks on its messages. It suspends consumer timeouts.
-    A queue can limit deliveries and serve its keys fairly, and goes on delivering while their backfill runs.
-    A consumer can attach with a closed window, and its node learns whether it is the single active one.
-    A queue can have the priorities of quorum queues, and hold back the messages of a lost node's consumers.
-    With x-unlimited-returns a nack is no failure. A requeue can name the time of the next delivery.
-    Many consumers share one effect and one ack, and a new message that need not wait is assigned beyond any budget.
-    The clock of a shard stands still while the cluster is retired.
-    A stored session knows whether its user is external, and a policy or a set that selects upstreams knows its author.
-    Nodes tell a new subscriber's node when their retained messages are routed.
-    Each user has its own sections of the audit trail, which knows who has made each queue, exchange and binding.
-    After a rollback, streams skip offsets, and stored sessions do not trust their packet ids.
-    A move has a plan, and copies its queue with all messages. Those that no node claims afterwards are requeued.
-    A queue counts its seals, copies know their provenance, and traced messages are handed to the target.
-    Its source keeps the queue until the move is settled, and a twin that a recovery has left is dropped.
-    A target that has lost the import refuses the queue's messages. One that no replica can read moves as a placeholder.
-    The metadata remembers which queues an operator has placed, and lets one shard at a time balance.
-    The metadata knows which queues are older, and their declared limits, fairness and deduplication stay dormant.
-    Queues with the same x-colocate are declared in one shard, and are planned, begun and sealed together.
-    Messages that return from a dead node or after a consumer timeout are flagged as possible duplicates.
-
-    The reply `Overflowed` names the queues that have rejected messages."""
+    """A queue saves digests in place of its deduplication ids, and timers free them. An auto-delete queue waits for a
+    link that has consumed from it, until the link is deleted. A stream takes any number of names, and an attach counts
+    as a use of a stored offset. A commit suspends consumer timeouts. A queue delivers during the backfill of its keys.
+    A consumer can attach with a closed window, and its node learns whether it is the single active one. A queue can
+    hold back the messages of a lost node's consumers. A new message that need not wait is assigned beyond any budget.
+    After a rollback, streams skip offsets, and stored sessions do not trust their packet ids. Messages that return
+    from a dead node or after a consumer timeout are flagged as possible duplicates. `Overflowed` names its queues."""
     RELEASE_1_2 = version.RELEASE_1_2
-    """With x-unique-until, a message frees its unique id when it is assigned, and takes it again if it returns unsent.
-    So does one for a consumer or a get that may settle on sending. A unique queue counts the duplicates of each source.
-    Acks of a holder of basic.get do not count against its read-ahead. The slices of a replay say that they are.
-    The messages of a commit depend on room for all of them.
+    """Acks of a holder of basic.get do not count against its read-ahead. The slices of a replay say that they are.
     A stream's size limit rounds towards keeping. Streams that are created within a week of a rollback skip offsets.
     A queue notes which deduplication ids it had at its last dead letter, and forgets those in a recovery.
-    A consumer's deliveries can be last attempts, which become dead letters unless it settles them.
-    The metadata keeps a node's intent to change a shard, which becomes an audit record if that node ends first.
     The record of a new link says that it was created since this release."""
 
 
 NEWEST = max(Behaviour)
 """The newest version that this program supports. A cluster commits it once all of its nodes support it."""
+
+
+class Capability:
+    """The version from which all nodes can do a thing. In an enum, those of one release would be a single member."""
+
+    DEFINITIONS = Behaviour.RELEASE_0_3  # their import, with topic permissions and the metadata of vhosts
+    PARAMETERS = Behaviour.RELEASE_0_3  # also limits, and the name of the cluster
+    POLICIES = Behaviour.RELEASE_0_3  # also online changes of queue arguments
+    QUEUE_OPERATIONS = Behaviour.RELEASE_0_3  # pausing a queue, and acting on single messages
+    READ_AHEAD = Behaviour.RELEASE_0_3
+
+    BCC_KEYS = Behaviour.RELEASE_0_4  # an enqueue command carries them
+    NEW_PATTERNS = Behaviour.RELEASE_0_4  # permission patterns are accepted as in RabbitMQ 4.2
+    PROCESSES = Behaviour.RELEASE_0_4  # the planner does not take the further processes of a node for nodes
+    TOPICS = Behaviour.RELEASE_0_4  # stored sessions, retained messages, and the inbox of a transient group
+
+    BINARY_KEYS = Behaviour.RELEASE_0_5  # a routing key need not be UTF-8
+    HOLLOWING = Behaviour.RELEASE_0_5
+    IF_CONSUMED = Behaviour.RELEASE_0_5  # a message can be meant only for queues that have a consumer
+    LINKS = Behaviour.RELEASE_0_5
+    MOSQUITTO_ACCOUNTS = Behaviour.RELEASE_0_5  # its password hashes, and lists of filters as permissions
+    ORDERED_QUEUES = Behaviour.RELEASE_0_5
+    REPLAY = Behaviour.RELEASE_0_5
+    SUCCESSION = Behaviour.RELEASE_0_5  # a client waits for its predecessor, and names a session that it ends
+    TIME_COLUMNS = Behaviour.RELEASE_0_5  # the messages of one enqueue command can differ in their times
+
+    AUDIT_TRAIL = Behaviour.RELEASE_1_0
+    BOOKS = Behaviour.RELEASE_1_0  # a queue keeps them, and is told of dropped deliveries and dead letters
+    DRAIN_POINTS = Behaviour.RELEASE_1_0  # a sync point can ask for the end of a drain
+    LASTING_HISTORY = Behaviour.RELEASE_1_0  # it outlives its setting, and an operator can limit and drop it
+    NO_ACK_WINDOWS = Behaviour.RELEASE_1_0  # consumers without acks can have small windows
+    REQUEST_FLAGS = Behaviour.RELEASE_1_0  # a full queue takes messages whose node expects no refusal
+    ROUTED_MARKS = Behaviour.RELEASE_1_0  # a stored session notes which numbered publishes are routed
+    STREAM_NAMES = Behaviour.RELEASE_1_0  # named publishers, offsets that clients store, groups of consumers
+    TRACING = Behaviour.RELEASE_1_0  # timelines and the firehose
+    UNREAD_COUNTS = Behaviour.RELEASE_1_0  # nodes report them with the flows of queues
+
+    ATOMIC_COMMITS = Behaviour.RELEASE_1_1  # a commit depends on its deliveries, and its acks on its messages
+    AUDIT_SECTIONS = Behaviour.RELEASE_1_1  # each user has its own, and the trail knows who has made what
+    AUTHORS = Behaviour.RELEASE_1_1  # a policy or a set that selects upstreams knows its author
+    BRIDGE_OVERLAPS = Behaviour.RELEASE_1_1  # a bridge tells overlapping filters apart, and checkpoints more
+    BULK_ACKS = Behaviour.RELEASE_1_1  # many consumers share one effect and one ack
+    DATED_IDS = Behaviour.RELEASE_1_1  # the id by which the API names a message includes its time
+    DISK_REPORTS = Behaviour.RELEASE_1_1
+    DORMANT_ARGUMENTS = Behaviour.RELEASE_1_1  # the metadata knows which queues are older
+    EXTERNAL_USERS = Behaviour.RELEASE_1_1  # a stored session knows whether its user is external
+    FAIR_QUEUES = Behaviour.RELEASE_1_1  # also limits on deliveries, and queries of a key's backlog
+    FIRST_SUBSCRIBE = Behaviour.RELEASE_1_1  # it also declares the queue of its stored session
+    FORGETTING = Behaviour.RELEASE_1_1  # of deduplication ids, sequences of links, and the names in streams
+    PBKDF2_HASHES = Behaviour.RELEASE_1_1
+    PLANNED_MOVES = Behaviour.RELEASE_1_1  # a move has a plan, and copies its queue with all messages
+    QUORUM_RULES = Behaviour.RELEASE_1_1  # the priorities and the returns of RabbitMQ's quorum queues
+    RELAYED_COUNTS = Behaviour.RELEASE_1_1  # a leader relays the delivery counts of classic queues too
+    ROUTING_BARRIERS = Behaviour.RELEASE_1_1  # nodes tell each other when their retained messages are routed
+    SHRINKING = Behaviour.RELEASE_1_1  # no node counts the holes in its store as space that it owns
+    STOPPED_CLOCKS = Behaviour.RELEASE_1_1  # the clock of a shard stands still while the cluster is retired
+    TIMED_REQUEUES = Behaviour.RELEASE_1_1  # a requeue can name the time of the next delivery
+
+    AUDIT_INTENTS = Behaviour.RELEASE_1_2  # a change of a shard is recorded even if its node ends first
+    DUPLICATE_COUNTS = Behaviour.RELEASE_1_2  # a unique queue counts the duplicates of each source
+    LAST_ATTEMPTS = Behaviour.RELEASE_1_2  # deliveries that become dead letters unless they are settled
+    ROOM_FOR_COMMITS = Behaviour.RELEASE_1_2  # the messages of a commit depend on room for all of them
+    SETTLE_ON_SEND = Behaviour.RELEASE_1_2  # such a delivery frees its unique id when it is assigned
+
+    # `cluster` lies below this module, so it dates and describes its own capabilities.
+    BACKUPS = Behaviour(version.BACKUPS)
+    GATEWAYS = Behaviour(version.GATEWAYS)
+    INCARNATIONS = Behaviour(version.INCARNATIONS)
+    LEASES = Behaviour(version.LEASES)
+    ROSTERS = Behaviour(version.ROSTERS)
+    STANDBYS = Behaviour(version.STANDBYS)
+    USAGE_REPORTS = Behaviour(version.USAGE_REPORTS)

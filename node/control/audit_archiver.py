@@ -16,7 +16,7 @@ from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import AUDIT_STREAMS
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.streams.commands import Seek, Whence, truncate
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.context import SessionContext
@@ -75,12 +75,12 @@ class Archiver:
             self._requests.run(self._run, is_upkeep_due)
 
     def _supports_sections(self) -> bool:
-        return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
+        return self._node.has_version(METADATA_GROUP, Capability.AUDIT_SECTIONS)
 
     def _is_in_charge(self) -> bool:
         """Release 1.0 leaves it to the leader of the metadata, and so must all while a node may run that."""
         node = self._node
-        if not (node.has_group(AUDIT_SHARD) and node.has_version(AUDIT_SHARD, Behaviour.RELEASE_1_0)):
+        if not (node.has_group(AUDIT_SHARD) and node.has_version(AUDIT_SHARD, Capability.AUDIT_TRAIL)):
             return False
         if not self._supports_sections():
             return node.leads(METADATA_GROUP)

@@ -14,7 +14,7 @@ from node.broker.metadata.audit.wording import log_line
 from node.broker.metadata.changes import ChangeKind, Parts, clear_parameter, decode_commands, request_id_of
 from node.broker.metadata.founding import FOUNDING_PARAMETER
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.control.audit_archiver import Archiver
 from node.session.access.access_control import has_tag
 from node.session.clients.client import ClientSession
@@ -52,7 +52,7 @@ class Auditor:
 
     @property
     def is_recording(self) -> bool:
-        return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
+        return self._node.has_version(METADATA_GROUP, Capability.AUDIT_TRAIL)
 
     def prefix_with_actor(self, parts: Parts) -> Parts:
         """Prefix a command of the metadata with its actor: the client that waits for its reply, or else the broker."""

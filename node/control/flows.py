@@ -17,7 +17,7 @@ from cluster.replication.messenger import Messenger
 from node.broker.effects import QueueFlow
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.session.flow_control.consumer_lag import FAST_ACKS_PER_S, IDLE_MS, WATCHED_QUEUES_MAX, LagControl
 
 BACKLOG_LINGER_MS = 2 * IDLE_MS
@@ -112,7 +112,7 @@ class QueueFlows:
     def _report_unread_counts(self) -> None:
         """Other nodes get no flow of an exclusive queue, so they have no use for its count."""
         unread, counts = self._lag_control.unread, []
-        for uid in unread.by_uid if self._metadata.version >= Behaviour.RELEASE_1_0 else ():
+        for uid in unread.by_uid if self._metadata.version >= Capability.UNREAD_COUNTS else ():
             record = self._topology.queue_by_uid(uid)
             if record is not None and not record.exclusive and (count := unread.count(uid)):
                 counts.append((uid, count))

@@ -22,7 +22,7 @@ from node.broker.queues.hollowing.candidates import Candidates
 from node.broker.queues.hollowing.census import Census
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.control.vacated_space import FullScan, VacatedSpace
 
 KEPT_PERCENT_MAX = 50
@@ -152,7 +152,7 @@ class Hollower:
         sources = {plan.source for plan in self._metadata.moves.plans.values()}
         for gid, group in self._groups.items():
             machine = group.machine
-            if isinstance(machine, QueueMachine) and machine.version >= Behaviour.RELEASE_0_5:
+            if isinstance(machine, QueueMachine) and machine.version >= Capability.HOLLOWING:
                 if gid not in self._replicas:
                     vacated = VacatedSpace(machine, self._clock.now_ms)
                     self._replicas[gid] = _Replica(group, machine, group.installs, vacated)

@@ -2,10 +2,10 @@
 
 from cluster.membership.failure_detector import FailureDetector
 from cluster.multiraft.send_windows import SendWindows
-from cluster.replication import version
 from cluster.replication.envelope import MemoryReport
 from cluster.replication.group import Group
 from cluster.replication.messenger import Messenger
+from node.broker.version import Capability
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.frontend import Frontend
 
@@ -46,7 +46,7 @@ class MemoryReports:
         )
         least_bytes = min([room.budget_bytes for room in (own, *self._headroom_by_node.values())])
         self._windows.resize(least_bytes // (len(contacts) + 1))
-        if self._metadata.version >= version.RELEASE_0_4:
+        if self._metadata.version >= Capability.USAGE_REPORTS:
             for node in contacts:
                 self._messenger.send(node, MemoryReport(*own))
 

@@ -15,7 +15,7 @@ from cluster.replication.group import Handle
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.sites import Retirement
 from node.broker.queues.clock import note_retirement
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
 from node.session.pending_requests import Script, Task
@@ -81,7 +81,7 @@ class RetirementController:
                 Worker(self._context.requests).run(self._tell_shard, shard)
 
     def _tell_shard(self, task: Task, shard: int) -> Script:
-        while not self._context.node.has_version(shard, Behaviour.RELEASE_1_1):
+        while not self._context.node.has_version(shard, Capability.STOPPED_CLOCKS):
             yield from task.sleep(UPGRADE_CHECK_MS)
         retirement_id, is_cleared = self._announced_retirement
         yield from task.ask(shard, note_retirement, retirement_id, is_cleared=is_cleared)

@@ -8,12 +8,12 @@ from cluster.membership.lifecycle import BALANCE_CHECK_MS
 from cluster.membership.swaps import IMBALANCE_MS_MIN
 from cluster.membership.usage import Disk, Usage
 from cluster.multiraft.directory import GroupDirectory
-from cluster.replication import version
 from cluster.replication.envelope import DiskReport, UsageReport
 from cluster.replication.messenger import Messenger
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
+from node.broker.version import Capability
 
 ENTRY_WEIGHT = 10
 """A round of consensus counts as so many messages."""
@@ -72,11 +72,14 @@ class UsageReports:
         free_bytes = usage.free[self._detector.node] = max(self._disk.free_bytes(), 0)
         led = [shard for shard in self._shards if groups[shard].leads]
         shards = tuple([(shard, usage.load.setdefault(shard, 0), usage.stored[shard]) for shard in led])
-        if groups[METADATA_GROUP].version >= version.RELEASE_1_1 and len(roster.node_names) > roster.replicas:
+        if (
+            groups[METADATA_GROUP].version >= Capability.DISK_REPORTS
+            and len(roster.node_names) > roster.replicas
+        ):
             self._report_disk(led, is_due=is_due)
         else:
             usage.disks, usage.live, usage.obstacles = {}, {}, {}
-        if groups[METADATA_GROUP].version >= version.RELEASE_0_4:
+        if groups[METADATA_GROUP].version >= Capability.USAGE_REPORTS:
             for node in self._detector.contacts:
                 self._messenger.send(node, UsageReport(free_bytes, shards))
 

@@ -9,7 +9,7 @@ import json
 from dataclasses import replace
 from typing import Final, NamedTuple
 
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.links.ends import Message
 from node.links.interfaces import State, Status
 from node.links.spec import LinkStart
@@ -78,7 +78,7 @@ class Checkpointer:
     @property
     def is_upgraded(self) -> bool:
         """Whether each possible owner knows `ResumePoint.incarnation` and `sent_end`. Until then they stay None."""
-        return self._start.node.metadata.version >= Behaviour.RELEASE_1_0
+        return self._start.node.metadata.version >= Capability.INCARNATIONS
 
     def find(self, origin: str) -> ResumePoint | None:
         if self.place is None and (saved := self._saved_point(origin)):

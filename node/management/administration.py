@@ -25,7 +25,7 @@ from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import QueueRecord
 from node.broker.queue_arguments import version_needed_for
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Behaviour, Capability
 from node.core import NodeCore
 from node.errors import AmqpError, PreconditionFailed, ResourceError
 from node.limits import REQUEST_TIMEOUT_MS
@@ -451,7 +451,7 @@ class Administration:
         await self.catch_up()  # an old roster may seem to have the change already
         if change(host.roster) == host.roster:
             return host.roster
-        await self.require(Behaviour.RELEASE_0_4)
+        await self.require(Capability.ROSTERS)
         done: asyncio.Future[Outcome] = asyncio.get_running_loop().create_future()
         request = host.membership.requests.submit(change, done.set_result)
         try:

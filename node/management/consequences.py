@@ -21,7 +21,7 @@ from node.broker.queue_arguments import NEVER_REACHED_BYTES, Settings, age_ms, r
 from node.broker.queues.dedup_summary import IDS_MAX, IDS_WITH_WINDOW_MAX
 from node.broker.queues.replay.summary import HistorySummary
 from node.broker.regex.compiler import compile_pattern
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.core import NodeCore
 from node.links.federation.upstreams import UPSTREAM, selected_members
 from node.management.queries import read_row
@@ -214,7 +214,7 @@ def _queue_findings(
     ):
         yield Effect.DROPS_MESSAGES, text
     if not before.exclusive:
-        outlasts = core.has_version(before.group, Behaviour.RELEASE_1_0)
+        outlasts = core.has_version(before.group, Capability.LASTING_HISTORY)
         yield from _retention_findings(old, new, held, outlasts=outlasts)
     if old.order_by and old.order_by != new.order_by:
         yield Effect.ENDS_ORDER, f"order-by {old.order_by} ends: messages of one key may overtake each other"

@@ -11,7 +11,7 @@ from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import ParameterKey
 from node.broker.metadata.records import LinkAction, LinkCreator, LinkPermissions
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.core import NodeCore
 from node.links.catalog import LinkId
 from node.links.federation.permissions import check_upstream_access
@@ -112,14 +112,14 @@ class LinkChanges:
         """For any parameter that was checked. During an upgrade, one of links is only stored, as by the old release."""
         if names[1] == UPSTREAM_SET:
             return self.with_author(names, self.store(names, value))
-        if names[1] not in KINDS or not self._core.has_version(METADATA_GROUP, Behaviour.RELEASE_0_5):
+        if names[1] not in KINDS or not self._core.has_version(METADATA_GROUP, Capability.LINKS):
             return self.store(names, value)
         command = partial(changes.set_link, key=self._new_key(), creator=self._creator, is_paused=is_paused)
         return lambda request_id: command(request_id, *names, value)
 
     def with_author(self, names: ParameterKey, command: Command) -> Command:
         """For the command that sets a policy or a set. It then selects only what the caller may read, also later."""
-        if not self._core.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
+        if not self._core.has_version(METADATA_GROUP, Capability.AUTHORS):
             return command
         author = (
             self._creator._replace(permissions=LinkPermissions.ALL)

@@ -16,7 +16,7 @@ from cluster.types import METADATA_GROUP, Query, transient_owner_of
 from node.auth.client_address import is_loopback
 from node.broker.metadata.last_backup import last_backup_ms
 from node.broker.metadata.records import QueueRecord
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.alarms import Alarms, LocalAlarm
@@ -272,7 +272,7 @@ class CoreStatus:
 
     def unready_reason(self) -> str | None:
         """It does not wait for processes that can join only after an upgrade, because the upgrade would wait for it."""
-        host, needed = self._core.host, Behaviour.RELEASE_0_4
+        host, needed = self._core.host, Capability.PROCESSES
         is_upgrading = host.groups[METADATA_GROUP].machine.version < needed and any(
             not peer.up or peer.version < needed for peer in host.peers.values()
         )

@@ -14,7 +14,7 @@ from typing import Any, NamedTuple
 
 from node.broker.events import INTERNAL_USER
 from node.broker.metadata import changes
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.config.settings import ConfigError
 from node.config.textfile import TextError, read_bytes
 from node.core import NodeCore
@@ -112,7 +112,7 @@ async def load(
     on_postponed: Callable[[], None] = lambda: None,
 ) -> None:
     """Import the file as soon as all nodes run this release and a majority answers, unless it was imported before."""
-    reported, version = "", Behaviour.RELEASE_0_3
+    reported, version = "", Capability.DEFINITIONS
     while True:
         try:
             await administration.require(version)

@@ -12,7 +12,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.audit import commands as audit
 from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.changes import Parts
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.session.interfaces import NodeInterface
 from node.session.pending_requests import NoReply, Script, Task
 
@@ -38,7 +38,7 @@ class AuditedChange:
 
     def announce(self, task: Task) -> Script:
         """It waits, so a queue may have moved afterwards. If the request times out here, nothing is changed."""
-        if self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_2):
+        if self._node.has_version(METADATA_GROUP, Capability.AUDIT_INTENTS):
             self._intent = self._node.next_id()
             command = audit.note_intent(
                 task.request(METADATA_GROUP, has_deadline=True), self._intent, self._detail

@@ -13,7 +13,7 @@ from cluster.membership.usage import Usage
 from cluster.multiraft.host import Host
 from cluster.replication.envelope import Health
 from cluster.roster import Roster, State
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.control.queue_moves.disk_balance import Obstacle
 
 DISABLED_TEXT = "The setting move_queues is off on this node. Turn it on, or use `warren queues move`."
@@ -72,7 +72,7 @@ def blocker(host: Host) -> str:
     for gid, handle in host.handles.items():
         if not handle.leader:
             return "Queues move once every shard has a leader."
-        if handle.version < Behaviour.RELEASE_1_1:
+        if handle.version < Capability.PLANNED_MOVES:
             return "Queues move once all nodes run this release. Finish the upgrade."
         if gid and handle.configuration.voters != roster.placements[gid].voters:
             return "Queues move once the replicas of the shards are in place."

@@ -20,7 +20,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves import commands as moving
 from node.broker.queues.moves.footprint import Footprint
 from node.broker.queues.moves.states import MoveState, MoveStates, Stage
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.control.convergence import Convergence
 from node.control.jobs import Job, JobKind, Jobs
 from node.control.memory_reports import MemoryReports
@@ -218,7 +218,7 @@ class Transfer:
     def run(self) -> Script:
         job, uid, plan, node = self._job, self._uid, self.plan, self._job.requests.node
         while not all(
-            node.has_group(gid) and node.has_version(gid, Behaviour.RELEASE_1_1)
+            node.has_group(gid) and node.has_version(gid, Capability.PLANNED_MOVES)
             for gid in (plan.source, plan.target)
         ):
             yield from self._wait(Activity.AWAITS_UPGRADE)

@@ -5,7 +5,7 @@ them, and its destination must not drop them as duplicates. So a Warren tells in
 offset: that is part of the message's sequence, and must match the checkpointer. At any broker, the link also resumes
 one message early, and compares its checksum.
 
-Until both clusters have `Behaviour.RELEASE_1_0`, a message's sequence is the checkpointer's alone, and the upgrade must
+Until both clusters have `INCARNATIONS`, a message's sequence is the checkpointer's alone, and the upgrade must
 not rename what may have been sent. So the messages in the incarnation of the checkpoint keep their names, and those of
 a later one get new names. A few of them may then arrive twice. That cannot be avoided: if a link of 0.5.0 dies beyond
 its checkpoint, a source that has restarted looks the same as one that has gone back. The first case needs the old names

@@ -5,7 +5,7 @@ from contextlib import suppress
 from functools import partial
 
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.links.mqtt.bridge import Bridge
 from node.links.mqtt.session import SessionOptions
 from node.links.mqtt.settings import BridgeSettings, parse_bridge
@@ -36,7 +36,7 @@ def _specs(metadata: MetadataMachine, parameter: LinkParameter[BridgeSettings]) 
             settings,
             start.progress.checkpoint,
             partial(_find_configured_session, metadata, remote),
-            lambda: metadata.version >= Behaviour.RELEASE_1_1,
+            lambda: metadata.version >= Capability.BRIDGE_OVERLAPS,
         ),
         details={"local_client_id": local.connect.client_id, "client_id": remote.connect.client_id},
     )

@@ -10,7 +10,7 @@ from node.broker.metadata.accounts.permissions import needs_new_syntax
 from node.broker.metadata.accounts.topic_patterns import version_of_topic_pattern
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Permission, Scope, TopicPermission, VhostMetadata
-from node.broker.version import Behaviour
+from node.broker.version import Behaviour, Capability
 from node.errors import PreconditionFailed
 from node.management.definitions.passwords import hash_fields, with_portable_hash
 from node.management.definitions.section import (
@@ -81,7 +81,7 @@ class VhostSection(Section):
         return commands
 
     def min_version(self, entity: Entity) -> Behaviour:
-        return Behaviour.RELEASE_1_0 if "tracing" in entity else Behaviour.RELEASE_0_3
+        return Capability.TRACING if "tracing" in entity else Capability.DEFINITIONS
 
 
 class UserSection(Section):
@@ -157,7 +157,7 @@ class PermissionSection(Section):
     def min_version(self, entity: Entity) -> Behaviour:
         """Older nodes do not understand all patterns."""
         is_new = needs_new_syntax(entity["configure"], entity["write"], entity["read"])
-        return Behaviour.RELEASE_0_4 if is_new else Behaviour.RELEASE_0_3
+        return Capability.NEW_PATTERNS if is_new else Capability.DEFINITIONS
 
     def dependencies(self, entity: Entity) -> list[EntityKey]:
         return [*super().dependencies(entity), EntityKey("users", (entity["user"],))]

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from node.broker.metadata.machine import MetadataMachine
-from node.broker.version import Behaviour
+from node.broker.version import Behaviour, Capability
 from node.errors import AmqpError
 from node.limits import NAME_BYTES_MAX
 from node.management.consequences import Consequence, show_consequences
@@ -86,7 +86,7 @@ class ImportPlan:
     async def version(self) -> Behaviour:
         """The version that all nodes must have reached before the plan is applied."""
         versions = await map_cooperatively(lambda step: step.section.min_version(step.entity), self.steps)
-        return max(versions, default=Behaviour.RELEASE_0_3)
+        return max(versions, default=Capability.DEFINITIONS)
 
     def show(self) -> Entity:
         """The plan in JSON. A long list is an iterator."""

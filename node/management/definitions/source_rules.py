@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.queue_arguments import DORMANT_IN_OLD_QUEUES, implies_unlimited_returns
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.definitions.files import BEFORE_1_1_FIELD, ONLINE_ARGUMENTS_FIELD
 from node.management.definitions.rabbitmq_policies import quorum_compat_arguments
 from node.system.cooperative import map_cooperatively
@@ -23,7 +23,7 @@ async def keep_rules_of_source(
         return
     if definitions.get("product_name") != PRODUCT:
         # A rolling upgrade must not stop an import that release 1.0 takes. A new cluster has its version in a moment.
-        is_upgrading = Behaviour.RELEASE_0_3 <= metadata.version < Behaviour.RELEASE_1_1
+        is_upgrading = Capability.DEFINITIONS <= metadata.version < Capability.QUORUM_RULES
         if not is_upgrading and (rules := quorum_compat_arguments(definitions.get("rabbitmq_version"))):
             queues[:] = await map_cooperatively(
                 partial(_with_quorum_arguments, metadata, vhost, rules), queues

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from node.broker.queues.books_summary import BooksSummary
 from node.broker.queues.levels import consumer_count_if_idle
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.core import NodeCore
 from node.management.queries import Queries
 from node.management.stats.capacity import read_capacity
@@ -121,7 +121,7 @@ def read_queue_stats(
 def _read_books(core: NodeCore, machine: QueueMachine, uid: int) -> BooksSummary | None:
     """A shard learns of an imported queue only after the import is answered. Until then, nothing has come in."""
     books = machine.books(uid)
-    if books is None and machine.version >= Behaviour.RELEASE_1_0 and not machine.has_queue(uid):
+    if books is None and machine.version >= Capability.BOOKS and not machine.has_queue(uid):
         return BooksSummary(since_ms=core.cluster_ms())
     return books
 

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from cluster.multiraft.host import Host
 from cluster.roster import State
 from cluster.types import METADATA_GROUP
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.config.settings import Config
 from node.core import NodeCore
 from node.management.status import CoreStatus
@@ -18,8 +18,6 @@ from node.runtime.processes.siblings import Siblings
 from node.storage.data_directory import StartupError
 
 POLL_S = 0.1
-MULTI_PROCESS_VERSION = Behaviour.RELEASE_0_4
-"""Further processes join from this version on: an earlier planner would take them for nodes."""
 
 
 @dataclass(slots=True)
@@ -78,7 +76,7 @@ class SupervisedProcess:
     @property
     def _may_admit_siblings(self) -> bool:
         member = self.host.membership.member
-        has_version = self.host.groups[METADATA_GROUP].machine.version >= MULTI_PROCESS_VERSION
+        has_version = self.host.groups[METADATA_GROUP].machine.version >= Capability.PROCESSES
         return has_version and member is not None and member.state is State.ACTIVE
 
     def _should_listen(self, *, is_ready: bool) -> bool:

@@ -28,7 +28,7 @@ from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.commands.special_ids import NO_REFUSAL_EXPECTED_BIT
 from node.broker.queues.commands.transactions import Delivery, prepare, unless_refused
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.message.channel_events import Deliveries, Settle
 from node.session.channels.channel import ClientChannel
@@ -202,8 +202,8 @@ def _commit_in_rounds(
 
 
 def _can_commit_atomically(node: NodeInterface, group: int, bundles: list[Bundle]) -> bool:
-    """Before `RELEASE_1_1`, a group checks no conditions, so settlements must wait for what its queues say."""
-    return node.has_version(group, Behaviour.RELEASE_1_1) or not any(
+    """Without `ATOMIC_COMMITS`, a group checks no conditions, so settlements must wait for what its queues say."""
+    return node.has_version(group, Capability.ATOMIC_COMMITS) or not any(
         bundle.plan.may_refuse and group in bundle.plan.groups for bundle in bundles
     )
 
@@ -318,7 +318,7 @@ def submit_round(
                     session.context.consumers.submit_settlements(group)
                 # Single commands refuse nothing, not even by a policy that is newer than the routes.
                 id_flags = bundle.plan.id_flags
-                if bundle.plan.may_refuse and node.has_version(group, Behaviour.RELEASE_1_2):
+                if bundle.plan.may_refuse and node.has_version(group, Capability.ROOM_FOR_COMMITS):
                     id_flags, needs_room[group] = NO_REFUSAL_EXPECTED_BIT, None
                 request_id = replies.request(group, id_flags)
                 by_group.setdefault(group, []).extend(bundle.command(request_id, position))
@@ -329,7 +329,7 @@ def submit_round(
         by_group[group] = [*(checked if group in settlements else prepare(0, (), checked))]
     for group, (required, parts, _) in settlements.items():
         messages = by_group.get(group, [])
-        if node.has_version(group, Behaviour.RELEASE_1_1):
+        if node.has_version(group, Capability.ATOMIC_COMMITS):
             dependent = (*messages, *(unless_refused(tuple(parts)) if messages else parts))
             by_group[group] = [*prepare(replies.request(group), required.values(), dependent)]
         elif parts:

@@ -13,7 +13,7 @@ from node.broker.metadata.records import DIRECT_REPLY_UID_BIT, BindingRecord, Qu
 from node.broker.queues import commands
 from node.broker.queues.commands.links import attach_link, unpack_sequences
 from node.broker.queues.streams.commands import Whence, attach_reader
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import (
     AmqpError,
     AmqpNotImplemented,
@@ -291,7 +291,7 @@ def _attach_link(
 ) -> Generator[None, Any, object]:
     """It need not wait for a predecessor: it ends that, and inherits its messages. Returns the group's reply."""
     node, group = channel.session.node, consumer.group
-    if not node.has_version(group, Behaviour.RELEASE_0_5):
+    if not node.has_version(group, Capability.LINKS):
         raise PreconditionFailed(NEEDS_UPGRADE)
     guard, key = channel.session.context.memory, (consumer.uid, link)
     guard.replace(charges.LINK_CONSUMER, key)

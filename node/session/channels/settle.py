@@ -3,7 +3,7 @@
 from typing import Final, Protocol
 
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message.channel_events import Deliveries, Disposition
 from node.session.channels.holder import Holder
 from node.session.clients.client import ClientSession
@@ -74,7 +74,7 @@ def command(
     if outcome is Disposition.NACK:
         return commands.nack(consumer, ranges)
     if due_ms and not channel.session.node.has_version(
-        channel.holders[consumer].group, Behaviour.RELEASE_1_1
+        channel.holders[consumer].group, Capability.TIMED_REQUEUES
     ):
         due_ms = 0  # as in release 1.0: a settlement cannot be refused
     elif due_ms > DELIVER_AT_MS_MAX:

@@ -19,7 +19,7 @@ from node.broker.queues.streams.commands import (
     Seek,
     StreamFacts,
 )
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import NotFound, PreconditionFailed, ResourceLocked
 from node.message.field_types import Table
 from node.session.access.access_control import require_access
@@ -47,11 +47,11 @@ def find_stream(script: Sequencer[Any], name: str) -> Generator[None, Any, Queue
         record = yield from find_queue(script, name)
     if record is None or not record.settings.is_stream:
         raise NotFound(f"{resource_name('queue', name, script.session.vhost)} is no stream")
-    if not node.has_version(record.group, Behaviour.RELEASE_1_0):
+    if not node.has_version(record.group, Capability.STREAM_NAMES):
         yield from script.ask(
             record.group, sync_point
         )  # a node that has just started may not know the version
-        if not node.has_version(record.group, Behaviour.RELEASE_1_0):
+        if not node.has_version(record.group, Capability.STREAM_NAMES):
             raise PreconditionFailed(NEEDS_UPGRADE)
     return record
 

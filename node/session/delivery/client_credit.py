@@ -15,7 +15,7 @@ from node.broker.effects import PendingSupply, QueueState
 from node.broker.queues import commands
 from node.broker.queues.commands.internal import query_pending_supply
 from node.broker.queues.streams.readers import SLICES_PER_READER_TURN
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.limits import NEVER_MS
 from node.session.clients.client import ClientSession
 from node.session.delivery.consumer import NO_CREDIT, ClientConsumer
@@ -226,7 +226,7 @@ class ClientCredit:
     def _drain_round(self, task: Task, consumer: ClientConsumer) -> Script:
         """Ask the group whether it has more. Its reply follows all that it assigns up to then."""
         group, flows, before = consumer.group, self._flow_frame_count, consumer.assigned_count
-        can_tell = self._session.node.has_version(group, Behaviour.RELEASE_1_0)
+        can_tell = self._session.node.has_version(group, Capability.DRAIN_POINTS)
         self._session.context.consumers.submit_settlements(group)
         self._awaits_drain_reply = True
         pending = yield from (self._query_pending if can_tell else self._guess_pending)(task, consumer)

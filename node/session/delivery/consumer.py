@@ -20,7 +20,7 @@ from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Recall, Slice
 from node.broker.queue_arguments import Settings
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import InternalError
 from node.session.clients.connection import ClientConnection, Flushable
 from node.session.delivery.locator import Locator
@@ -168,7 +168,7 @@ class AckBatcher:
         parts: list[bytes] = []
         if group in self.by_group:
             holders = self.by_group.pop(group)
-            is_bulk = len(holders) >= BULK_ACKS_MIN and self._node.has_version(group, Behaviour.RELEASE_1_1)
+            is_bulk = len(holders) >= BULK_ACKS_MIN and self._node.has_version(group, Capability.BULK_ACKS)
             acks: list[int] = []
             for holder, ranges in holders.items():
                 if is_bulk and len(ranges) == 1:
@@ -788,7 +788,7 @@ class ClientConsumer:
         if (
             count == self.depth
             or self.state is NO_CREDIT
-            or not node.has_version(self.group, Behaviour.RELEASE_0_3)
+            or not node.has_version(self.group, Capability.READ_AHEAD)
         ):
             return
         if count:

@@ -6,7 +6,7 @@ The reader's node may have no replica, so it asks the group, and only if the rea
 from typing import Final, NamedTuple
 
 from node.broker.queues.streams.commands import NEXT, StreamFacts
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.limits import NEVER_MS
 from node.session.delivery.consumer import ClientConsumer
 from node.session.pending_requests import PendingRequests, Script, Task
@@ -56,7 +56,7 @@ class StartCheck:
         if (
             group >= 0
             and not self._is_querying
-            and self._requests.node.has_version(group, Behaviour.RELEASE_1_0)
+            and self._requests.node.has_version(group, Capability.INCARNATIONS)
         ):
             self._requests.run(self._ask)
 

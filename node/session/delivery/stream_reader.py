@@ -4,7 +4,7 @@ from typing import Any, Final
 
 from node.broker.effects import Slice
 from node.broker.queues.commands.consuming import ALL_IDS
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message import codec
 from node.session.delivery.consumer import ClientConsumer
 from node.session.delivery.start_check import BeyondEnd, StartCheck
@@ -55,7 +55,9 @@ class StreamReader(ClientConsumer):
         """A group cannot pin a reader before its upgrade. So this node cancels it before the first incarnation."""
         if self.start_check is not None:
             self._stop_start_check()
-        if not (self._awaits_upgrade and self._consumers.node.has_version(self.group, Behaviour.RELEASE_1_0)):
+        if not (
+            self._awaits_upgrade and self._consumers.node.has_version(self.group, Capability.INCARNATIONS)
+        ):
             super().deliver(slices, is_late=is_late)
         elif self.writer is not None:
             self._submit(self.detach_commands(0))

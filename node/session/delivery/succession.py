@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from cluster.backoff import Backoff
 from node.broker.effects import LivenessChallenge, LivenessConfirmed
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.session.delivery.consumer import Consumers
 from node.session.pending_requests import Script, Signal, Task
 
@@ -60,7 +60,7 @@ class Successions:
         """Whether its next attach is to be refused while it has a predecessor."""
         is_overdue = self._node.now_ms() - newcomer.since_ms >= self._wait_ms_max
         return not (newcomer.is_predecessor_alive or is_overdue) and self._node.has_version(
-            group, Behaviour.RELEASE_0_5
+            group, Capability.SUCCESSION
         )
 
     def pause(self, script: Task, newcomer: Newcomer) -> Script:

@@ -16,7 +16,7 @@ from typing import Final
 
 from node.broker.queues.read_ahead import READ_AHEAD_MAX
 from node.broker.queues.streams.readers import WINDOW_MAX
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import ResourceError
 from node.session.delivery.consumer import UNLIMITED, ClientConsumer, Consumers
 from node.session.delivery.getter import Getter
@@ -206,7 +206,9 @@ class WindowCaps:
         return min(max(share, CAP_MIN), CAPPED_WINDOW_MAX)
 
     def _can_cap(self, consumer: ClientConsumer) -> bool:
-        return not consumer.no_ack or self._consumers.node.has_version(consumer.group, Behaviour.RELEASE_1_0)
+        return not consumer.no_ack or self._consumers.node.has_version(
+            consumer.group, Capability.NO_ACK_WINDOWS
+        )
 
 
 def _has_usual_prefetch(consumer: ClientConsumer) -> bool:

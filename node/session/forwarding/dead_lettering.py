@@ -27,7 +27,7 @@ from node.broker.queues.death_headers import (
 from node.broker.queues.state.books import Exit
 from node.broker.queues.state.dead_letter_outbox import DeadLetter, DeathReason
 from node.broker.topics.names import REPLAY_ID_HEADER, SHARE_HEADER, TOPIC_HEADER, record_key_of
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message.content_header import ORIGINAL_PRIORITY, STATED_ZERO
 from node.message.field_types import Long, cut_to_shortstr
 from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties
@@ -144,7 +144,7 @@ def _submit_done(
     dropped: list[tuple[int, int, Exit]] = []
     while in_flight and in_flight[0].last <= last:
         dropped += in_flight.popleft().dropped
-    if dropped and not node.has_version(group, Behaviour.RELEASE_1_0):
+    if dropped and not node.has_version(group, Capability.BOOKS):
         dropped = []
     node.submit(group, commands.dead_letters_done(uid, last, dropped))
 

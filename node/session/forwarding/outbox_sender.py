@@ -15,7 +15,7 @@ from enum import Enum, auto
 from typing import Any
 
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.session.context import SessionContext
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.publishing.route_cache import RoutePlan, options_for
@@ -45,7 +45,7 @@ def enqueue(
     options = options_for(node, plan.groups, options)
     for group, targets in zip(plan.groups, plan.targets, strict=True):
         parts = commands.enqueue_with(task.request(group), targets, len(packed), packed, options)
-        is_flagged = trace_flags and node.has_version(group, Behaviour.RELEASE_1_0)
+        is_flagged = trace_flags and node.has_version(group, Capability.TRACING)
         node.submit(group, commands.trace(trace_flags) + parts if trace_flags and is_flagged else parts)
     return len(plan.groups)
 

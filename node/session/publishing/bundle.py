@@ -9,7 +9,7 @@ from itertools import groupby
 from typing import NamedTuple
 
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message import codec
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import NO_OPTIONS, RoutePlan
@@ -115,7 +115,7 @@ class Bundle:
             )
             parts = sorted([list(same) for _, same in groupby(order, priority_at)])
         for group in self.plan.groups:
-            if not node.has_version(group, Behaviour.RELEASE_0_5):  # it knows no columns
+            if not node.has_version(group, Capability.TIME_COLUMNS):  # it knows no columns
                 return [
                     list(same)
                     for part in parts

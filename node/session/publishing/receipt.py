@@ -4,7 +4,7 @@ from collections import deque
 
 from node.broker.effects import Overflowed, Refusal, disjoint_refusals
 from node.broker.queues.commands import TraceFlag
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.session.pending_requests import Script, Task
 from node.session.publishing.bundle import Bundle
@@ -62,7 +62,9 @@ class Receipt:
         for position, group in enumerate(self.groups):
             # A group applies in order, so the reply to the last command covers all.
             request_id = session.requests.issue(self, group, has_deadline=False, id_flags=last.plan.id_flags)
-            has_id_flags = bundles[0] is not last and session.node.has_version(group, Behaviour.RELEASE_1_0)
+            has_id_flags = bundles[0] is not last and session.node.has_version(
+                group, Capability.REQUEST_FLAGS
+            )
             parts: list[bytes] = []
             parts_bytes = 0
             for bundle in bundles:

@@ -16,7 +16,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.publishing import TARGETS_BYTES_MAX
 from node.broker.queues.commands.special_ids import IF_HAS_CONSUMER_BIT, NO_REFUSAL_EXPECTED_BIT
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.session.interfaces import NodeInterface
 
 Route = Collection[tuple[int, Sequence[int]]]
@@ -345,6 +345,6 @@ def options_for(
     node: NodeInterface, groups: tuple[int, ...], options: commands.MessageOptions
 ) -> commands.MessageOptions:
     """The options of messages, without what one of their groups does not know yet during an upgrade."""
-    if options.bcc and not all(node.has_version(group, Behaviour.RELEASE_0_4) for group in groups):
+    if options.bcc and not all(node.has_version(group, Capability.BCC_KEYS) for group in groups):
         return options._replace(bcc=b"")
     return options

@@ -14,7 +14,7 @@ from node.broker.exchanges.routable import random_integer, repeatable_integer
 from node.broker.metadata.accounts.permissions import resource_name
 from node.broker.queues.commands import MessageOptions
 from node.broker.topics.names import TOPIC_HEADER, routing_key_of, topic_of
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import AccessRefused, AmqpError, NotFound, PreconditionFailed
 from node.message import codec
 from node.message.field_types import shown_text
@@ -359,7 +359,7 @@ def _check_exchange(session: ClientSession, name: str, routing_key: str) -> None
     )
     metadata = session.node.metadata
     # Older releases fail when they show or move such a message.
-    if metadata.version < Behaviour.RELEASE_0_5 and shown_text(routing_key) != routing_key:
+    if metadata.version < Capability.BINARY_KEYS and shown_text(routing_key) != routing_key:
         raise PreconditionFailed("a routing key must be UTF-8 until all nodes run the newest release")
     check_publishable(session, name)
     check_topic(session, "write", name, routing_key)

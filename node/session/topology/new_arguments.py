@@ -5,7 +5,7 @@ from typing import Any
 from cluster.types import METADATA_GROUP
 from node.broker.argument_tables import encode_table
 from node.broker.metadata.declare_checks import check_limits_have_key
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message.field_types import Table
 from node.session.clients.sequencer import Sequencer
 from node.session.pending_requests import Script
@@ -22,7 +22,7 @@ def prepare(script: Sequencer[Any], name: str, arguments: Table, group: int) -> 
         return
     yield from _await_version(script, group)
     record = node.metadata.topology.preview_queue_record(vhost, name, encode_table(arguments))
-    if record is not None and node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1):
+    if record is not None and node.has_version(METADATA_GROUP, Capability.FAIR_QUEUES):
         check_limits_have_key(record, arguments)
 
 
@@ -34,8 +34,8 @@ def _await_version(script: Sequencer[Any], group: int) -> Script:
     node = script.session.node
     ends_ms = node.now_ms() + VERSION_WAIT_MS_MAX
     while node.now_ms() < ends_ms and (
-        not node.has_version(METADATA_GROUP, Behaviour.RELEASE_0_3)
-        or node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_1)
-        != node.has_version(group, Behaviour.RELEASE_1_1)
+        not node.has_version(METADATA_GROUP, Capability.POLICIES)
+        or node.has_version(METADATA_GROUP, Capability.DORMANT_ARGUMENTS)
+        != node.has_version(group, Capability.DORMANT_ARGUMENTS)
     ):
         yield from script.next_tick()

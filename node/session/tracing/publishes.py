@@ -6,7 +6,7 @@ from typing import Final
 from cluster.token_bucket import TokenBucket
 from node.broker.queues.commands.tracing import TraceFlag, TraceFlags
 from node.broker.queues.observer import LossReportLimiter
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.message import codec
 from node.message.ids import read_ids
 from node.message.records import destination_of
@@ -62,7 +62,7 @@ class PublishTracer:
 
     def choose(self, session: ClientConnection, packed: list[bytes], plan: RoutePlan) -> TraceFlags:
         """Begin the timelines of those among the records that are to be traced."""
-        if not all(self._node.has_version(group, Behaviour.RELEASE_1_0) for group in plan.groups):
+        if not all(self._node.has_version(group, Capability.TRACING) for group in plan.groups):
             return {}
         trace_flags = self._make_trace_flags(session.vhost, packed)
         for trace_flag in trace_flags.values():

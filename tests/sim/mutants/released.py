@@ -1,10 +1,8 @@
 """Faults that release 0.5.0 had, planted again. The workload `swarm` must find each, or else a scripted run."""
 
-from types import SimpleNamespace
-
 import pytest
 
-from node.broker.version import NEWEST
+from node.broker.version import NEWEST, Capability
 from node.links.amqp.stream_cursor import StreamCursor
 from node.protocols.mqtt.session.publishing.low_watermark import LowWatermark
 from node.session.topology.queue_creation import QueueCreator
@@ -42,7 +40,7 @@ def a_link_names_a_message_by_its_offset_alone(patch: Patch) -> None:
 
 @found_as("drained too early")
 def a_node_guesses_when_a_drain_is_over(patch: Patch) -> None:
-    patch.setattr("node.session.delivery.client_credit.Behaviour", SimpleNamespace(RELEASE_1_0=NEWEST + 1))
+    patch.setattr(Capability, "DRAIN_POINTS", NEWEST + 1)
 
 
 @found_as("out of order")

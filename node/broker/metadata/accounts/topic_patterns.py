@@ -25,7 +25,7 @@ from node.broker.regex.syntax_tree import PatternError, Tree
 from node.broker.regex.template import VARIABLE_PLACEHOLDERS, Template
 from node.broker.topics.filter_lists import LIST_PREFIX, FilterListRule, check_list, is_filter_list
 from node.broker.topics.names import routing_key_of
-from node.broker.version import Behaviour
+from node.broker.version import Behaviour, Capability
 
 ALLOW_ALL: Final = (".*", "^.*", "^.*$")
 CLIENT_ID_VARIABLE: Final = "{client_id}"
@@ -90,11 +90,11 @@ def check_topic_pattern(pattern: str, user: str, vhost: str) -> None:
 def version_of_topic_pattern(pattern: str, user: str, vhost: str) -> Behaviour:
     """From which on all nodes understand it."""
     if is_filter_list(pattern):
-        return Behaviour.RELEASE_0_5
+        return Capability.MOSQUITTO_ACCOUNTS
     return (
-        Behaviour.RELEASE_0_4
+        Capability.NEW_PATTERNS
         if needs_new_syntax(expand_variables(pattern, user, vhost))
-        else Behaviour.RELEASE_0_3
+        else Capability.DEFINITIONS
     )
 
 

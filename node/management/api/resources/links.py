@@ -3,7 +3,7 @@
 from typing import Any
 
 from node.broker.metadata.records import LinkAction
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.links.kinds import KINDS
 from node.management.api import errors
 from node.management.api.request import ApiRequest, Tag
@@ -69,7 +69,7 @@ async def apply_link_action(
     request: ApiRequest, vhost: str, component: str, name: str, action: LinkAction
 ) -> None:
     names, links = (vhost, component, name), LinkChanges(request.node.core, request.caller)
-    await request.require(Behaviour.RELEASE_0_5)
+    await request.require(Capability.LINKS)
     await request.node.changes.catch_up()
     parameter = errors.found_or_404(request.metadata.parameters.get(*names) if component in KINDS else None)
     if action is LinkAction.RESUME and not links.has_links(names):

@@ -1,7 +1,7 @@
 """The server's side of wire/link_methods.py: what another Warren's link, or one of this node, asks of a channel."""
 
 from node.broker.queues.commands.links import release_link, sequence_of
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import AccessRefused, PreconditionFailed
 from node.protocols.amqp091.session.channel import AmqpChannel
 from node.protocols.amqp091.wire.link_methods import (
@@ -42,7 +42,7 @@ def send_incarnations(channel: AmqpChannel, tag: str) -> None:
 
 def number_publishes(channel: AmqpChannel, method: LinkPublishes) -> None:
     session = channel.session
-    if session.node.metadata.version < Behaviour.RELEASE_0_5:
+    if session.node.metadata.version < Capability.LINKS:
         raise PreconditionFailed(NEEDS_UPGRADE)
     if channel.wire.confirms is None or not method.low <= method.first <= NUMBER_MAX:
         raise PreconditionFailed(f"numbered messages need confirms, and low <= first <= {NUMBER_MAX}")
@@ -67,7 +67,7 @@ def release(channel: AmqpChannel, method: LinkRelease) -> Script:
     session = channel.session
     yield from require_access(channel, "read", "queue", method.queue)
     record = yield from find_queue(channel, method.queue)
-    if session.node.has_version(record.group, Behaviour.RELEASE_0_5):
+    if session.node.has_version(record.group, Capability.LINKS):
         channel.join(record.group)
         session.context.consumers.submit_settlements(record.group)
         session.node.submit(record.group, release_link(record.uid, method.link))

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.accounts.permissions import resource_name
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import ContentTooLarge
 from node.limits import NAME_BYTES_MAX
 from node.message.channel_events import Request, Settle
@@ -174,7 +174,7 @@ class ConsumingLink(LinkChannel):
     def _may_lack_delivery_count(self) -> bool:
         """A leader of release 1.0 relays no count of a classic queue, and JMS has no other sign of a redelivery."""
         metadata = self.session.node.metadata
-        if metadata.version >= Behaviour.RELEASE_1_1 or not self._is_default_outcome_failed:
+        if metadata.version >= Capability.RELAYED_COUNTS or not self._is_default_outcome_failed:
             return False
         record = metadata.topology.queue(self.session.vhost, self.queue)
         return record is not None and not record.settings.attempts_mask

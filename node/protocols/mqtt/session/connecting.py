@@ -15,7 +15,7 @@ from node.broker.metadata.audit.commands import Detail, record_external_change
 from node.broker.queues.mqtt import commands as mqtt_commands
 from node.broker.queues.mqtt.pages import SessionInfo, decode_sessions
 from node.broker.topics.subscriptions import Subscription, session_queue_name
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.limits import HANDSHAKE_TIMEOUT_MS
 from node.protocols.mqtt.connection.events import Connect, Will
 from node.protocols.mqtt.records import pack_will
@@ -235,9 +235,9 @@ def _open_session(
         expiry_s=session.expiry_s,
         will=pack_will(will.header, will.payload, stored_user) if will is not None else b"",
         will_delay_s=will.delay_s if will is not None else 0,
-        replaces=replaces if session.node.has_version(session.home, Behaviour.RELEASE_0_5) else 0,
+        replaces=replaces if session.node.has_version(session.home, Capability.SUCCESSION) else 0,
         in_turn=in_turn,
-        is_external=is_external and session.node.has_version(session.home, Behaviour.RELEASE_1_1),
+        is_external=is_external and session.node.has_version(session.home, Capability.EXTERNAL_USERS),
         hung_up_accepted_ms=takeover.newer_owner_cutoff_ms(session),
     )
     try:

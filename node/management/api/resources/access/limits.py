@@ -5,7 +5,7 @@ from typing import Any
 
 from node.broker.metadata import changes
 from node.broker.metadata.records import Limits, Scope
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
 from node.management.api.resource import Resource
@@ -80,7 +80,7 @@ class OneVhostLimit(Resource, path="vhost-limits/{vhost}/{limit}", write_tag=ADM
 
 
 async def _set(request: ApiRequest, scope: Scope, name: str, value: int | None) -> None:
-    await request.require(Behaviour.RELEASE_0_3)
+    await request.require(Capability.PARAMETERS)
     limits = {request["limit"]: value}
     await request.change(
         f"{scope.value} {name!r}: limits {limits}",

@@ -7,7 +7,7 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.permissions import check_pattern, needs_new_syntax
 from node.broker.metadata.records import Permission
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, Tag
@@ -85,7 +85,7 @@ async def check_patterns(request: ApiRequest, patterns: Sequence[str]) -> None:
     for pattern in patterns:
         await asyncio.to_thread(check_pattern, pattern)  # caches the automaton for the command
     if needs_new_syntax(*patterns):
-        await request.require(Behaviour.RELEASE_0_4)
+        await request.require(Capability.NEW_PATTERNS)
 
 
 def user_and_vhost(request: ApiRequest) -> tuple[str, str]:

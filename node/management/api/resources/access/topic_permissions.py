@@ -6,7 +6,7 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.metadata.accounts.topic_patterns import check_topic_pattern, version_of_topic_pattern
 from node.broker.metadata.records import TopicPermission
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Model, check_unicode, takes
@@ -71,7 +71,7 @@ class TopicPermissionsOfUserInVhost(
         if len(check_unicode("exchange", exchange)) > NAME_BYTES_MAX:
             raise errors.bad_request(f"exchange has more than {NAME_BYTES_MAX} bytes")
         user, vhost = user_and_vhost(request)
-        await request.require(Behaviour.RELEASE_0_3)
+        await request.require(Capability.DEFINITIONS)
         for pattern in (write, read):
             # This caches the automaton for the command.
             await asyncio.to_thread(check_topic_pattern, pattern, user, vhost)

@@ -18,7 +18,7 @@ from node.broker.metadata.accounts.passwords import (
 )
 from node.broker.metadata.records import Scope, UserRecord
 from node.broker.metadata.sites import STANDBY_TAG
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.limits import PASSWORD_BYTES_MAX
 from node.management.api import errors
@@ -104,7 +104,7 @@ class OneUser(Resource, path="users/{user}", read_tag=ADMIN, write_tag=ADMIN):
         if STANDBY_TAG in body.tags:
             # It counts only from this version on, which a new cluster reaches soon. Before, it is just a word.
             with suppress(PreconditionFailed):
-                await request.require(Behaviour.RELEASE_1_0)
+                await request.require(Capability.STANDBYS)
         salt, password_hash = await read_password(body)
         _check_unprotected(request)
         is_new = request.metadata.accounts.user(name) is None

@@ -8,7 +8,7 @@ from pydantic import BeforeValidator
 from cluster.roster import node_name_of
 from node.broker.metadata import changes
 from node.broker.metadata.records import VhostMetadata
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.limits import DESCRIPTION_SIZE_MAX
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, Tags, check_unicode, takes
@@ -72,11 +72,11 @@ class OneVhost(Resource, path="vhosts/{vhost}", read_tag=Tag.ADMINISTRATOR, writ
         check_unicode("description", description)
         vhost_metadata = VhostMetadata(description, tags)
         if vhost_metadata != before:
-            await request.require(Behaviour.RELEASE_0_3)
+            await request.require(Capability.DEFINITIONS)
         is_traced = name in request.metadata.vhosts.traced
         switches_tracing = body.tracing is not None and body.tracing != is_traced
         if switches_tracing:
-            await request.require(Behaviour.RELEASE_1_0)
+            await request.require(Capability.TRACING)
         if is_new:
             await request.change(
                 f"vhost {name!r}: added", lambda request_id: changes.add_vhost(request_id, name)
@@ -113,7 +113,7 @@ class VhostProtection(Resource, path="vhosts/{vhost}/deletion/protection", write
 
     async def post(self, request: ApiRequest) -> None:
         """Enable it."""
-        await request.require(Behaviour.RELEASE_0_3)
+        await request.require(Capability.DEFINITIONS)
         vhost = request.vhost
         await request.change(
             f"vhost {vhost!r}: protected from deletion",

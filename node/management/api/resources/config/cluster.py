@@ -4,7 +4,7 @@ from typing import Any
 
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import CLUSTER_NAME
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
 from node.management.api.request import ApiRequest, ManagedNode, Tag
@@ -38,7 +38,7 @@ class ClusterName(Resource, path="cluster-name", write_tag=Tag.ADMINISTRATOR):
     @takes(ClusterNameBody)
     async def put(self, request: ApiRequest) -> None:
         """Set it, also for AMQP clients. The setting `cluster_name`, by which nodes know their cluster, stays."""
-        await request.require(Behaviour.RELEASE_0_3)
+        await request.require(Capability.PARAMETERS)
         name = request.body(ClusterNameBody).name
         await request.change(
             f"cluster name: {name!r}",

@@ -5,7 +5,7 @@ from typing import Annotated, Any, Literal
 
 from pydantic import WithJsonSchema
 
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Flag, Model, takes
 from node.management.api.protected_users import REMEDY, ForceParams, is_protected
@@ -80,7 +80,7 @@ class DefinitionsOfVhost(Resource, path="definitions/{vhost}", read_tag=ADMIN, w
 
 
 async def _import(request: ApiRequest, vhost: str | None) -> dict[str, Any] | None:
-    await request.require(Behaviour.RELEASE_0_3)
+    await request.require(Capability.DEFINITIONS)
     await request.node.changes.catch_up()
     if not isinstance(request.content, dict):
         cause = "the file is empty" if request.content is None else "the file is not a JSON object"

@@ -10,7 +10,7 @@ from typing import Any
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import Parameter
 from node.broker.metadata.records import NAME_SIZE_MAX
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.links.spec import Unsupported
 from node.management.api import errors
 from node.management.api.parsing.models import Model, takes
@@ -139,7 +139,7 @@ def find_parameter(request: ApiRequest, vhost: str, component: str) -> Parameter
 
 
 async def _set(request: ApiRequest, vhost: str, component: str) -> Created | None:
-    await request.require(Behaviour.RELEASE_0_3)
+    await request.require(Capability.PARAMETERS)
     if component in ENDPOINT_BY_COMPONENT:
         raise errors.bad_request(f"{component} is not a parameter: use {ENDPOINT_BY_COMPONENT[component]}")
     if len(component) > NAME_SIZE_MAX:
@@ -164,7 +164,7 @@ async def _set(request: ApiRequest, vhost: str, component: str) -> Created | Non
 
 
 async def clear_parameter(request: ApiRequest, parameter: Parameter) -> None:
-    await request.require(Behaviour.RELEASE_0_3)
+    await request.require(Capability.PARAMETERS)
     _, vhost, component, name, _ = parameter
     await request.change(
         f"{_describe_parameter(vhost, component, name)}: deleted",

@@ -27,7 +27,7 @@ from node.broker.metadata.policies.definition import (
 )
 from node.broker.metadata.policies.policy import Policy
 from node.broker.metadata.records import POLICY_COMPONENT, ExchangeRecord, QueueRecord
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import PreconditionFailed
 from node.links.federation.upstreams import policy_errors
 from node.management.api import errors
@@ -94,7 +94,7 @@ class OnePolicy(
     @takes(PolicyBody)
     async def put(self, request: ApiRequest) -> Created | None:
         """Create or replace it. Omitted fields get their defaults."""
-        await request.require(Behaviour.RELEASE_0_3)
+        await request.require(Capability.POLICIES)
         vhost, name = request.vhost, request["policy"]
         body, proposal = await _validated_proposal(request, is_operator=self.is_operator)
         command: Command = partial(
@@ -111,7 +111,7 @@ class OnePolicy(
 
     async def delete(self, request: ApiRequest) -> None:
         """Delete the policy."""
-        await request.require(Behaviour.RELEASE_0_3)
+        await request.require(Capability.POLICIES)
         vhost, name = request.vhost, request["policy"]
         async with warn_of_consequences(request, _deletion_proposal(request, is_operator=self.is_operator)):
             await request.change(

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from node.broker.metadata.records import NO_MOVE, QueueRecord
 from node.broker.queues import commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.core import NodeCore
 from node.management.api.request import ApiRequest
 from node.management.awaiting import run_script
@@ -71,7 +71,7 @@ class Arrivals:
 
     async def follow(self, target: QueueRecord, send: Callable[[], Awaitable[int]]) -> None:
         """`send` takes messages from the source for a target, and returns their number."""
-        if not (target.settings.is_unique and self._request.metadata.version >= Behaviour.RELEASE_1_2):
+        if not (target.settings.is_unique and self._request.metadata.version >= Capability.DUPLICATE_COUNTS):
             self.stored += await send()
             return
         before = await self._count_duplicates(target)

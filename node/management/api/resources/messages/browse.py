@@ -14,7 +14,7 @@ from node.broker.metadata.audit.commands import Detail
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import ResourceLocked
 from node.management.api import errors
 from node.management.api.parsing.models import Count, is_number, takes
@@ -63,7 +63,7 @@ class QueueMessages(Resource, path="queues/{vhost}/{queue}/messages"):
         record = await authorized_queue(request)
         params = request.params(BrowseParams)
         if params.state == "retained":
-            await request.require(Behaviour.RELEASE_0_5)
+            await request.require(Capability.REPLAY)
         count, truncate = min(params.count, COUNT_MAX), params.truncate
         search = await search_in(
             request, record, params, count=count, body_bytes_max=min(truncate, PAGE_BYTES_MAX)

@@ -10,7 +10,7 @@ from node.broker.queue_arguments import settings_of
 from node.broker.queues.commands.provenance import Provenance
 from node.broker.queues.ordering.backlogs import KeyBacklog
 from node.broker.queues.ordering.summary import BusyKey
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.core import NodeCore
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Model, check_unicode, takes
@@ -52,7 +52,7 @@ class QueueKeys(Resource, path="queues/{vhost}/{queue}/keys"):
             raise errors.bad_request(f"queue '{record.name}' has no {missing}")
         only = None if params.key is None else crc32(check_unicode("key", params.key))
         await request.require(
-            Behaviour.RELEASE_1_1 if is_backlog or only is not None else Behaviour.RELEASE_0_5
+            Capability.FAIR_QUEUES if is_backlog or only is not None else Capability.ORDERED_QUEUES
         )
         query = ShardKeys([record.group], record.uid, min(params.count, COUNT_MAX), only, is_backlog)
         rows = await request.node.stats.query_shard(query)

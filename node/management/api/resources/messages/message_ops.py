@@ -15,7 +15,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction, MessageRange, message_op
 from node.broker.queues.death_headers import route_before_death
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import Count, Flag, takes
 from node.management.api.request import ApiRequest
@@ -164,7 +164,7 @@ async def _select(
     Raises 400 if there is no criterion or another state.
     """
     refuse_stream(record, "single messages cannot be changed, but the oldest can be truncated")
-    await request.require(Behaviour.RELEASE_0_3)
+    await request.require(Capability.QUEUE_OPERATIONS)
     limit = min(body.limit, SELECTED_MAX)
     search = await search_in(request, record, body, states, count=limit, body_bytes_max=0)
     if not (search.filters.has_criteria or body.all):

@@ -22,7 +22,7 @@ from node.broker.queues.browse import START_POSITION, BrowsedRun, MessageState, 
 from node.broker.queues.commands.provenance import NO_PROVENANCE, Provenance
 from node.broker.queues.commands.publishing import arrival_ms, is_placeholder
 from node.broker.queues.machine import QueueMachine
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.core import NodeCore
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
@@ -226,7 +226,7 @@ def records_by_command(places: Iterable[Provenance]) -> dict[tuple[int, int], fr
 
 def message_id_of(core: NodeCore, provenance: Provenance, ts: int | None) -> str:
     """A rollback gives a place in the log to another message, so an id has the time too. Release 1.0 cannot read it."""
-    return _id_of(provenance, ts if core.metadata.version >= Behaviour.RELEASE_1_1 else None)
+    return _id_of(provenance, ts if core.metadata.version >= Capability.DATED_IDS else None)
 
 
 def generation_of(machine: QueueMachine | None, uid: int) -> int:

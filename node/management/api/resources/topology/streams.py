@@ -10,7 +10,7 @@ from node.broker.effects import Rejection
 from node.broker.metadata.records import QueueRecord
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams.commands import NAME_BYTES_MAX, SEEK_VALUE_MAX, Seek, Whence
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.management.api import errors
 from node.management.api.parsing.models import LongCount, Model, check_unicode, takes
 from node.management.api.request import ApiRequest
@@ -129,7 +129,7 @@ class StreamTracking(Resource, path="stream/{vhost}/{queue}/tracking"):
             rows = await _query_name_rows(request, partial(ShardReaders, [record.group], record.uid, None))
             shown["offsets"] = await _numbers_by_name(rows, shift=-1)
         if kind != "offset":
-            is_known = request.node.core.has_version(record.group, Behaviour.RELEASE_1_0)
+            is_known = request.node.core.has_version(record.group, Capability.STREAM_NAMES)
             rows = (
                 await _query_name_rows(request, partial(ShardPublishers, [record.group], record.uid))
                 if is_known

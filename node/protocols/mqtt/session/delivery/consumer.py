@@ -10,7 +10,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues import commands
 from node.broker.queues.commands.consuming import await_acks
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import InternalError
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
@@ -144,7 +144,7 @@ class QueueConsumer(ClientConsumer, ABC):
     def _drop(self, first: int, last: int, *, is_expired: bool) -> None:
         """Tell the queue why it loses these. The ack frees their credit here, and ends them in an older group."""
         node = self.session.node
-        if node.has_version(self.group, Behaviour.RELEASE_1_0):
+        if node.has_version(self.group, Capability.BOOKS):
             node.submit(self.group, commands.drop(self.id, [(first, last)], is_expired=is_expired))
         self.ack(first, last)
 
@@ -180,7 +180,7 @@ class QueueConsumer(ClientConsumer, ABC):
         if (
             self.is_ordered
             and self.settings.is_unique
-            and node.has_version(self.group, Behaviour.RELEASE_1_2)
+            and node.has_version(self.group, Capability.SETTLE_ON_SEND)
         ):
             node.submit(self.group, await_acks(self.id, [(first, first + count - 1)]))
 

@@ -8,7 +8,7 @@ from node.broker.queues import commands
 from node.broker.queues.mqtt.commands import keep_with_member, move_to_member_queue
 from node.broker.topics.names import is_reserved
 from node.broker.topics.subscriptions import Subscription
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
 from node.protocols.mqtt.session.delivery.options import Options
@@ -130,7 +130,7 @@ class ShareConsumer(QueueConsumer):
         packet_ids = outbound.new_packet_ids(len(payloads))
         outbound.stages.update(dict.fromkeys(packet_ids, Stage.HAND_OVER_COMMITTED))
         self._await_acks(first, len(payloads))
-        can_keep = session.node.has_version(self.group, Behaviour.RELEASE_1_2)
+        can_keep = session.node.has_version(self.group, Capability.LAST_ATTEMPTS)
         command = (keep_with_member if can_keep else commands.settle)(self.id, [(first, last)])
         session.node.submit(self.group, command + commands.sync_point(task.request(self.group)))
         yield

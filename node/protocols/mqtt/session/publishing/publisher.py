@@ -18,7 +18,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import Overflowed, Rejection
 from node.broker.queues import commands
 from node.broker.queues.mqtt import commands as mqtt_commands
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.connection.answer_order import AnswerOrder
 from node.limits import MQTT_RECEIVE_MAX, RUN_BYTES_MAX_DEFAULT
 from node.protocols.mqtt.connection.events import Publish
@@ -274,7 +274,7 @@ class Publishing:
     def _split_into_stages(self, batch: Batch) -> Iterable[list[Run]]:
         """A node of an older release would take `ALREADY_ROUTED` for a number, and route the repeat."""
         is_numbered = batch.has_qos2 and self._persistent_subscriptions is not None
-        if not (is_numbered and self.session.node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)):
+        if not (is_numbered and self.session.node.has_version(METADATA_GROUP, Capability.ROUTED_MARKS)):
             return (batch.runs,)
         self._watermark = self._watermark or LowWatermark({})
         return self._watermark.stages(batch.runs)
@@ -439,7 +439,7 @@ class Publishing:
     def _without_absent_sessions(self, plan: RoutePlan) -> RoutePlan:
         """Only the home shard of a persistent session knows whether it has a client, so that decides."""
         node = self.session.node
-        if not all(node.has_version(group, Behaviour.RELEASE_0_5) for group in plan.groups):
+        if not all(node.has_version(group, Capability.IF_CONSUMED) for group in plan.groups):
             return plan
         return plan.if_consumed(node.metadata.subscribers.is_session_queue)
 

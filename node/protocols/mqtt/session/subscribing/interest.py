@@ -18,7 +18,7 @@ from node.broker.effects import PeerAnnouncement
 from node.broker.metadata.mqtt.changes import join_mqtt
 from node.broker.queues.commands.internal import announce
 from node.broker.topics.filter_trie import FilterTrie
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.protocols.mqtt.session.pages import pages
 from node.session.context import SessionContext
 from node.session.pending_requests import Script, Signal, Task
@@ -142,7 +142,7 @@ class Interest:
 
     @property
     def _has_leases(self) -> bool:
-        return self._node.has_version(METADATA_GROUP, Behaviour.RELEASE_1_0)
+        return self._node.has_version(METADATA_GROUP, Capability.LEASES)
 
     def send(self) -> None:
         sent, self._unsent_batch, self.has_changes = self._unsent_batch, _ChangeBatch(), False

@@ -10,7 +10,7 @@ from pydantic import Field
 from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import TRACE_RULE_COMPONENT
-from node.broker.version import Behaviour
+from node.broker.version import Capability
 from node.errors import NotFound
 from node.limits import NAME_BYTES_MAX
 from node.management.api import errors
@@ -49,7 +49,7 @@ class TraceRule(Resource, path="trace/rules/{vhost}/{name}", write_tag=Tag.POLIC
         """Add it, or replace it and its end."""
         vhost, name, body = request.vhost, request["name"], request.body(RuleBody)
         _check(name, body)
-        await request.require(Behaviour.RELEASE_1_0)
+        await request.require(Capability.TRACING)
         key, running = _parameter_name(vhost, name), _active_rules(request)
         if key not in running and sum([rule.vhost == vhost for rule in running.values()]) >= RULES_MAX:
             raise errors.bad_request(f"a vhost may have {RULES_MAX} trace rules: end one first")
