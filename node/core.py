@@ -57,11 +57,11 @@ from node.control.usage_reports import DiskGauges, UsageReports
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
 from node.session.context import SessionOptions
+from node.session.control_loop import Service
 from node.session.delivery.block_indexes import BlockIndexes
 from node.session.delivery.consumer_ids import first_consumer_id
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
-from node.session.service import Service
 
 RECONCILE_TICKS = 1_000 // TICK_MS
 QUOTA_CHECK_TICKS = 250 // TICK_MS

@@ -17,8 +17,8 @@ from node.control.jobs import Job, JobKind
 from node.control.reconciler import SWEPT_PER_PASS
 from node.protocols.mqtt.session.publishing.wills import send_wills
 from node.protocols.mqtt.session.service import MqttService
+from node.session.control_loop import Service
 from node.session.pending_requests import Script, Task
-from node.session.service import Service
 from node.session.worker import Worker
 
 QUEUES_PER_TICK_MAX = 250

@@ -45,6 +45,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.clients.shared_port import SharedPort, UndecidedClient
 from node.session.clients.withheld_output import WithheldOutput
 from node.session.context import SessionContext, SessionOptions
+from node.session.control_loop import Service
 from node.session.delivery.chunk_reader import ChunkReader
 from node.session.delivery.client_credit import ClientCredit
 from node.session.delivery.fanouts import Fanouts
@@ -66,7 +67,6 @@ from node.session.interfaces import (
     Write,
 )
 from node.session.monitoring.counters import NodeCounters
-from node.session.service import Service
 
 CUT_OFF_TEXT = "the node is cut off from its cluster; connect to another node"
 GROUP_RESET_TEXT = "the node lost its place in the cluster; connect again"

@@ -24,8 +24,8 @@ from node.runtime.core_factory import session_options
 from node.runtime.login_gate import LoginGate
 from node.runtime.protocols import PROTOCOLS, services_of, session_factory_of
 from node.session.context import SessionOptions
+from node.session.control_loop import Service
 from node.session.interfaces import CheckLogin
-from node.session.service import Service
 from tests.auth.oauth.signer import AUDIENCE
 from tests.contract.client import DONE, Client
 from tests.contract.driver import Dialect, Login

@@ -32,6 +32,7 @@ from node.protocols.mqtt.session.session import MqttSession
 from node.runtime.protocols.mqtt import mqtt_services
 from node.session.access.token_scopes import Identity
 from node.session.context import SessionOptions
+from node.session.control_loop import Service
 from node.session.delivery.consumer_ids import IDS_PER_BOOT, first_consumer_id
 from node.session.frontend import Frontend
 from node.session.interfaces import (
@@ -42,7 +43,6 @@ from node.session.interfaces import (
     ResumeReading,
     Write,
 )
-from node.session.service import Service
 from tests.amqp_client import AmqpClient, ClientEvent
 from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of

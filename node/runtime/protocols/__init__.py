@@ -21,7 +21,7 @@ from node.runtime.protocols.stream import STREAM
 if TYPE_CHECKING:
     from node.core import NodeCore
     from node.session.clients.client import SessionFactory
-    from node.session.service import Service
+    from node.session.control_loop import Service
 
 PROTOCOLS: Final = {"amqp091": AMQP, "amqp10": AMQP10, "mqtt": MQTT, "stomp": STOMP, "stream": STREAM}
 """By the name of its package in node/protocols/."""

@@ -9,7 +9,7 @@ from node.net.websocket.endpoint import Endpoint
 if TYPE_CHECKING:
     from node.core import NodeCore
     from node.session.clients.client import SessionFactory
-    from node.session.service import Service
+    from node.session.control_loop import Service
 
 
 class ClientPort(NamedTuple):

@@ -11,7 +11,7 @@ from node.runtime.protocols.client_protocol import ClientPort, ClientProtocol
 if TYPE_CHECKING:
     from node.core import NodeCore
     from node.session.clients.client import SessionFactory
-    from node.session.service import Service
+    from node.session.control_loop import Service
 
 
 def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":

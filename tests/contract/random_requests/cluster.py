@@ -18,8 +18,8 @@ from node.runtime.protocols import services_of
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import ACTIONS, Grant, Identity, TokenScope
 from node.session.context import SessionOptions
+from node.session.control_loop import Service
 from node.session.interfaces import BAD_CREDENTIALS, Abort, CheckAccess, CheckLogin, Fault
-from node.session.service import Service
 from node.session.topology import request_batcher
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits

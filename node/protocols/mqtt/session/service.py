@@ -20,9 +20,9 @@ from node.protocols.mqtt.session.subscribing.interest import Interest
 from node.protocols.mqtt.session.system_metrics import SystemMetrics
 from node.protocols.mqtt.wire.reasons import Reason
 from node.session.context import SessionContext
+from node.session.control_loop import Service
 from node.session.frontend import Frontend
 from node.session.pending_requests import Script, Signal, Task
-from node.session.service import Service
 from node.session.topology.request_batcher import RequestBatcher
 from node.session.worker import Worker
 
