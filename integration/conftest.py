@@ -8,6 +8,9 @@ import pytest
 
 from integration.harness import Cluster
 
+# It judges results, so its failures must show the values, as those of a test do.
+pytest.register_assert_rewrite("integration.upgrades.rolling")
+
 # A shell's background job ignores SIGINT, and would pass that on to the programs that tests interrupt.
 signal.signal(signal.SIGINT, signal.default_int_handler)
 

@@ -14,6 +14,17 @@ from node.session.faults import UNEXPECTED, Faults
 from node.system.logs import AREAS
 from tests.sweeps import examples
 
+# These support modules judge results, so their failures must show the values, as those of a test do.
+pytest.register_assert_rewrite(
+    "tests.broker.queues.moved_queue",
+    "tests.broker.queues.stream_scene",
+    "tests.cluster.multiraft.hosts",
+    "tests.cluster.repair.scenes",
+    "tests.links.queue_to_queue",
+    "tests.sim.scenarios.backed_up",
+    "tests.sim.scenarios.moving",
+)
+
 # How long an example takes is the machine's affair: on a busy one hypothesis would fail tests that are right.
 # In CI the examples are always the same, so that a change fails only for what it broke.
 settings.register_profile(

@@ -24,7 +24,7 @@ from integration.backup.commands import (
     take_all,
     warren,
 )
-from integration.docs.test_operations_pages import commands
+from integration.docs.pages import commands
 from integration.harness import HOST, Cluster, Node, claim_ports, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from node.backup.catalog import Catalog

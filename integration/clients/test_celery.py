@@ -2,8 +2,6 @@
 
 import os
 import signal
-import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,12 +12,10 @@ import pytest
 from celery import Celery, group
 
 from integration.clients.celery_tasks import make_app
+from integration.clients.celery_worker import MODULE, worker
 from integration.harness import Cluster, Node, wait_for
 
 WAIT_S_MAX = 30.0
-READY_S_MAX = 60.0
-MODULE = "integration.clients.celery_tasks"
-ROOT = Path(__file__).parents[2]
 
 pytestmark = [pytest.mark.timeout(180)]
 
@@ -28,29 +24,6 @@ def _brokers(cluster: Cluster, first: Node) -> str:
     """All nodes, from one on: who loses one takes the next."""
     place = cluster.nodes.index(first)
     return ";".join(node.url for node in cluster.nodes[place:] + cluster.nodes[:place])
-
-
-@contextmanager
-def worker(
-    brokers: str, name: str, log: Path, *, queues: str = "classic"
-) -> Iterator[subprocess.Popen[bytes]]:
-    """One worker process that does one task at a time in its own thread."""
-    environment = {**os.environ, "WARREN_CELERY_BROKERS": brokers, "WARREN_CELERY_QUEUES": queues}
-    with log.open("wb") as output:
-        process = subprocess.Popen(
-            [
-                sys.executable, "-m", "celery", "-A", MODULE, "worker", "-n", f"{name}@host",
-                "--pool", "solo", "--loglevel", "INFO",
-            ],
-            cwd=ROOT, env=environment, stdin=subprocess.DEVNULL, stdout=output, stderr=output,
-        )  # fmt: skip
-    try:
-        ready = wait_for(lambda: b" ready." in log.read_bytes() or process.poll() is not None, READY_S_MAX)
-        assert ready and process.poll() is None, log.read_text()
-        yield process
-    finally:
-        process.kill()
-        process.wait()
 
 
 @contextmanager

@@ -1,56 +1,20 @@
 """The image's rabbitmqctl and others, without a container. `rabbitmqctl.txt` is a session with RabbitMQ 4.2.5."""
 
 import json
-import os
 import re
-import subprocess
-import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from integration.harness import HOST, claim_ports, wait_for
+from integration.clients.image_shell import Shell, shell
+from integration.harness import HOST, wait_for
 from node.auth.local_login import LocalLogin
 from node.system.local_secret import FILE, USER, renew_secret
 
-DOCKER = Path(__file__).parents[2] / "deploy/docker"
+__all__ = ["shell"]
+
 SESSION = (Path(__file__).parent / "rabbitmqctl.txt").read_text()
-
-
-class Shell:
-    """A shell with the variables and commands of the image."""
-
-    def __init__(self, home: Path, port: int) -> None:
-        self.home = home
-        for name in ("rabbitmqadmin", "rabbitmq-plugins"):
-            (home / name).symlink_to(DOCKER / "bin/rabbitmqctl")
-        self.variables = {
-            "PATH": f"{home}:{DOCKER}/bin:{Path(sys.executable).parent}:{os.environ['PATH']}",
-            "HOME": str(home), "ASK_FILE": str(DOCKER / "ask.sh"), "ADDRESSES_FILE": str(home / "addresses"),
-            "RABBITMQ_LOG_BASE": str(home), "RABBITMQ_ENABLED_PLUGINS_FILE": str(home / "plugins"),
-            "WARREN_IN_IMAGE": "1", "WARREN_DATA": str(home / "data"), "WARREN_URL": f"http://{HOST}:{port + 1000}",
-            "WARREN_AMQP": f"{HOST}:{port}", "WARREN_HTTP": f"{HOST}:{port + 1000}",
-            "WARREN_CLUSTER": f"{HOST}:{port + 2000}", "WARREN_METRICS": f"{HOST}:{port + 3000}",
-        }  # fmt: skip
-
-    def run(self, line: str) -> str:
-        """The output, and the exit code unless it is 0."""
-        done = subprocess.run(
-            ["bash", "-c", line], cwd=self.home, env=self.variables, text=True,
-            stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-        )  # fmt: skip
-        return done.stdout + (f"[{done.returncode}]\n" if done.returncode else "")
-
-
-@pytest.fixture
-def shell(tmp_path: Path) -> Iterator[Shell]:
-    lock, port = claim_ports(1)
-    with lock:
-        made = Shell(tmp_path, port)
-        yield made
-        made.run("rabbitmqctl stop")
 
 
 def test_session_is_that_of_rabbitmq(shell: Shell) -> None:

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.clients.test_image_tools import Shell, shell
+from integration.clients.image_shell import Shell, shell
 from integration.harness import HOST, wait_for
 
 __all__ = ["shell"]

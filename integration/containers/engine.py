@@ -12,6 +12,7 @@ import os
 import re
 import shutil
 import socket
+import subprocess
 import tempfile
 import time
 import urllib.request
@@ -230,3 +231,14 @@ def _probe() -> None:
                 probe.connect(path)
             except OSError as error:
                 raise DockerException(f"{path}: {error.strerror}") from error
+
+
+def compose_command() -> list[str]:
+    """Compose as a part of docker, or the older program of its own."""
+    if (
+        shutil.which("docker")
+        and subprocess.run(["docker", "compose", "version"], capture_output=True).returncode == 0
+    ):
+        return ["docker", "compose"]
+    assert shutil.which("docker-compose"), "neither `docker compose` nor docker-compose is installed"
+    return ["docker-compose"]

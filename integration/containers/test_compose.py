@@ -20,7 +20,7 @@ import pika
 import pytest
 from docker.models.containers import Container
 
-from integration.containers.engine import ROOT, new_name
+from integration.containers.engine import ROOT, compose_command, new_name
 from integration.harness import claim_ports, wait_for
 from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
 from integration.helpers.raw_stomp import stomp_over
@@ -30,17 +30,6 @@ pytestmark = pytest.mark.timeout(1200)
 
 DIRECTORY = ROOT / "deploy/compose"
 PORTS = {"AMQP": 0, "HTTP": 1000, "MQTT": 2000, "WEB_MQTT": 3000, "STOMP": 4000, "WEB_STOMP": 4005}
-
-
-def tool() -> list[str]:
-    """Compose as a part of docker, or the older program of its own."""
-    if (
-        shutil.which("docker")
-        and subprocess.run(["docker", "compose", "version"], capture_output=True).returncode == 0
-    ):
-        return ["docker", "compose"]
-    assert shutil.which("docker-compose"), "neither `docker compose` nor docker-compose is installed"
-    return ["docker-compose"]
 
 
 class Project:
@@ -57,7 +46,10 @@ class Project:
         shutil.copytree(DIRECTORY, place)
         (place / ".env").write_text(settings.replace("NAME=warren", f"NAME={self.name}"))
         self.place = place
-        self._command = [*tool(), *(f"--file={place / name}" for name in ("docker-compose.yml", *more_files))]
+        self._command = [
+            *compose_command(),
+            *(f"--file={place / name}" for name in ("docker-compose.yml", *more_files)),
+        ]
         ports = {
             f"WARREN_PORT_{kind}_{i}": str(base + up + i - 1) for kind, up in PORTS.items() for i in (1, 2, 3)
         }
@@ -238,7 +230,14 @@ def test_scaling_waits_for_all_processes_of_a_node(project: Project) -> None:
 
 def test_monitoring_finds_its_files() -> None:
     """Compose reads the profile, and each file that it brings into a container is there."""
-    command = [*tool(), "-f", str(DIRECTORY / "docker-compose.yml"), "--profile", "monitoring", "config"]
+    command = [
+        *compose_command(),
+        "-f",
+        str(DIRECTORY / "docker-compose.yml"),
+        "--profile",
+        "monitoring",
+        "config",
+    ]
     output = subprocess.run(command, capture_output=True, text=True, check=True, timeout=60).stdout
     files = re.findall(rf"{re.escape(str(ROOT / 'deploy'))}/[\w./-]+", output)
     assert len(files) == 5

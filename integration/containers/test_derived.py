@@ -8,7 +8,7 @@ import docker
 import pytest
 
 from integration.containers.engine import new_name
-from integration.containers.test_swapped import RABBITMQ, STARTED, assert_guest_is_refused, connect, log
+from integration.containers.swapped import RABBITMQ, STARTED, assert_guest_is_refused, connect, log
 from integration.harness import wait_for
 from integration.helpers.failover_scenario import confirming, drain, send
 

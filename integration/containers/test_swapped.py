@@ -8,35 +8,17 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import docker
-import pika
 import pytest
 from docker.models.containers import Container
 
-from integration.containers.engine import STOP_S_MAX, new_name
-from integration.containers.test_compose import tool
+from integration.containers.engine import STOP_S_MAX, compose_command, new_name
+from integration.containers.swapped import RABBITMQ, STARTED, assert_guest_is_refused, connect, log
 from integration.harness import wait_for
-from integration.helpers.failover_scenario import Client, confirming, declare, drain, send
+from integration.helpers.failover_scenario import confirming, declare, drain, send
 
 pytestmark = pytest.mark.timeout(1200)  # the first test builds the image
 
-RABBITMQ = 999
-STARTED = "Server startup complete"
 WARNING = "may log in from other machines"
-
-
-def log(container: Container) -> str:
-    return bytes(container.logs()).decode()
-
-
-def connect(container: Container, login: str, vhost: str = "%2F", port: int = 5672) -> Client:
-    container.reload()
-    published = container.ports[f"{port}/tcp"][0]["HostPort"]
-    return Client(pika.URLParameters(f"amqp://{login}@127.0.0.1:{published}/{vhost}"))
-
-
-def assert_guest_is_refused(container: Container, port: int = 5672) -> None:
-    with pytest.raises(pika.exceptions.ProbableAuthenticationError):
-        connect(container, "guest:guest", port=port)
 
 
 def leave_data_of_rabbitmq(mnesia: Path) -> None:
@@ -67,7 +49,9 @@ class Swapped:
         file.write_text(re.sub(r"image: rabbitmq:\S+", f"image: {image}", file.read_text()))
 
     def run(self, *arguments: str) -> None:
-        subprocess.run([*tool(), "-p", self._name, *arguments], cwd=self.place, check=True, timeout=120)
+        subprocess.run(
+            [*compose_command(), "-p", self._name, *arguments], cwd=self.place, check=True, timeout=120
+        )
 
     def service(self, name: str) -> Container:
         labels = [f"com.docker.compose.project={self._name}", f"com.docker.compose.service={name}"]

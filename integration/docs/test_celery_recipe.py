@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.docs.test_guide import ENVIRONMENT, block
+from integration.docs.pages import ENVIRONMENT, block
 from integration.harness import HOST, Cluster, wait_for
 from integration.limits.tenants import BURST_MS, channel_at, flood
 

@@ -1,11 +1,9 @@
 """The programs of docs/guide/, taken from their pages, and installed and run by the commands that stand there."""
 
-import os
 import re
 import shlex
 import shutil
 import subprocess
-import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -13,24 +11,14 @@ from pathlib import Path
 
 import pytest
 
+from integration.docs.pages import ENVIRONMENT, GUIDE, block
 from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
-from integration.libraries.runner import SHORT_LIVED_JVM
 from integration.links.proxy import Proxy
 
-GUIDE = Path(__file__).parents[2] / "docs" / "guide"
 ORDERS = 300
 QUEUE = "queues/%2F/orders"
-ENVIRONMENT = os.environ | {
-    "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-    "JAVA_TOOL_OPTIONS": " ".join(SHORT_LIVED_JVM),
-}
 LANGUAGES = ["python", *(pytest.param(each, marks=pytest.mark.long) for each in ("javascript", "java", "go"))]
 pytestmark = pytest.mark.timeout(600)
-
-
-def block(page: str, language: str) -> str:
-    """The first block of this language."""
-    return re.findall(rf"(?ms)^```{language}\n(.*?)^```$", (GUIDE / f"{page}.md").read_text())[0]
 
 
 @dataclass(frozen=True)

@@ -1,7 +1,6 @@
 """The commands of the pages for operators, run from top to bottom as they stand there."""
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -9,17 +8,11 @@ from pathlib import Path
 
 import pytest
 
-from integration.features.test_definitions import EXPORTED
+from integration.docs.pages import RUN_S_MAX, commands
+from integration.features.exported import EXPORTED
 from integration.harness import HOST, Cluster
 
-DOCS = Path(__file__).parents[2] / "docs/operations"
 PAGES = ("policies", "definitions", "messages", "streams", "logs")
-RUN_S_MAX = 60
-
-
-def commands(page: str) -> list[str]:
-    """The shell blocks of a page."""
-    return re.findall(r"^```sh\n(.*?)^```$", (DOCS / f"{page}.md").read_text(), re.DOTALL | re.MULTILINE)
 
 
 @pytest.mark.parametrize("page", PAGES)

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
-from integration.docs.test_operations_pages import commands
+from integration.docs.pages import commands
 from integration.harness import HOST, claim_ports
-from integration.tools.test_dev import WARREN, Dev
+from integration.tools.dev import WARREN, Dev
 
 RUN_S_MAX = 120
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.docs.test_operations_pages import commands
+from integration.docs.pages import commands
 from integration.harness import claim_ports
 from node.cli.dev.sites import FIRST_SITE, SECOND_SITE
 

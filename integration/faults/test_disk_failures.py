@@ -7,28 +7,14 @@ from pathlib import Path
 import pika
 import pytest
 
-from integration.harness import Cluster, Node, wait_for
+from integration.faults.kept_queue import kept, publish
+from integration.harness import Cluster, wait_for
 from integration.helpers.disk_damage import flip_a_bit, flip_bodies, lose_disk, truncate_table
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
 from tests.management.advice import advice_of
 
 CHANCE = random.Random(1)
-
-
-def publish(node: Node, count: int) -> None:
-    """So many confirmed messages into the queue `kept`."""
-    with connected(node) as channel:
-        channel.confirm_delivery()
-        channel.queue_declare("kept", durable=True)
-        for number in range(count):
-            channel.basic_publish("", "kept", b"%d" % number)
-
-
-def kept(node: Node) -> int:
-    """How many messages the node says are in the queue."""
-    with connected(node) as channel:
-        return int(channel.queue_declare("kept", durable=True).method.message_count)
 
 
 @pytest.mark.parametrize("damage", [lose_disk, truncate_table], ids=["lost", "truncated"])

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.docs.test_operations_pages import commands
+from integration.docs.pages import commands
 from integration.harness import ANSWER_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected

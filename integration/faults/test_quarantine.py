@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from integration.faults.test_disk_failures import kept, publish
+from integration.faults.kept_queue import kept, publish
 from integration.harness import ANSWER_S_MAX, Cluster, Node, wait_for
 from integration.helpers.disk_damage import lose_disk, store_of
 from integration.helpers.relayed_mode import not_relayed

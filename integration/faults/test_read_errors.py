@@ -9,7 +9,7 @@ import pytest
 from pika.exceptions import AMQPError
 
 from cluster.interfaces import GroupWrite
-from integration.faults.test_scattered_damage import fill, has_all, tag, wait_healed
+from integration.faults.kept_queue import fill, has_all, tag, wait_healed
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.bad_blocks import Disk, mounted
 from integration.helpers.disk_damage import store_of

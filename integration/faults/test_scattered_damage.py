@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import PROGRAM, READY_S_MAX, Cluster, Node, wait_for
+from integration.faults.kept_queue import MESSAGES, fill, has_all, tag, wait_healed
+from integration.harness import PROGRAM, READY_S_MAX, Cluster, wait_for
 from integration.helpers.disk_damage import (
     checkpoint_position,
     flip_bodies,
@@ -21,42 +22,12 @@ from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
 pytestmark = [pytest.mark.long, not_relayed("it damages every replica")]
 
-MESSAGES = 120
-"""With their size, enough for a checkpoint."""
-
-
-def tag(number: int) -> bytes:
-    """The middle of a message."""
-    return b"<%03d>" % number
-
-
-BODIES = [tag(number).center(100_000, b".") for number in range(MESSAGES)]
-
-
-def fill(cluster: Cluster, count: int = MESSAGES) -> None:
-    with connected(cluster.nodes[0]) as channel:
-        channel.confirm_delivery()
-        channel.queue_declare("kept", durable=True)
-        for body in BODIES[:count]:
-            channel.basic_publish("", "kept", body)
-    assert all(cluster.wait_caught_up(1, node) for node in cluster.nodes)
-
 
 def checkpoint_metadata(cluster: Cluster) -> None:
     with connected(cluster.nodes[0]) as channel:
         for number in range(MESSAGES):
             channel.exchange_declare(f"large{number}", durable=True, arguments={"padding": "." * 100_000})
     assert all(cluster.wait_caught_up(0, node) for node in cluster.nodes)
-
-
-def has_all(node: Node, count: int = MESSAGES) -> bool:
-    with connected(node) as channel:
-        return bool(channel.take("kept", count, READY_S_MAX) == BODIES[:count])
-
-
-def wait_healed(cluster: Cluster) -> None:
-    cluster.wait_ready()
-    assert wait_for(lambda: not list(cluster.directory.glob("*/data/store.damaged*")), READY_S_MAX)
 
 
 def heal(cluster: Cluster) -> None:

@@ -10,7 +10,7 @@ from integration.harness import Cluster, Node, wait_for
 from integration.helpers.disk_damage import flip_bodies, store_of
 from integration.helpers.relayed_mode import not_relayed
 from integration.nothing_lost import connected
-from tests.storage.test_scrub import flip, flip_all
+from tests.storage.damage import flip, flip_all
 
 pytestmark = not_relayed("it damages the replicas of the nodes that it asks")
 

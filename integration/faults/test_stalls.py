@@ -17,7 +17,7 @@ from integration.helpers import stalls
 from integration.helpers.relayed_mode import not_relayed
 from integration.kubernetes.clients import traffic
 from integration.nothing_lost import connected
-from integration.tools.test_dev import Dev
+from integration.tools.dev import Dev
 
 SILENCE_S_MAX = 15
 """The promise to clients: they get an answer or a close within this time."""

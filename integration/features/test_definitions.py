@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Iterator
-from pathlib import Path
 
 import pika
 import pika.exceptions
@@ -11,11 +10,10 @@ import pytest
 from bench.rabbitmq import Missing
 from integration.clients.blocking import Client
 from integration.differential.brokers import Address, rabbitmq
+from integration.features.exported import EXPORTED
 from integration.harness import HOST, Cluster, Node, temporary_directory, wait_for
 from integration.helpers.failover_scenario import confirming
 
-EXPORTED = Path(__file__).parents[2] / "tests/golden/definitions/rabbitmq-3.10.8.json"
-"""What a RabbitMQ exported that used all of its features."""
 LOGINS = (
     ("anna", "old secret", "shop"),
     ("cy", "pä$$ wörd", "pr/obe"),

@@ -1,13 +1,13 @@
 """Real processes join a cluster, move, are renamed, leave it and return."""
 
-import json
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from integration.harness import END_S_MAX, HOST, READY_S_MAX, SECRET, Cluster, Node, wait_for
+from integration.features.joining import address, peers, start, wait_logged, wait_members
+from integration.harness import END_S_MAX, HOST, READY_S_MAX, Cluster, Node, wait_for
 from node.cli.http_client import RequestError
 from node.cli.status import fetch
 from tests.management.advice import advice_of
@@ -19,42 +19,6 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     cluster = Cluster(tmp_path, 4)
     yield cluster
     cluster.close()
-
-
-def start(node: Node, **settings: object) -> None:
-    lines = {
-        "name": node.name,
-        "data": str(node.home / "data"),
-        "amqp": f"{HOST}:{node.amqp}",
-        "http": f"{HOST}:{node.http}",
-        "cluster": address(node),
-        "cluster_secret": SECRET,
-        "shards": 2,
-        **settings,
-    }
-    node.file.write_text("".join(f"{key} = {json.dumps(value)}\n" for key, value in lines.items()))
-    node.start()
-
-
-def address(node: Node) -> str:
-    return f"{HOST}:{node.cluster}"
-
-
-def peers(*nodes: Node) -> str:
-    return ",".join(f"{node.name}={address(node)}" for node in nodes)
-
-
-def wait_logged(node: Node, text: str) -> None:
-    assert wait_for(lambda: text in node.log(), READY_S_MAX), node.log()
-
-
-def wait_members(node: Node, expected: dict[str, int]) -> None:
-    """Wait until a node knows exactly these members by name and id, and all are up."""
-
-    def members() -> dict[str, int]:
-        return {each["name"]: each["id"] if each["is_up"] else 0 for each in node.status()["members"]}
-
-    assert wait_for(lambda: members() == expected, READY_S_MAX), f"{members()}\n{node.log()}"
 
 
 def test_one_node_grows_and_a_drained_node_returns_only_when_it_is_welcome(cluster: Cluster) -> None:

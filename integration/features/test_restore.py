@@ -12,7 +12,7 @@ import pytest
 
 from cluster.backup.restore import RestoredGroup
 from cluster.backup.stream import Entries, Header, Rows, read_records
-from integration.features.test_joining import peers, start, wait_logged, wait_members
+from integration.features.joining import peers, start, wait_logged, wait_members
 from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
 from node.config.settings import load
 from node.runtime.restore import restore

@@ -6,18 +6,12 @@ import pytest
 
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.release import FULL_NAME, PODS, Release
-from integration.kubernetes.test_scaling import SMALL, scale
+from integration.kubernetes.scenes import CLAIM, SMALL, scale
 from tests.backup import s3_server
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 MESSAGES = [f"order-{number}" for number in range(3)]
-CLAIM = """
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: backups}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
-"""
 
 
 @pytest.fixture

@@ -7,8 +7,7 @@ import pytest
 
 from integration.kubernetes.cluster import IMAGE, Json
 from integration.kubernetes.release import FULL_NAME, NAME, PODS, ROOT, Release
-from integration.kubernetes.test_backup import CLAIM
-from integration.kubernetes.test_scaling import SMALL
+from integration.kubernetes.scenes import CLAIM, SMALL
 from tests.helm.tool import CHART
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]

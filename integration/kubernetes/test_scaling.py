@@ -3,7 +3,6 @@
 import json
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 import pytest
@@ -11,19 +10,9 @@ import pytest
 from integration.kubernetes.cluster import Kubernetes
 from integration.kubernetes.network import MACHINES
 from integration.kubernetes.release import FULL_NAME, PODS, Release
-from integration.kubernetes.test_scenes import restarts
+from integration.kubernetes.scenes import SMALL, restarts, scale
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
-
-SMALL = "--set=cluster.shards=6,resources.requests.cpu=50m"
-
-
-def scale(release: Release, count: int, *arguments: str) -> None:
-    started = time.monotonic()
-    release.deploy("--reuse-values", f"--set=replicaCount={count}", *arguments)
-    release.wait_healthy()
-    assert sorted(release.members()) == [f"{FULL_NAME}-{number}" for number in range(count)]
-    print(f"\nreplicaCount={count}: {time.monotonic() - started:.0f} s", end="")
 
 
 def processes(release: Release, *names: str) -> list[tuple[str, int]]:

@@ -10,13 +10,9 @@ import pytest
 from integration.kubernetes.clients import Figures
 from integration.kubernetes.cluster import Json
 from integration.kubernetes.release import FULL_NAME, PODS, SELECTOR, Release
+from integration.kubernetes.scenes import CUT_S, SILENCE_S_MAX, restarts
 
 pytestmark = pytest.mark.timeout(900)
-
-SILENCE_S_MAX = 15
-"""The promise to clients when a pod or a link is cut off: they get an answer or a close within this time."""
-CUT_S = 20
-"""A cut lasts longer than that, so that its end cannot be what keeps the promise."""
 
 
 @contextlib.contextmanager
@@ -27,10 +23,6 @@ def scene(release: Release, name: str) -> Iterator[Figures]:
         release.wait_healthy()
     assert (figures.lost, figures.unmarked_duplicates, figures.stalled) == (0, 0, 0)
     assert [name for name, pod in release.pods().items() if restarts(pod)] == []
-
-
-def restarts(pod: Json) -> int:
-    return pod["status"]["containerStatuses"][0]["restartCount"]
 
 
 def identities(release: Release) -> set[str]:

@@ -9,8 +9,7 @@ from integration.kubernetes import cluster, network
 from integration.kubernetes.cluster import Json, Kubernetes
 from integration.kubernetes.programs import Missing
 from integration.kubernetes.release import PODS, WITH_MQTT, Release
-from integration.kubernetes.test_scaling import SMALL
-from integration.kubernetes.test_scenes import CUT_S, SILENCE_S_MAX, restarts
+from integration.kubernetes.scenes import CUT_S, SILENCE_S_MAX, SMALL, restarts
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 

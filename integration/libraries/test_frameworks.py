@@ -19,7 +19,7 @@ import pytest
 
 from integration.harness import READY_S_MAX, Cluster, Node, wait_for
 from integration.libraries.runner import FRAMEWORKS
-from integration.libraries.test_spring_amqp import variables as spring_variables
+from integration.libraries.spring import variables as spring_variables
 from integration.links.proxy import Proxy
 
 WINDOW = {"dedup-window": "10m"}

@@ -1,8 +1,6 @@
 """Spring AMQP on three nodes, with the properties of docs/guide/java.md. `pytest -s` prints the figures."""
 
 import contextlib
-import json
-import re
 import threading
 import time
 from collections.abc import Iterable, Iterator
@@ -10,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from integration.harness import HOST, READY_S_MAX, Cluster, wait_for
+from integration.harness import READY_S_MAX, Cluster, wait_for
 from integration.libraries.runner import SPRING_AMQP, SPRING_AMQP_LOAD
-from integration.stream.cluster import StreamCluster, stream_port
+from integration.libraries.spring import variables
+from integration.stream.cluster import StreamCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
 
-PAGE = Path(__file__).parents[2] / "docs/guide/java.md"
 DURABLE = "shared", "exclusive", "transacted", "stream", "amqp10"
 TEMPORARY = "anonymous", "auto-delete"
 """These queues may end with the connection, so their listeners only have to go on."""
@@ -32,24 +30,6 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
     with StreamCluster(tmp_path, nodes=3) as running:
         yield running
         assert running.tracebacks() == []
-
-
-def variables(cluster: Cluster) -> dict[str, str]:
-    page = PAGE.read_text()
-    for node in cluster.nodes:
-        page = page.replace(f"{node.name}:5672", f"{HOST}:{node.amqp}")
-    properties = dict(re.findall(r"^(spring\.rabbitmq\.\S+)=(.*)", page, re.MULTILINE))
-    assert properties["spring.rabbitmq.addresses"].count(HOST) == len(cluster.nodes)
-    first, second, third = cluster.nodes
-    ports = {"rabbitmq.stream": stream_port(first), "amqp.rabbitmq": second.amqp, "amqp": third.amqp}
-    for module, port in ports.items():
-        address = {"host": HOST, "port": port, "username": "guest", "password": "guest"}
-        properties |= {f"spring.{module}.{key}": value for key, value in address.items()}
-    return {
-        "SPRING_APPLICATION_JSON": json.dumps(properties),
-        "PORTS": ",".join(str(node.amqp) for node in cluster.nodes),
-        "STREAM_PORTS": ",".join(str(stream_port(node)) for node in cluster.nodes),
-    }
 
 
 def test_scenes(cluster: Cluster) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.raw_client import BODY, CONTENT, frame, method, short
-from integration.limits.test_many_messages import BURST, QUEUE, fill
+from integration.limits.many_messages import BURST, QUEUE, fill
 
 
 def with_id(number: int, exchange: str = "") -> bytes:

@@ -7,7 +7,7 @@ import pytest
 from integration.harness import READY_S_MAX, Cluster, wait_for
 from integration.helpers.raw_stream import OK, RawStream, open_stream_ports
 from integration.helpers.relayed_mode import not_relayed
-from integration.limits.test_many_messages import capped
+from integration.limits.many_messages import capped
 from tests.protocols.stream import frames
 
 CAP_BYTES = 320 << 20

@@ -9,7 +9,7 @@ import pytest
 
 from integration.harness import Cluster, Node, wait_for
 from integration.helpers.raw_client import Raw, method, short
-from integration.limits.test_many_messages import QUEUE, capped, expiring, fill
+from integration.limits.many_messages import QUEUE, capped, expiring, fill
 
 CAP_BYTES = 256 << 20
 BURST = 200

@@ -14,13 +14,13 @@ from pathlib import Path
 
 import pytest
 
-from integration.docs.test_guide import block
+from integration.docs.pages import block
 from integration.harness import HOST, READY_S_MAX, Cluster, Node, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.relayed_mode import not_relayed
 from integration.limits import neighbours
+from integration.limits.many_messages import capped
 from integration.limits.neighbours import Neighbour
-from integration.limits.test_many_messages import capped
 from node.broker.metadata.audit.trail import WINDOW_MS
 
 CAP_BYTES = 320 << 20

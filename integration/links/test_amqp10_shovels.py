@@ -16,7 +16,7 @@ from integration.links.amqp10_messages import LARGE_BYTES, assert_unchanged, num
 from integration.links.amqp10_peers import SMALL, ArtemisPeer, Peer, RabbitMqPeer, running
 from integration.links.numbered_queue import QUEUE
 from integration.links.proxy import Proxy
-from integration.links.test_operating import WAIT_S_MAX, await_link
+from integration.links.shovels import WAIT_S_MAX, await_link
 from integration.links.under_faults import FAULTS, HEARTBEAT_S, Amqp091Side, Trial, judge
 from integration.nothing_lost import connected
 from node.protocols.amqp10.wire.sections import (

@@ -1,6 +1,5 @@
 """Links as an operator meets them: the command line, the log, metrics, the alarm, limits, and a node that stops."""
 
-import os
 import re
 import shlex
 import urllib.request
@@ -12,12 +11,12 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from integration.harness import HOST, Cluster, Node, wait_for
+from integration.links.shovels import WAIT_S_MAX, await_link, fill, shovel
 from integration.nothing_lost import connected
 from node.cli.main import main
 from node.management.link_alarm import STALLED_S_MAX
 from node.net.tls.ca import CertificateAuthority
 
-WAIT_S_MAX = 30
 PAGE = Path(__file__).parents[2] / "docs/operations/links.md"
 Warren = Callable[..., str]
 
@@ -40,33 +39,6 @@ def warren(node: Node, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.M
 
     monkeypatch.setenv("WARREN_URL", f"http://guest:guest@{HOST}:{node.http}")
     return run
-
-
-def await_link(node: Node, name: str, **fields: object) -> Any:
-    def find() -> Any:
-        rows = node.api("GET", "links")
-        return next((row for row in rows if row["name"] == name and fields.items() <= row.items()), None)
-
-    row = wait_for(find, WAIT_S_MAX)
-    assert row, node.api("GET", "links")
-    return row
-
-
-def fill(node: Node, queue: str, count: int, size_bytes: int = 10) -> None:
-    with connected(node) as channel:
-        channel.queue_declare(queue, durable=True)
-        for _ in range(count):
-            channel.basic_publish("", queue, os.urandom(size_bytes))
-
-
-def shovel(node: Node, name: str, **keys: object) -> None:
-    """From the queue of its name."""
-    value = {"src-uri": "amqp://", "src-queue": name, "dest-uri": "amqp://"}
-    node.api(
-        "PUT",
-        f"parameters/shovel/%2F/{name}",
-        {"value": value | {key.replace("_", "-"): keys[key] for key in keys}},
-    )
 
 
 def metrics_of(node: Node, link: str) -> dict[str, Any]:

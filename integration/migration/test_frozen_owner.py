@@ -8,8 +8,8 @@ from amqp import Message
 from integration.harness import HOST, Cluster, wait_for
 from integration.links.proxy import Proxy
 from integration.links.under_faults import judge
+from integration.migration.arrivals import BODY_BYTES, take
 from integration.migration.manual import WAIT_S_MAX, add_vhost, channel_to, real_rabbitmq
-from integration.migration.test_live_rabbitmq import BODY_BYTES, take
 from node.cli.migrate.decisions import QueueName
 from node.cli.migrate.shovels import shovel_definition
 from node.links.uri import parse_uri

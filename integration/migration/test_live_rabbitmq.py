@@ -16,12 +16,12 @@ import pytest
 from amqp import Message
 
 from integration.clients.celery_tasks import make_app
-from integration.clients.test_celery import MODULE, worker
+from integration.clients.celery_worker import MODULE, worker
 from integration.harness import HOST, Cluster, Node, wait_for
+from integration.migration.arrivals import BODY_BYTES, take
 from integration.migration.manual import INSPECT, START, Command, add_vhost, channel_to, real_rabbitmq
 
 BACKLOG = int(os.environ.get("TEST_BACKLOG", "1000000"))
-BODY_BYTES = 256
 MOVE_S_MAX = 1200
 QUORUM = {"x-queue-type": "quorum"}
 KINDS: dict[str, dict[str, Any]] = {
@@ -97,24 +97,6 @@ def fill(old: Node) -> None:
             MOVE_S_MAX,
             1,
         )
-
-
-def take(node: Node, queue: str) -> list[int]:
-    numbers = []
-
-    def note(message: Message) -> None:
-        assert (
-            message.delivery_info["routing_key"] == f"key.{message.message_id}"
-            and len(message.body) == BODY_BYTES
-        )
-        numbers.append(int(message.message_id))
-
-    with channel_to(node, "shop") as channel:
-        count = channel.queue_declare(queue, passive=True).message_count
-        channel.basic_consume(queue, no_ack=True, callback=note)
-        while len(numbers) < count:
-            channel.connection.drain_events(timeout=60)
-    return numbers
 
 
 def arrived(node: Node) -> int:

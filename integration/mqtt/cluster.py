@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from integration.harness import HOST, IS_RELAYED, Cluster, Node
+from integration.helpers.cuttable_cluster import CuttableCluster
 from node.net.tls.ca import CertificateAuthority
 
 LISTENERS = {"mqtt": 5, "mqtts": 10, "web_mqtt": 15, "web_mqtts": 20}
@@ -40,3 +41,7 @@ class MqttCluster(Cluster):
         if node in self.nodes:
             lines |= {listener: f"{HOST}:{port(node, listener)}" for listener in LISTENERS}
         super()._write(node, {**lines, **settings})
+
+
+class CuttableMqttCluster(CuttableCluster, MqttCluster):
+    pass

@@ -11,7 +11,7 @@ import pytest
 
 from integration.harness import READY_S_MAX, Node, wait_for
 from integration.helpers.cuttable_cluster import CuttableCluster
-from integration.mqtt.cluster import MqttCluster
+from integration.mqtt.cluster import CuttableMqttCluster
 from integration.mqtt.device import V3, V5, Device
 from integration.mqtt.fleet import Roamer
 from integration.nothing_lost import connected
@@ -20,10 +20,6 @@ MORTALS = 12
 """Clients with a will at each node that fails: enough for a home in most shards."""
 PROGRESS = 30
 """Acknowledgements that each publisher gets between two steps."""
-
-
-class CuttableMqttCluster(CuttableCluster, MqttCluster):
-    pass
 
 
 class Scene:

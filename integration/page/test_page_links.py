@@ -6,7 +6,7 @@ from urllib.parse import quote
 import pytest
 
 from integration.harness import Cluster
-from integration.links.test_operating import fill, shovel
+from integration.links.shovels import fill, shovel
 from integration.page.browser import needs_browser, run_scenario
 
 ODD = "<img src=x onerror=alert(1)> 주문/#?%" + "long" * 30

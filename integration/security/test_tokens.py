@@ -22,7 +22,7 @@ from pika.exceptions import (
     ProbableAuthenticationError,
 )
 
-from integration.docs.test_operations_pages import DOCS, RUN_S_MAX, commands
+from integration.docs.pages import OPERATIONS, RUN_S_MAX, commands
 from integration.harness import HOST, Cluster, Node, wait_for
 from integration.helpers.bystander import undisturbed_bystander
 from integration.helpers.raw_client import HEADER, Raw
@@ -180,7 +180,7 @@ def run(command: list[str], directory: Path) -> None:
 
 def test_page_can_be_followed(tmp_path: Path) -> None:
     """From the key to the client."""
-    text = (DOCS / f"{PAGE}.md").read_text()
+    text = (OPERATIONS / f"{PAGE}.md").read_text()
     make_key, make_token = commands(PAGE)
     settings = re.findall(r"^```toml\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)[-1]
     client = re.findall(r"^```python\n(.*?)^```$", text, re.DOTALL | re.MULTILINE)[0]

@@ -17,8 +17,8 @@ from paho.mqtt import client as paho
 from paho.mqtt.enums import CallbackAPIVersion
 
 from integration.clients.celery_tasks import make_app
+from integration.clients.celery_worker import MODULE, worker
 from integration.clients.drivers import NODE_DIRECTORY
-from integration.clients.test_celery import MODULE, worker
 from integration.harness import ANSWER_S_MAX, HOST, Node
 from integration.mqtt.cluster import port
 

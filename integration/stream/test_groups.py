@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import READY_S_MAX, Node, wait_for
-from integration.libraries.test_faults import PROGRESS, Load
+from integration.libraries.load import PROGRESS, Load
 from integration.stream.clients import installed
 from integration.stream.cluster import behind_haproxy, read_over_amqp
 

@@ -15,7 +15,7 @@ from integration.harness import HOST, READY_S_MAX, Node, claim_ports, wait_for
 from integration.libraries.runner import install_package
 from integration.page.browser import needs_browser, run_scenario
 from integration.stream.clients import CLIENTS, RSTREAM
-from integration.tools.test_dev import Dev
+from integration.tools.dev import Dev
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(300)]
 

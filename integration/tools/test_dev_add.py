@@ -13,7 +13,7 @@ from pathlib import Path
 import pytest
 
 from integration.harness import claim_ports
-from integration.tools.test_dev import Dev, is_gone, run, wait_until
+from integration.tools.dev import Dev, is_gone, run, wait_until
 from tests.compatibility.releases import RELEASES, check_out_or_skip
 
 

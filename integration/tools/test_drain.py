@@ -5,7 +5,7 @@ from pathlib import Path
 
 from integration.harness import END_S_MAX, HOST, Cluster, Node
 from integration.helpers.relayed_mode import not_relayed
-from integration.tools.test_dev import run
+from integration.tools.dev import run
 
 
 @not_relayed("it drains a cluster down to one member")

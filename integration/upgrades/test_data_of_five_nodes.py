@@ -23,7 +23,7 @@ from integration.harness import END_S_MAX, PROGRAM, READY_S_MAX, wait_for
 from integration.helpers.raw_stream import open_stream_ports
 from integration.mqtt.cluster import MqttCluster
 from integration.nothing_lost import connected
-from integration.upgrades.test_upgrade_from_releases import RollingUpgrade
+from integration.upgrades.rolling import RollingUpgrade
 from tests.compatibility import releases
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(600)]

@@ -21,12 +21,12 @@ from integration.harness import HOST, PROGRAM, READY_S_MAX, Node, wait_for
 from integration.helpers.disk_damage import lose_disk
 from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.relayed_mode import not_relayed
+from integration.mqtt.cluster import CuttableMqttCluster
 from integration.mqtt.device import V3, V5
 from integration.mqtt.fleet import Roamer
-from integration.mqtt.test_faults import CuttableMqttCluster
 from integration.nothing_lost import STILL_S, connected
+from integration.upgrades.rolling import check_upgraded, store
 from integration.upgrades.round_trips import Amqp10RoundTrips, StompRoundTrips, StreamRoundTrips, stomp_port
-from integration.upgrades.test_upgrade_from_releases import check_upgraded, store
 from node.broker.version import Behaviour
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 

@@ -13,7 +13,7 @@ from integration.helpers.raw_stream import open_stream_ports
 from integration.helpers.traffic import PERSISTENT
 from integration.nothing_lost import connected
 from integration.scaling.load import Load
-from integration.upgrades.test_upgrade_from_releases import check_upgraded, store
+from integration.upgrades.rolling import check_upgraded, store
 from tests.compatibility.releases import NEWEST, check_out_or_skip, program
 
 BEFORE_SCALING = "0.3.0"

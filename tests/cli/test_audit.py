@@ -5,7 +5,10 @@ import json
 import pytest
 
 from node.cli.main import main
-from tests.cli.test_commands import Peer, peer  # noqa: F401 - a fixture
+from tests.cli.http_peer import (
+    Peer,
+    peer,  # noqa: F401
+)
 
 pytestmark = pytest.mark.usefixtures("one_parser", "peer")
 

@@ -8,7 +8,7 @@ from node.cli import api_client, progress_line
 from node.cli.main import main
 from node.cli.status import describe_scrub
 from node.management.scrubs import ScrubStatus
-from tests.cli.test_commands import Peer, peer
+from tests.cli.http_peer import Peer, peer
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 

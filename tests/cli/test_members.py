@@ -9,7 +9,7 @@ import pytest
 from node.cli import api_client, moves
 from node.cli.arguments import add_name_completer
 from node.cli.main import main
-from tests.cli.test_commands import Peer, peer
+from tests.cli.http_peer import Peer, peer
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 

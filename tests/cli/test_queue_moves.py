@@ -7,7 +7,7 @@ import pytest
 
 from node.cli import api_client, progress_line
 from node.cli.main import main
-from tests.cli.test_commands import Peer, peer
+from tests.cli.http_peer import Peer, peer
 
 __all__ = ["peer"]
 pytestmark = pytest.mark.usefixtures("one_parser")

@@ -7,7 +7,10 @@ import pytest
 
 from node.cli import api_client
 from node.cli.main import main
-from tests.cli.test_commands import Peer, peer  # noqa: F401 - a fixture
+from tests.cli.http_peer import (
+    Peer,
+    peer,  # noqa: F401
+)
 
 pytestmark = pytest.mark.usefixtures("one_parser")
 

@@ -9,7 +9,11 @@ import pytest
 from node.cli import api_client
 from node.cli.main import main
 from node.cli.status import render
-from tests.cli.test_commands import NOT_FOUND, Peer, peer  # noqa: F401 - a fixture
+from tests.cli.http_peer import (
+    NOT_FOUND,
+    Peer,
+    peer,  # noqa: F401
+)
 
 pytestmark = pytest.mark.usefixtures("one_parser", "peer")
 

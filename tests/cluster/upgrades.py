@@ -11,7 +11,7 @@ from typing import Any
 from cluster.multiraft.host import Host
 from cluster.replication.state_machine import ApplyContext, Row
 from cluster.replication.version import FIRST
-from tests.cluster.multiraft.test_host import GROUPS, Cluster, ListMachine
+from tests.cluster.multiraft.hosts import GROUPS, Cluster, ListMachine
 from tests.sim.world import SimNode, World
 
 NEWER = FIRST + 1

@@ -10,20 +10,11 @@ from node.session.flow_control import backpressure, charges
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker, user_with_permissions
 from tests.contract.client import DONE, REFUSED, WAITING
+from tests.contract.situations import RESERVE_BYTES, set_alarm
 
-RESERVE_BYTES = 128 << 10
 SHORTAGES = pytest.mark.parametrize(
     "shortage", [Health.LOW_ON_DISK, Health.LOW_ON_MEMORY], ids=["disk", "memory"]
 )
-
-
-def set_alarm(broker: Broker, shortage: Health, node: int = 1) -> None:
-    core = broker.cores[node]
-    core.host.health.set_shortage(shortage)
-    core.memory_reports.report(
-        *(Room(0, RESERVE_BYTES) if Health.LOW_ON_MEMORY in shortage else UNMEASURED_ROOM)
-    )
-    broker.wait(500)
 
 
 def fill_quota(broker: Broker) -> QueueRecord:

@@ -2,26 +2,12 @@
 
 import pytest
 
-from node.broker.metadata import changes
-from tests.contract.broker import VHOST, WITNESS, Broker
-from tests.contract.client import Client
+from tests.contract.broker import WITNESS, Broker
 from tests.contract.drivers import amqp10
-from tests.contract.test_shared_budgets import TRANSACTIONAL
+from tests.contract.fixtures import subscriber_under
+from tests.contract.situations import TRANSACTIONAL
 
-
-@pytest.fixture(params=["before", "after"])
-def subscriber_under(request: pytest.FixtureRequest, broker: Broker):
-    """Sets a policy before or after the client subscribes."""
-
-    def subscriber_under(definition: dict[str, object]) -> Client:
-        if not broker.dialect.has_topics or broker.dialect.variant == "clean":
-            pytest.skip("the subscription has no queue")
-        subscriber = broker.subscriber() if request.param == "after" else None
-        broker.change(changes.set_policy(0, VHOST, "limits", pattern="", definition=definition))
-        broker.wait(1_000)
-        return subscriber or broker.subscriber()
-
-    return subscriber_under
+__all__ = ["subscriber_under"]
 
 
 def test_rate_spaces_the_deliveries(broker: Broker, subscriber_under, sees) -> None:

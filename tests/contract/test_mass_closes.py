@@ -7,33 +7,14 @@ import pytest
 
 from node.broker.metadata import changes
 from node.session.clients import closes
-from node.session.clients.client import ClientSession
 from node.session.frontend import Frontend
 from tests.contract.broker import USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, Client
+from tests.contract.fixtures import WORK_MAX, ends
+
+__all__ = ["ends"]
 
 CLIENTS = 24
-WORK_MAX = 4
-
-
-@pytest.fixture
-def ends(monkeypatch: pytest.MonkeyPatch) -> Counter[int]:
-    """How many sessions have ended after each number of turns."""
-    monkeypatch.setattr(closes, "TURN_WORK_MAX", WORK_MAX)
-    counts, turns = Counter[int](), [0]
-    end, take_output = ClientSession.end, Frontend.take_output
-
-    def counted_end(session: ClientSession) -> None:
-        counts[turns[0]] += not session.ended
-        end(session)
-
-    def counted_turn(frontend: Frontend) -> object:
-        turns[0] += 1
-        return take_output(frontend)
-
-    monkeypatch.setattr(ClientSession, "end", counted_end)
-    monkeypatch.setattr(Frontend, "take_output", counted_turn)
-    return counts
 
 
 def _hang_up(broker: Broker, clients: list[Client]) -> None:

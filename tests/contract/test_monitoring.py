@@ -1,33 +1,20 @@
 """The metrics and the HTTP API know the clients of each protocol."""
 
 from collections import Counter
-from collections.abc import Callable
 from urllib.parse import quote
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from node.session.monitoring import stats
-from tests.contract.broker import USER, VHOST, Broker
+from tests.contract.broker import VHOST, Broker
 from tests.contract.driver import Dialect
-from tests.management.api.client import Response
-from tests.management.api.simulated import apis_of
+from tests.contract.fixtures import Get, get
 
-Get = Callable[[str], Response]
+__all__ = ["get"]
+
 LABELS = {"amqp10": "amqp10", "stomp": "STOMP 1.", "stream": "stream"}
 """How the label `protocol` begins, if it is not amqp091."""
-
-
-@pytest.fixture
-def get(broker: Broker) -> Get:
-    """Asks a node whose user has sent two messages to itself, and acked them."""
-    api, listener = apis_of(broker)[1], broker.shells[1].listener
-    api.here.socket_stats_of, api.here.name_of = listener.socket_stats, listener.name_of
-    client = broker.subscriber(user=USER)
-    for _ in range(2):
-        client.publish()
-    client.ack()
-    return lambda path: broker.loop.run_until_complete(api.request("GET", path))
 
 
 def test_messages_count_once_under_their_protocol_and_in_their_vhost(get: Get, dialect: Dialect) -> None:

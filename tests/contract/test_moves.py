@@ -4,8 +4,7 @@ import pytest
 
 from tests.contract.broker import WITNESS, Broker
 from tests.contract.client import DONE, WAITING
-from tests.contract.test_shared_budgets import TRANSACTIONAL
-from tests.contract.test_transactions import forwarding
+from tests.contract.situations import TRANSACTIONAL, forwarding
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 
 

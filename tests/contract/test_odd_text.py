@@ -23,18 +23,9 @@ from tests.contract.broker import (
 )
 from tests.contract.client import DONE
 from tests.contract.drivers import amqp091, main_dialects
+from tests.contract.situations import ODD
 from tests.management.api.simulated import apis_of
 
-ODD = (
-    "a\n2026-01-01 ERROR forged",
-    "a\r\x1b[2J\x7f\x85",
-    "a\0b",
-    "a\u2028\u202e\U0001f407",
-    "a\uffff",
-    "a\udc80\udcff",
-    "a\"'\\{}%s<b>,=",
-)
-"""Line breaks, a terminal's commands, NUL, rare Unicode, a noncharacter, no UTF-8, and the syntax of formats."""
 LISTS = (
     "connections",
     "channels",

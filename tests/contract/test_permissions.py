@@ -1,35 +1,12 @@
 """Each permission, whether the cluster stores it or a token carries it."""
 
-from collections.abc import Callable
-
 import pytest
 
-from node.broker.metadata import changes
-from tests.auth.oauth.signer import AUDIENCE, Signer
-from tests.contract.broker import ALL, NONE, USER, VHOST, WITNESS, Broker
-from tests.contract.client import DONE, REFUSED, Client
+from tests.contract.broker import WITNESS, Broker
+from tests.contract.client import DONE, REFUSED
+from tests.contract.fixtures import ACTIONS, limited
 
-ACTIONS = ("configure", "write", "read")
-
-
-@pytest.fixture(params=["stored", "token"])
-def limited(request: pytest.FixtureRequest, oauth_broker: Broker, signer: Signer) -> Callable[..., Client]:
-    """Connects a client that lacks one permission, or that may use only one topic."""
-    broker = oauth_broker
-
-    def stored(lacks: str = "", topic: str = "") -> Client:
-        broker.permit(**{action: NONE if action == lacks else ALL for action in ACTIONS})
-        if topic:
-            broker.change(
-                changes.set_topic_permission(0, USER, VHOST, "amq.topic", f"^{topic}$", f"^{topic}$")
-            )
-        return broker.client()
-
-    def token(lacks: str = "", topic: str = "") -> Client:
-        scopes = [f"{AUDIENCE}.{action}:{VHOST}/*/{topic or '*'}" for action in ACTIONS if action != lacks]
-        return broker.client("", signer.token(*scopes))
-
-    return stored if request.param == "stored" else token
+__all__ = ["limited"]
 
 
 def test_publishing_needs_write(oauth_broker: Broker, limited, sees) -> None:

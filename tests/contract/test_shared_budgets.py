@@ -12,8 +12,8 @@ from tests.contract.client import DONE, REFUSED, WAITING, Client
 from tests.contract.driver import Message
 from tests.contract.drivers import main_dialects
 from tests.contract.drivers.stream import OF_PUBLISHER
-from tests.contract.test_alarms import set_alarm
-from tests.management.test_status import status_of
+from tests.contract.situations import TRANSACTIONAL, set_alarm
+from tests.management.simulated_status import status_of
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames as stream
 
@@ -21,9 +21,6 @@ BUDGET_BYTES = 512 << 10
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": BUDGET_BYTES // 2}
 MAIN = pytest.mark.parametrize("dialect", main_dialects(), ids=str)
 VHOSTS = pytest.mark.parametrize("vhost", [VHOST, "other"])
-TRANSACTIONAL = pytest.mark.parametrize(
-    "dialect", [each for each in main_dialects() if each.has_transactions], ids=str
-)
 
 
 def neighbour(broker: Broker, vhost: str) -> Client:

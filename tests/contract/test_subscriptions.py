@@ -6,7 +6,7 @@ from cluster.replication.envelope import Health
 from tests.contract.broker import WITNESS, Broker
 from tests.contract.client import DONE, REFUSED, Client
 from tests.contract.drivers import dialects
-from tests.contract.test_alarms import set_alarm
+from tests.contract.situations import set_alarm
 
 DURABLE = pytest.mark.parametrize(
     "dialect", [each for each in dialects() if each.variant == "durable"], ids=str

@@ -1,22 +1,15 @@
 """A commit publishes nothing without its acks, and acknowledges nothing without its messages."""
 
 from node.broker.metadata import changes
-from tests.contract.broker import VHOST, WITNESS, Broker
-from tests.contract.client import DONE, REFUSED, Client
-from tests.contract.test_shared_budgets import TRANSACTIONAL
+from tests.contract.broker import VHOST, Broker
+from tests.contract.client import REFUSED
+from tests.contract.situations import TRANSACTIONAL, forwarding
 
 TIMEOUT_MS = 2_000
 
 
 def set_policy(broker: Broker, pattern: str, definition: dict[str, object]) -> None:
     broker.change(changes.set_policy(0, VHOST, "p", pattern=pattern, definition=definition))
-
-
-def forwarding(broker: Broker) -> Client:
-    """A client that has forwarded a delivery to the topic `t` and not committed."""
-    worker, publisher = broker.subscriber("orders"), broker.client(WITNESS)
-    assert (publisher.publish("orders"), worker.begin(), worker.forward()) == (DONE, DONE, DONE)
-    return worker
 
 
 def acks(broker: Broker) -> int:

@@ -1,8 +1,7 @@
 """The age of a queue that has moved."""
 
-from tests.sim.scenarios.test_backlog_moves import arrive
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_queue_moves import begin, record_of, with_queue
+from tests.sim.scenarios.moving import arrive, begin, with_queue
+from tests.sim.steps import record_of, step
 
 
 def test_only_copied_messages_need_a_read_and_it_does_not_wait_for_the_disk():

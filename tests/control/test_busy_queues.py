@@ -12,8 +12,7 @@ from cluster.roster import Roster
 from node.control.queue_moves.busy_queues import SETTLING_MS, BusyQueue, QueueBalancer
 from node.control.queue_moves.traffic import BUSY_WINDOWS_MIN, Traffic
 from node.control.queue_placement import PACKED_BYTES_MAX
-from tests.cluster.membership.test_planner import refined
-from tests.cluster.membership.test_swaps import usage_of
+from tests.cluster.membership.plans import refined, usage_of
 from tests.rosters import roster_of
 from tests.sweeps import sweep
 

@@ -13,7 +13,7 @@ from tests.amqp_client import Received
 from tests.broker.queues.driver import config
 from tests.leftovers import no_cycles
 from tests.protocols.mqtt.session.fleet import Fleet
-from tests.protocols.mqtt.session.test_succession import WILL
+from tests.protocols.mqtt.session.succession import WILL
 
 
 def forward_a_dead_letter(fleet: Fleet, _patch: pytest.MonkeyPatch) -> None:

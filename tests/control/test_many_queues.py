@@ -12,10 +12,10 @@ from node.control import jobs, quotas, reconciler
 from node.control.jobs import JobKind
 from node.management.stats.shard_levels import BacklogLevelCache
 from tests.control.lone_leader import LoneLeader
-from tests.control.test_storage_quota import BODY, LIMIT, Serving
+from tests.control.quota_scene import BODY, LIMIT, Serving
 from tests.node.single_node import SHARD, SingleNode
 from tests.protocols.mqtt.session.fleet import Fleet
-from tests.sim.scenarios.test_partitions import started, wait
+from tests.sim.steps import started, wait
 
 
 def calls_of(monkeypatch: pytest.MonkeyPatch, owner: Any, name: str) -> list[tuple[Any, ...]]:

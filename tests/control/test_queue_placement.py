@@ -16,10 +16,10 @@ from node.control.queue_placement import (
     choose_moves,
     packing_target,
 )
-from tests.cluster.membership.test_planner import refined
+from tests.cluster.membership.plans import refined
 from tests.rosters import roster_of
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import ready_cluster
+from tests.sim.steps import ready_cluster
 
 NINE = refined(roster_of(9, 16))
 

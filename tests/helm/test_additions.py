@@ -10,8 +10,8 @@ import pytest
 
 from node.config.settings import load
 from tests.helm.api_server import ApiServer, Json
+from tests.helm.chart import CASES, render
 from tests.helm.installation import Installation, install, install_with, release
-from tests.helm.test_chart import CASES, render
 from tests.helm.tool import CHART, helm, needs_helm, refusal
 
 pytestmark = needs_helm

@@ -4,18 +4,13 @@ import pytest
 
 from node.backup import keys
 from tests.helm.api_server import ApiServer, Json
+from tests.helm.chart import TO_S3, pod_of, release
 from tests.helm.installation import install
-from tests.helm.test_lifecycle import release
 from tests.helm.tool import CHART, helm, needs_helm, refusal
 
 pytestmark = needs_helm
 
-TO_S3 = "backup.schedule=@daily,backup.url=s3://mq/shop"
 CRON_JOB = "/apis/batch/v1/namespaces/sales/cronjobs/shop-warren-backup"
-
-
-def pod_of(cron_job: Json) -> Json:
-    return cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]
 
 
 @pytest.mark.parametrize(("values", "deadline_s"), [("", 21600), (",backup.activeDeadlineSeconds=0", None)])

@@ -6,19 +6,12 @@ from functools import partial
 import pytest
 
 from tests.helm.api_server import ApiServer
-from tests.helm.tool import CHART, helm, needs_helm, refusal
+from tests.helm.chart import CONFIG_MAP, STATEFUL_SET, release
+from tests.helm.tool import helm, needs_helm, refusal
 
 pytestmark = needs_helm
 
-CONFIG_MAP = "/api/v1/namespaces/sales/configmaps/shop-warren-formation"
 SECRET = "/api/v1/namespaces/sales/secrets/shop-warren-auth"
-STATEFUL_SET = "/apis/apps/v1/namespaces/sales/statefulsets/shop-warren"
-
-
-def release(server: ApiServer, action: str, *values: str) -> tuple[str, ...]:
-    """The arguments that install or upgrade the release `shop` with these values."""
-    where = ("--kube-apiserver", server.url, "--namespace", "sales", "--disable-openapi-validation")
-    return (action, "shop", str(CHART), *where, *(part for value in values for part in ("--set", value)))
 
 
 def uninstall(server: ApiServer) -> None:

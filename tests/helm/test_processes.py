@@ -2,7 +2,7 @@
 
 import pytest
 
-from tests.helm.test_options import install_with
+from tests.helm.installation import install_with
 from tests.helm.tool import CHART, needs_helm, refusal
 
 pytestmark = needs_helm

@@ -5,8 +5,8 @@ import re
 import pytest
 
 from tests.helm.api_server import ApiServer
+from tests.helm.chart import CONFIG_MAP, STATEFUL_SET, release
 from tests.helm.installation import install
-from tests.helm.test_lifecycle import CONFIG_MAP, STATEFUL_SET, release
 from tests.helm.tool import CHART, helm, needs_helm, refusal
 
 pytestmark = needs_helm

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from node.config.settings import Config
+from tests.helm.chart import TO_S3, pod_of
 from tests.helm.installation import Installation, install
-from tests.helm.test_backup_job import TO_S3, pod_of
 from tests.helm.tool import CHART, needs_helm, refusal
 
 pytestmark = needs_helm

@@ -19,7 +19,7 @@ from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.flow_control.output_budget import STALL_TIMEOUT_MS
 from tests.links import pair
-from tests.links.amqp10.test_queues import PUSH
+from tests.links.amqp10.ends import PUSH
 from tests.links.managed import Site
 from tests.links.mqtt.sites import Sites
 

@@ -3,7 +3,7 @@
 import pytest
 
 from node.links.interfaces import State
-from tests.links.test_link import BODIES, Scene
+from tests.links.queue_to_queue import BODIES, Scene
 
 
 @pytest.mark.parametrize(

@@ -19,10 +19,10 @@ from node.message.properties import AMQP10_ORIGINAL_HEADER, BasicProperties, dec
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire import sections
 from node.protocols.amqp10.wire.types import Symbol, Ubyte
-from tests.links.amqp10.test_queues import PULL
+from tests.links.amqp10.ends import PULL
 from tests.links.managed import Site, numbered
 from tests.links.pair import Wire
-from tests.links.test_streams import crash, write
+from tests.links.streams import crash, write
 from tests.protocols.amqp10.client import Client
 from tests.protocols.stream import frames as f
 

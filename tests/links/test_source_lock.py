@@ -7,7 +7,7 @@ from node.links.amqp.source import AmqpSource
 from node.links.amqp.source_lock import CONSUMERS_WAIT_MS_MAX, WAIT_MS_MAX
 from node.protocols.amqp091.wire import methods
 from tests.links.managed import Site, numbered
-from tests.links.test_streams import crash, write
+from tests.links.streams import crash, write
 
 URI = "amqp://guest:guest@there?heartbeat=0"
 """The tests end a frozen connection themselves."""

@@ -3,8 +3,6 @@
 All bodies are equal, so that no checksum helps. A stream that is not told of its rollback reuses its offsets.
 """
 
-import copy
-
 import pytest
 
 from cluster.backup.restore import restored_rows
@@ -17,30 +15,12 @@ from node.links.checkpointer import Checkpointer, resume_point_in
 from node.protocols.amqp091.wire import methods
 from tests.links import pair
 from tests.links.federation.sites import Sites
-from tests.links.federation.test_queue import Worker, work
+from tests.links.federation.workers import Worker, work
 from tests.links.managed import NAMES, Site
-from tests.links.test_streams import STREAM, crash, shovel, write
+from tests.links.streams import STREAM, crash, restart, shovel, snapshot, write
 from tests.node.single_node import SHARD
 
 FIRST = {"x-stream-offset": "first"}
-
-
-def snapshot(broker):
-    return copy.deepcopy(broker.disk.durable)
-
-
-def restart(broker, durable=None, version=NEWEST):
-    """With the disk as it was at a `snapshot`, or as it is."""
-    network = broker.network
-    tickers, network.tickers = network.tickers, []
-    for wire in network.wires:
-        if wire.broker is broker:
-            wire.cut()
-    network.settle()
-    network.tickers = tickers
-    broker.disk.durable = durable or broker.disk.durable
-    broker.disk.crash(0)
-    broker.start(version)
 
 
 def restart_here(site, durable=None, version=NEWEST):

@@ -10,27 +10,10 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from node.session.flow_control.memory_guard import Room
 from tests.links.federation.sites import Sites
-from tests.links.federation.test_queue import Worker, fill, work
+from tests.links.federation.workers import Worker, fill, work
 from tests.links.managed import Site, numbered
+from tests.links.streams import STREAM, crash, shovel, write
 from tests.sweeps import sweep
-
-STREAM = {"x-queue-type": "stream"}
-
-
-def write(site, *bodies, **arguments):
-    return site.there.queue("in", *bodies, queue_type="stream", **arguments)
-
-
-def shovel(site, start="first", seconds=3, **keys):
-    arguments = {} if start is None else {"x-stream-offset": start}
-    site.shovel(src_uri="amqp://there", src_consumer_args=arguments, seconds=seconds, **keys)
-
-
-def crash(site):
-    for wire in site.network.wires:
-        wire.cut()
-    site.manager.abort()
-    site.start_manager()
 
 
 @pytest.mark.parametrize(

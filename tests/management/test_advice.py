@@ -15,11 +15,11 @@ from node.management import alarms, membership_alarms
 from node.protocols.amqp091.wire.methods import QueueDelete
 from tests.management.advice import advice_of, command_in, named_after
 from tests.management.api.simulated import apis_of
-from tests.management.test_status import HOUR, DamagedMessage
+from tests.management.simulated_status import HOUR, DamagedMessage
 from tests.management.watched import Watched
+from tests.sim.faults.scripted import cut
 from tests.sim.recovery import recover
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
-from tests.sim.scenarios.test_queue_moves import record_of
+from tests.sim.steps import client_of, declare, publish, record_of, wait
 
 Remedy = Callable[[Watched, str], None]
 

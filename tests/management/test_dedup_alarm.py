@@ -5,7 +5,7 @@ import pytest
 from node.message.properties import BasicProperties
 from tests.management.api.simulated import apis_of
 from tests.management.watched import Watched
-from tests.sim.scenarios.test_partitions import client_of, declare
+from tests.sim.steps import client_of, declare
 
 
 @pytest.mark.parametrize("flag", ["durable", "exclusive"])

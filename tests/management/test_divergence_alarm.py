@@ -2,7 +2,7 @@
 
 from cluster.replication.checksums import Divergence
 from tests.management.watched import Watched
-from tests.sim.scenarios.test_partitions import client_of, declare
+from tests.sim.steps import client_of, declare
 
 
 def test_alarm_names_the_diverged_node_and_queues() -> None:

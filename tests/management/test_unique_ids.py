@@ -5,8 +5,7 @@ from typing import Any
 from tests.management.api.simulated import SimulatedApi, apis_of
 from tests.management.watched import Watched
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_unique_jobs import submit
+from tests.sim.steps import client_of, declare, started, submit_job, wait
 
 
 def test_a_backlog_gets_its_ids_when_deduplication_is_switched_on() -> None:
@@ -17,7 +16,7 @@ def test_a_backlog_gets_its_ids_when_deduplication_is_switched_on() -> None:
         assert api("PATCH", "queues/%2F/q", {"arguments": {"x-message-deduplication": is_on}}).status < 300
         watched.run(1_000)
         for job in jobs:
-            submit(client, "q", job)
+            submit_job(client, "q", job)
         client.flush()
         watched.run(1_000)
         shown = api("GET", "queues/%2F/q").json
@@ -34,7 +33,7 @@ def with_jobs(jobs: str, **queues: dict[str, Any]) -> tuple[SimCluster, Simulate
         declare(cluster, client_of(cluster, node), name, arguments, durable=True)
     client = client_of(cluster, 1)
     for job in jobs:
-        submit(client, next(iter(queues)), job)
+        submit_job(client, next(iter(queues)), job)
     client.flush()
     wait(cluster, 200)
     return cluster, apis_of(cluster)[3]
@@ -50,7 +49,7 @@ def test_a_move_counts_the_duplicates_of_its_own_messages() -> None:
     cluster, api = with_jobs("ababababab" + "ac", old={}, q=UNIQUE)
     publisher = client_of(cluster, 2)
     for _ in range(500):
-        submit(publisher, "q", "z")
+        submit_job(publisher, "q", "z")
     publisher.flush()
     assert move(api, limit=10) == (2, 8, 0)
     assert move(api) == (1, 1, 0)
@@ -109,7 +108,7 @@ def test_unique_until_is_checked_and_can_be_set_by_a_policy_or_live() -> None:
     for *request, ids_in_use in changes:
         assert api(*request).status < 300
         wait(cluster, 1_000)
-        submit(worker, "q", "a")
+        submit_job(worker, "q", "a")
         worker.amqp.get(1, "q")
         worker.flush()
         wait(cluster, 1_000)

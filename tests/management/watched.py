@@ -9,7 +9,7 @@ from node.core import NodeCore
 from node.management.interfaces import MoveStatus
 from node.management.status import CoreStatus
 from tests.management.advice import advice_of
-from tests.management.test_status import status_of
+from tests.management.simulated_status import status_of
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 

@@ -26,12 +26,11 @@ from node.broker.version import NEWEST
 from node.storage import bulk_load, standby_copy
 from node.storage.standby_copy import DiskCopy
 from tests.counting import counted
-from tests.multiplying.test_work import SLACK, SLACK_LINES
+from tests.multiplying.work import SLACK, SLACK_LINES
 from tests.multiplying.work_table import BLOCKS, NONE, Growth
 from tests.protocols.mqtt import client as mqtt
 from tests.sim.cluster import SimMqttClient
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
+from tests.sim.steps import client_of, declare, publish, started, step, wait
 from tests.sweeps import sweep
 
 FEW = 30

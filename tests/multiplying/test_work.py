@@ -15,14 +15,10 @@ from node.broker.queues.mqtt import handlers, lifecycle, queries
 from node.broker.queues.ordering import selection
 from node.broker.queues.streams import merging
 from node.errors import AmqpError
-from tests.multiplying.work import play, rows_of, worst_lines
+from tests.multiplying.work import SLACK, SLACK_LINES, play, rows_of, worst_lines
 from tests.multiplying.work_scenes import METADATA_SCENES, SHARD_SCENES, Scene
 from tests.multiplying.work_table import BLOCKS, METADATA_ROWS, NONE, SHARD_ROWS, Growth
 from tests.sweeps import sweep
-
-SLACK = 1.25
-SLACK_LINES = 100
-"""Blocks are cut elsewhere, and searches take a step more."""
 
 
 @pytest.fixture(autouse=True)

@@ -21,6 +21,9 @@ LATER_TURNS_MAX = 3
 """Of the turns that follow a command. Later ones repeat these, with less left to do."""
 SHOWN_MS_MIN = 100
 ROUNDS = 3
+SLACK = 1.25
+SLACK_LINES = 100
+"""Blocks are cut elsewhere, and searches take a step more."""
 
 
 def rows_of(scene: Scene) -> tuple[Row, ...]:

@@ -4,7 +4,8 @@ import asyncio
 import contextlib
 import os
 import stat
-from collections.abc import Awaitable
+import time
+from collections.abc import Awaitable, Callable
 
 import uvloop
 
@@ -36,3 +37,11 @@ def _open_sockets() -> set[int]:
             if stat.S_ISSOCK(status.st_mode):
                 inodes.add(status.st_ino)
     return inodes
+
+
+async def until(condition: Callable[[], bool], timeout_s: float = 30) -> float:
+    start = time.monotonic()
+    while not condition():
+        assert time.monotonic() - start < timeout_s, "it did not happen"
+        await asyncio.sleep(0.002)
+    return time.monotonic() - start

@@ -16,7 +16,7 @@ from node.net.websocket.transport import WebSocketTransport
 from node.protocols.mqtt.connection.connection import Connection as MqttConnection
 from node.protocols.stomp.connection.connection import Connection as StompConnection
 from tests.net.loops import run
-from tests.net.test_listener import Server
+from tests.net.recording_server import Server
 
 
 @pytest.fixture(autouse=True)

@@ -1,7 +1,6 @@
 """Headers of the PROXY protocol, by sections 2.1 and 2.2 of its specification."""
 
 import contextlib
-from ipaddress import ip_address
 
 import pytest
 from hypothesis import given
@@ -9,19 +8,9 @@ from hypothesis import strategies as st
 
 from node.config.addresses import Address, parse_networks
 from node.net.proxy_header import PROXY_SIGNATURES, V2_BYTES_MAX, BadHeaderError, parse_header
+from tests.net.proxy_client import SIX, TLVS, packed, v2
 
 FOUR = (Address("192.0.2.7", 4000), Address("192.0.2.1", 5672))
-SIX = (Address("2001:db8::7", 4000), Address("2001:db8::1", 5672))
-TLVS = b"\x02\x00\x06broker" + b"\xea\x00\x02\x01\x02" + b"\x04\x00\x00"
-
-
-def v2(rest: bytes, command: int = 0x21, protocol: int = 0x11) -> bytes:
-    return PROXY_SIGNATURES[1] + bytes((command, protocol)) + len(rest).to_bytes(2, "big") + rest
-
-
-def packed(ends: tuple[Address, Address]) -> bytes:
-    hosts = [ip_address(end.host).packed for end in ends]
-    return b"".join(hosts + [end.port.to_bytes(2, "big") for end in ends])
 
 
 @pytest.mark.parametrize(

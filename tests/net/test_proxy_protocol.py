@@ -11,23 +11,9 @@ import pytest
 from node.net import unfinished_handshakes
 from node.protocols.amqp091.session.session import AmqpSession
 from tests.net.loops import run
-from tests.net.test_listener import Server
-from tests.net.test_proxy_header import SIX, TLVS, packed, v2
-from tests.net.tls.test_transport import Server as TlsServer
-from tests.net.tls.test_transport import leave
-
-HEADER = b"PROXY TCP4 192.0.2.7 192.0.2.1 4000 5672\r\n"
-Streams = tuple[asyncio.StreamReader, asyncio.StreamWriter]
-
-
-@contextlib.asynccontextmanager
-async def connected(server: Server, data: bytes = b"") -> AsyncIterator[Streams]:
-    reader, writer = await asyncio.open_connection("127.0.0.1", server.port)
-    writer.write(data)
-    try:
-        yield reader, writer
-    finally:
-        await leave(writer)
+from tests.net.proxy_client import HEADER, SIX, TLVS, connected, packed, until_cut, v2
+from tests.net.recording_server import Server
+from tests.net.tls.echo_server import Server as TlsServer
 
 
 @contextlib.asynccontextmanager
@@ -40,11 +26,6 @@ async def serving(trusted: str, tls: TlsServer | None = None) -> AsyncIterator[S
         server.listener.close()
         if tls:
             tls.contexts.close()
-
-
-async def until_cut(reader: asyncio.StreamReader) -> None:
-    with contextlib.suppress(ConnectionResetError):
-        assert await reader.read() == b""
 
 
 @pytest.mark.parametrize(

@@ -14,11 +14,10 @@ from node.net import remains
 from node.net.websocket.transport import WebSockets
 from node.session.interfaces import Close, PauseReading, ResumeReading, Write
 from tests.net.loops import LOOPS, run
-from tests.net.test_listener import Server
-from tests.net.tls.test_transport import HOST
-from tests.net.tls.test_transport import Server as TlsServer
-from tests.net.websocket.test_transport import frame
-from tests.net.websocket.test_upgrade import endpoint, request
+from tests.net.recording_server import Server
+from tests.net.tls.echo_server import HOST
+from tests.net.tls.echo_server import Server as TlsServer
+from tests.net.websocket.samples import endpoint, frame, request
 
 SENT = bytes(range(256)) * 40
 LAYERS = ["tcp", "tls", "ws", "tls ws"]

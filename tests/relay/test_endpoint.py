@@ -16,8 +16,7 @@ from node.relay import effect_codec, payload
 from node.relay.frames import FrameCodec
 from node.relay.payload import Span
 from node.session.flow_control.memory_guard import Room
-from tests.relay.test_effect_codec import EFFECTS
-from tests.relay.test_record_cache import record
+from tests.relay.samples import EFFECTS, record
 from tests.sim.cluster import SimCluster
 
 SPAN = Span(5, 18, 0, 2)

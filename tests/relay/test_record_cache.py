@@ -3,17 +3,12 @@
 import pytest
 
 from cluster.interfaces import LostEntry
-from node.message.properties import BasicProperties
-from node.message.records import pack_record
 from node.relay import payload, record_cache
 from node.relay.payload import Span
 from node.relay.record_cache import RecordCache
+from tests.relay.samples import record
 
 GROUP = 1
-
-
-def record(number: int) -> bytes:
-    return pack_record("", "q", BasicProperties(), bytes(number))
 
 
 def add(cache: RecordCache, index: int, first: int, count: int, now_ms: int = 0) -> None:

@@ -17,7 +17,7 @@ from node.system.memory import MemoryAlarm, Reusable, Usage, usage
 from tests.links.pair import Network
 from tests.management.advice import advice_of
 from tests.net.loops import run
-from tests.net.test_listener import Server
+from tests.net.recording_server import Server
 
 MIB = 1 << 20
 

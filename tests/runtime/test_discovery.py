@@ -15,7 +15,7 @@ from node.runtime.local_roster import LocalRoster
 from node.runtime.resync import directory_history_of
 from node.storage.data_directory import claim
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_network import free_ports
+from tests.ports import free_ports
 
 
 @pytest.mark.parametrize(

@@ -7,7 +7,7 @@ import pytest
 from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.management.advice import advice_of
-from tests.session.delivery.test_stream_reader import offsets, reader, writer
+from tests.session.delivery.stream_clients import offsets, reader, writer
 from tests.session.loopback import Loopback
 
 

@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import closing
-from pathlib import Path
 from typing import Any
 
 import pytest
@@ -12,7 +11,7 @@ from cluster.backup.stream import Position
 from cluster.interfaces import GroupWrite
 from cluster.types import Configuration, Entry, EntryKind, HardState, SnapshotMeta
 from node.broker.version import NEWEST
-from node.config.settings import Config, load
+from node.config.settings import Config
 from node.runtime.restore import RestoreRefused, restore
 from node.runtime.restored_start import RestoredStart
 from node.storage import bulk_load, restored_store
@@ -20,15 +19,12 @@ from node.storage.cluster_records import ClusterRecords
 from node.storage.data_directory import StartupError, claim, has_data
 from node.storage.environment import Environment
 from node.storage.log_store import LmdbStore
+from tests.runtime.configs import config_of
 
 POSITION = Position(index=90, term=4, ts=1_000, version=NEWEST)
 ROWS = [(b"m%03d" % number, bytes([number]) * number * 200) for number in range(100)]
 ENTRIES = [Entry(index, 3, EntryKind.BATCH, 900, bytes([index]) * index * 300) for index in range(5, 91, 5)]
 PEERS = {"peers": "a=127.0.0.1:1,b=127.0.0.1:2", "cluster_secret": "s" * 32}
-
-
-def config_of(path: Path, **settings: Any) -> Config:
-    return load(None, {"name": "a", "data": str(path / "data"), **settings})
 
 
 def backup(entries: Any = ENTRIES, position: Position = POSITION) -> list[RestoredGroup]:

@@ -12,8 +12,8 @@ from cluster.repair.entry_repair import GIVE_UP_MS
 from node.runtime.resync import ResyncTask
 from node.storage.quarantine import quarantine, record_at_risk
 from node.storage.rebuild import DAMAGED_ENTRIES
-from tests.cluster.multiraft.test_host import ListMachine
-from tests.cluster.repair.test_entry_repair import GROUP, Damaged, KeepingMachine
+from tests.cluster.multiraft.hosts import ListMachine
+from tests.cluster.repair.scenes import GROUP, Damaged, KeepingMachine
 
 
 class Resyncing(Damaged):

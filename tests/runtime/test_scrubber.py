@@ -14,7 +14,8 @@ from node.storage.standby_copy import FOLDER
 from tests.management.advice import advice_of
 from tests.runtime.standby.sites import PASSWORD, in_loop, two_sites, unavailable, until
 from tests.storage.conftest import Harness, harness
-from tests.storage.test_scrub import filled, flip_all
+from tests.storage.contents import filled
+from tests.storage.damage import flip_all
 
 __all__ = ["filled", "harness"]
 

@@ -7,7 +7,7 @@ from tests.session.loopback import Loopback
 from tests.session.ready import watched
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_partitions import wait
+from tests.sim.steps import wait
 
 METADATA = 0
 

@@ -16,14 +16,14 @@ from node.session.monitoring import events, sender
 from node.session.pending_requests import Script, Task
 from node.session.worker import RETRY_MS_MAX, Worker
 from tests.control.lone_leader import LoneLeader
-from tests.management.api.resources.test_standby import report
+from tests.management.api.resources.primary import report
 from tests.management.api.simulated import apis_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.session.loopback import Loopback
-from tests.session.monitoring.test_events import Audit, declare, hold_shards
-from tests.session.monitoring.test_firehose import Traced
-from tests.sim.scenarios import test_queue_moves as moves
+from tests.session.monitoring.listeners import Audit, Traced, declare, hold_shards
+from tests.sim.scenarios.moving import Stream, begin, holders, is_at_rest, with_queue
+from tests.sim.steps import record_of, until
 
 
 class Bug(Exception):
@@ -153,12 +153,12 @@ def test_dead_letters_arrive_once_and_in_order(monkeypatch: pytest.MonkeyPatch) 
 
 
 def test_queue_moves_and_nobody_notices(monkeypatch: pytest.MonkeyPatch) -> None:
-    cluster, client = moves.with_queue()
-    stream, hit = moves.Stream(client, client, period_ms=20), plant(monkeypatch)
-    _, target = moves.begin(cluster)
-    moves.until(cluster, lambda: moves.record_of(cluster).group == target and moves.is_at_rest(cluster))
+    cluster, client = with_queue()
+    stream, hit = Stream(client, client, period_ms=20), plant(monkeypatch)
+    _, target = begin(cluster)
+    until(cluster, lambda: record_of(cluster).group == target and is_at_rest(cluster))
     assert {"MovingQueues._reach", "Transfer.run", "MoveCoordinator._end"} <= hit
-    assert moves.holders(cluster) == {target}
+    assert holders(cluster) == {target}
     stream.check()
 
 

@@ -34,7 +34,7 @@ from tests.sim.disk import GroupImage
 from tests.sim.features.base import FeaturePublisher, Plain
 from tests.sim.part import Part
 from tests.sim.run import STALL_TIMEOUT_MS, Run
-from tests.sim.scenarios.test_partitions import client_of, publish, wait
+from tests.sim.steps import client_of, publish, wait
 from tests.sim.world import SimNode
 
 RESTORES_MAX = 3

@@ -10,7 +10,7 @@ from node.broker.queues.commands import sync_point
 from node.broker.queues.moves import commands as moving
 from node.session.topology.moving_queues import MovingQueues
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_queue_moves import until
+from tests.sim.steps import until
 
 EACH_HALT = pytest.mark.parametrize("halt", ["before the seal", "before the claim", "before an abort"])
 

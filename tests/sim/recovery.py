@@ -28,10 +28,10 @@ from tests.amqp_client import Confirmed, Received
 from tests.broker.queues.whole_state import state_bytes
 from tests.sim.checks.history import Violation
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.faults.scripted import cut
 from tests.sim.run import Report
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_membership import settle
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, wait
+from tests.sim.scenarios.members import settle
+from tests.sim.steps import client_of, declare, publish, step, wait
 from tests.sim.world import SimNode
 
 ROUNDS_MAX = 400

@@ -9,7 +9,7 @@ from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
 from node.storage import flusher
 from tests.storage.conftest import FIRST, Harness, entries, entry
-from tests.storage.test_disk_space import filled
+from tests.storage.contents import fill_until_full
 
 ADDED = 2
 
@@ -71,7 +71,7 @@ def test_groups_that_are_added_on_a_full_disk_wait_for_space(
     harness: Harness, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(flusher, "RETRY_S", 0.002)
-    last, added = filled(harness), range(ADDED, 40)
+    last, added = fill_until_full(harness), range(ADDED, 40)
     for group in added:
         harness.store.add(group, FIRST, recovering=False)
     harness.write(*[GroupWrite(group, entries=entries(1, 2)) for group in added])

@@ -10,7 +10,7 @@ import lmdb
 
 from node.storage.quarantine import CLUSTER_LABEL_FILE, cluster_of
 from node.storage.rebuild import DAMAGED_ENTRIES, ENTRIES
-from tests.storage.test_damage import ROOT
+from tests.storage.damage import ROOT
 
 PROGRAM = """
 import os, signal, sys, threading

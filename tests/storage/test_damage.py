@@ -15,19 +15,10 @@ import pytest
 
 from cluster.interfaces import GroupWrite
 from cluster.types import HardState, SnapshotMeta
-from node.storage.environment import Environment
 from node.storage.errors import CorruptRow, DamagedStore
 from node.storage.lmdb import schema
-from node.storage.log_store import LmdbStore
-from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries, entry
-
-ROOT = Path(__file__).parents[2]
-
-
-def opened(path: Path) -> LmdbStore:
-    sizes = {"map_bytes": MAP_BYTES, "segment_bytes": SEGMENT_BYTES}
-    return LmdbStore(Environment(path, cluster="c", node="n1", sync=False, **sizes))
-
+from tests.storage.conftest import FIRST, MAP_BYTES, Harness, entries, entry
+from tests.storage.damage import ROOT, change_row, opened
 
 ENTRIES = 30
 
@@ -206,14 +197,6 @@ def test_missing_table_is_missed(copy: Path) -> None:
         opened(copy)
 
 
-def change_row(harness: Harness, index: int, at: int) -> None:
-    log = harness.environment.log(1)
-    with harness.environment.lmdb.begin(write=True) as txn:
-        row = bytearray(txn.get(schema.log_key(index), db=log))
-        row[at] ^= 0x80
-        txn.put(schema.log_key(index), bytes(row), db=log)
-
-
 def test_damaged_entry_is_repaired_by_a_live_row(harness: Harness) -> None:
     """The node goes on: the entry comes from another member, and is read and trimmed as if it were intact."""
     harness.write(GroupWrite(1, entries=entries(1, 6), hard_state=HardState(1, 1, 5)))
@@ -258,7 +241,8 @@ def test_wrong_term_is_found_when_the_log_is_loaded(harness: Harness, index: int
 
 ENDS = """
 import os, sys
-from tests.storage.test_damage import Path, opened
+from pathlib import Path
+from tests.storage.damage import opened
 path = Path(sys.argv[1])
 store = opened(path)
 os.truncate(path / "data.mdb", 8192)

@@ -15,8 +15,7 @@ from node.storage.errors import DiskFull, as_store_error
 from node.storage.journal.aio import AsyncWrite
 from tests.management.advice import advice_of
 from tests.storage.conftest import FIRST, SEGMENT_BYTES, Harness, entries, entry
-
-BODY = b"x" * 50_000
+from tests.storage.contents import BODY, fill_until_full
 
 
 @pytest.fixture(autouse=True)
@@ -25,23 +24,9 @@ def quick_attempts(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(writer, "RETRY_S", 0.002)
 
 
-def filled(harness: Harness) -> int:
-    """Write entries until LMDB has no space for the oldest segment. Returns the last index."""
-    harness.environment.lmdb.set_mapsize(2 << 20)
-    index = 0
-    while not harness.environment.space.stalled:
-        index += 1
-        harness.write(GroupWrite(1, entries=[entry(index, BODY)]))
-        harness.writer.flush_soon()
-        while harness.environment.journal.unflushed_bytes and not harness.environment.space.stalled:
-            harness.run()
-            os.sched_yield()
-    return index
-
-
 def test_store_without_space_waits_and_loses_nothing(harness: Harness) -> None:
     """It raises the alarm, can be read and closed, and has everything at the next start."""
-    last = filled(harness)
+    last = fill_until_full(harness)
     assert harness.store.is_full
     assert "writes of this node wait for space" in str(disk_alarm(harness.environment, 0))
     assert harness.store.view(1).entries(1, last + 1, 1 << 40) == entries(1, last + 1, BODY)
@@ -72,7 +57,7 @@ def test_disk_alarm_begins_at_once_and_ends_without_flickering(
 
 def test_trims_make_space_for_the_records_before_them(harness: Harness) -> None:
     """The purge stands behind the record for which LMDB has no space. Free pages count, though the file stays."""
-    last = filled(harness)
+    last = fill_until_full(harness)
     with advice_of("disk", lambda: disk_alarm(harness.environment, 1 << 20)):
         harness.write(GroupWrite(1, compact_to=last - 1, compact_term=1, trims=list(range(1, last))))
         while harness.environment.space.stalled:

@@ -20,23 +20,12 @@ from node.storage.flusher import UNFLUSHED_SEGMENTS_MAX
 from node.storage.journal import record
 from node.storage.journal.blocks import SECTOR_BYTES, file_bytes
 from node.storage.journal.journal import SEGMENTS
-from node.storage.lmdb import schema
 from node.storage.log_store import LmdbStore
 from tests.sim.disk import Disk
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entries, entry, finish
+from tests.storage.contents import snapshot, stored
 from tests.storage.group_life import GROUP, GroupLife, assert_alike, new_disk
 from tests.sweeps import sweep
-
-
-def stored(environment: Environment, group: int = 1) -> list[int]:
-    """Indexes of the log rows in LMDB."""
-    with environment.lmdb.begin() as txn, txn.cursor(environment.log(group)) as cursor:
-        split = [schema.split_log_key(key) for key in cursor.iternext(values=False)]
-    return [index for index, piece in split if piece == 0]
-
-
-def snapshot(index: int) -> SnapshotMeta:
-    return SnapshotMeta(index, 1, 1000 + index, FIRST, 1)
 
 
 def test_trimmed_entries_never_reach_lmdb(harness: Harness) -> None:

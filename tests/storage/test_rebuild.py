@@ -24,7 +24,7 @@ from node.storage.errors import ConfinedDamage, CorruptRow, DamagedStore, ReadEr
 from node.storage.lmdb import schema
 from node.storage.quarantine import quarantine
 from tests.storage.conftest import FIRST, MAP_BYTES, SEGMENT_BYTES, Harness, entry
-from tests.storage.test_damage import opened
+from tests.storage.damage import opened
 
 LAST = 8
 

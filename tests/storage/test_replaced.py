@@ -7,7 +7,7 @@ from cluster.types import EntryKind, HardState
 from node.storage.errors import CorruptRow
 from node.storage.lmdb import schema
 from tests.storage.conftest import FIRST, Harness, entries, entry
-from tests.storage.test_flusher import snapshot, stored
+from tests.storage.contents import snapshot, stored
 
 HOLLOW = entry(2, b"rest")._replace(kind=EntryKind.HOLLOW)
 

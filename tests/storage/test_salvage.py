@@ -7,7 +7,7 @@ from cluster.types import HardState
 from node.storage import salvage
 from node.storage.lmdb import schema
 from tests.storage.conftest import Harness, entries
-from tests.storage.test_damage import change_row
+from tests.storage.damage import change_row
 
 BODY = b"body" * 20_000
 

@@ -13,13 +13,17 @@ import pytest
 
 from cluster.interfaces import GroupWrite
 from cluster.packed_rows import PackedRows
-from cluster.types import HardState, SnapshotMeta
+from cluster.types import SnapshotMeta
 from node.storage.environment import Environment
 from node.storage.lmdb import schema
 from node.storage.scrub.segments import SEGMENT_NAMES, check_segment
 from node.storage.scrub.state import Cursor, Damage, DamageKind
 from node.storage.scrub.tables import check_table, table_names
 from tests.storage.conftest import FIRST, Harness, entries, entry
+from tests.storage.contents import fill, filled, flush
+from tests.storage.damage import flip, flip_all
+
+__all__ = ["filled"]
 
 SIZES = (21, 900, 9_000, schema.PIECE_BYTES_MAX - schema.ENTRY_HEAD_BYTES, 150_000)
 
@@ -35,18 +39,6 @@ def scrub(environment: Environment, rows_max: int = 50) -> list[Damage]:
     return found
 
 
-def flip(file: Path, at: int, bit: int = 0) -> None:
-    with file.open("r+b") as stream:
-        os.pwrite(stream.fileno(), bytes([os.pread(stream.fileno(), 1, at)[0] ^ 1 << bit]), at)
-
-
-def flip_all(file: Path, text: bytes) -> int:
-    data, at = file.read_bytes(), -1
-    while (at := data.find(text, at + 1)) >= 0:
-        flip(file, at)
-    return data.count(text)
-
-
 def place_of(harness: Harness, index: int) -> int:
     """Of an entry's row in LMDB's file. Unused space may have the same bytes."""
     file, head, at = harness.path / "data.mdb", schema.encode_entry(1, entry(index))[0], -1
@@ -56,29 +48,6 @@ def place_of(harness: Harness, index: int) -> int:
         flip(file, at)
         if is_used:
             return at
-
-
-def flush(harness: Harness) -> None:
-    harness.writer.flush_soon()
-    while harness.environment.journal.unflushed_bytes:
-        harness.run()
-        os.sched_yield()
-
-
-def fill(harness: Harness) -> None:
-    write = GroupWrite(1, entries=entries(1, 200), hard_state=HardState(0x5445524D, 1, 201))
-    write.entries += [entry(200, b"small entry"), entry(201, bytes(200_000) + b"large entry")]
-    write.checkpoint = SnapshotMeta(201, 1, 1, FIRST, 1)
-    write.checkpoint_rows = [(b"a", b"small row"), (b"bb", bytes(200_000) + b"large row")]
-    write.live_rows = [entry(5, b"hollow entry")]
-    harness.write(write)
-
-
-@pytest.fixture
-def filled(harness: Harness) -> Harness:
-    fill(harness)
-    flush(harness)
-    return harness
 
 
 @pytest.mark.parametrize(

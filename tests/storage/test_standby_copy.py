@@ -28,10 +28,9 @@ from node.storage.errors import DiskFull, StoreError
 from node.storage.lmdb import schema
 from node.storage.log_store import LmdbStore
 from node.storage.standby_copy import DiskCopy
-from tests.cluster.standby.following import follow, standby
-from tests.cluster.standby.test_follower import replace_messages
-from tests.runtime.test_restore import config_of
-from tests.sim.scenarios.test_backups import with_messages
+from tests.cluster.standby.following import follow, replace_messages, standby
+from tests.runtime.configs import config_of
+from tests.sim.steps import with_messages
 
 LARGE = bytes(range(256)) * 600
 """Three pieces."""

@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 from cluster.replication.version import FIRST
 from node.broker.exchanges.topic_trie import split_words
 from tests.broker.exchanges.driver import LoneExchange
-from tests.broker.exchanges.test_topic import naive_match
+from tests.broker.exchanges.topic_model import naive_match
 from tests.broker.metadata.driver import MetadataDriver, exchange
 
 LAMPS = ("hall.lamp", "hall.lamp.left", "kitchen.lamp", "kitchen.oven")

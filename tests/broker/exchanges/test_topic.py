@@ -7,20 +7,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.broker.exchanges.topic_trie import TopicTrie, split_words
+from tests.broker.exchanges.topic_model import naive_match
 from tests.counting import counted
 
 
 def bound(trie: TopicTrie[Any], key: str) -> list[Any]:
     return [each for node in trie.reached(key) for each in node.bound]
-
-
-def naive_match(pattern: list[str], words: list[str]) -> bool:
-    """The definition, by backtracking."""
-    if not pattern:
-        return not words
-    if pattern[0] == "#":
-        return any(naive_match(pattern[1:], words[skip:]) for skip in range(len(words) + 1))
-    return bool(words) and pattern[0] in ("*", words[0]) and naive_match(pattern[1:], words[1:])
 
 
 def matches(pattern: str, key: str) -> bool:

@@ -22,8 +22,8 @@ from node.broker.topics.subscriptions import (
 )
 from node.broker.version import Behaviour
 from node.errors import PreconditionFailed
+from tests.broker.metadata.checkpoints import as_rows, restored
 from tests.broker.metadata.driver import MetadataDriver
-from tests.broker.metadata.test_checkpoint import as_rows, restored
 
 ONE = Subscription(1)
 

@@ -9,7 +9,7 @@ from node.broker.exchanges.headers import HeadersPattern
 from node.broker.exchanges.topic_trie import split_words
 from node.broker.metadata import changes as commands
 from node.broker.metadata.vhost import ROUTE_CACHE_WEIGHT_MAX
-from tests.broker.exchanges.test_topic import naive_match
+from tests.broker.exchanges.topic_model import naive_match
 from tests.broker.metadata.driver import MetadataDriver, message, queue
 from tests.counting import counted
 from tests.sweeps import examples

@@ -7,20 +7,18 @@ from collections.abc import Iterator
 import pytest
 
 from cluster.replication.state_machine import ApplyContext
-from node.broker.queues import browse, commands, engine
+from node.broker.queues import commands, engine
 from node.broker.queues import machine as queue_machine
-from node.broker.queues.browse import START_POSITION, MessageState
+from node.broker.queues.browse import MessageState
 from node.broker.queues.checkpoint import layout
 from node.broker.queues.commands import MessageAction, MessageRange, Parts, QueueConfig
-from node.broker.queues.handlers import admission, reconfigure
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.state import dead_letter_outbox, delayed, lane, queue, refcounts
+from node.broker.queues.state import lane, refcounts
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue, enqueue_with, packed
-from tests.broker.queues.whole_state import state_bytes
+from tests.broker.queues.tiny_blocks import Q, seen, use_tiny_blocks, view
 from tests.sweeps import sweep
 
-Q = 7
 BLOCK_SECTIONS = {
     layout.READY_BLOCK,
     layout.DELAYED_BLOCK,
@@ -34,21 +32,6 @@ CONFIGS = (
     config(x_dead_letter_exchange="dead", x_max_length_bytes=400),
     config(),
 )
-
-
-def use_tiny_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
-    """So that a few messages reach all boundaries."""
-    for module in (lane, queue, delayed, admission):
-        monkeypatch.setattr(module, "BLOCK_RUNS", 3)
-    monkeypatch.setattr(dead_letter_outbox, "RUNS_PER_BLOCK", 2)
-    monkeypatch.setattr(refcounts, "PACK_ENTRIES_MIN", 1)
-    monkeypatch.setattr(refcounts, "COUNTED_RUNS_MAX", 2)
-    monkeypatch.setattr(reconfigure, "BACKFILL_RUNS_MAX", 4)
-    monkeypatch.setattr(browse, "DELAYED_AT_ONCE", 4)
-
-
-def seen(machine: QueueMachine, state: MessageState) -> list[browse.BrowsedRun]:
-    return [one for step in machine.browse(Q, state, START_POSITION) for one in step]
 
 
 def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
@@ -82,19 +65,6 @@ def draw_commands(draw: random.Random, driver: Driver) -> Iterator[Parts]:
         commands.purge(1, Q): 0.3,
     }
     yield from draw.choices(list(others), list(others.values()))
-
-
-def view(machine: QueueMachine) -> object:
-    return (
-        state_bytes(machine),
-        machine.checksums(0, 9),
-        dict(machine.live()),
-        machine.stored_bytes(Q),
-        machine.counts(Q),
-        machine.waiting(Q),
-        seen(machine, MessageState.READY),
-        seen(machine, MessageState.DELAYED),
-    )
 
 
 def random_history(seed: int) -> Driver:

@@ -10,7 +10,7 @@ from cluster.replication.state_machine import ApplyContext
 from node.broker.queues import commands
 from node.broker.queues.machine import QueueMachine
 from tests.broker.queues.driver import HEADER_BYTES, Driver
-from tests.broker.queues.test_checkpoint import random_log
+from tests.broker.queues.random_log import random_log
 from tests.broker.queues.whole_state import state_bytes
 
 ALL = 1000
@@ -70,7 +70,7 @@ def test_parts_cover_all_queues_once() -> None:
 def test_checksum_is_the_same_under_other_hash_seeds() -> None:
     """Replicas are other processes."""
     code = (
-        "from tests.broker.queues.driver import Driver; from tests.broker.queues.test_checkpoint import random_log;"
+        "from tests.broker.queues.driver import Driver; from tests.broker.queues.random_log import random_log;"
         "driver = Driver(); random_log(driver, seed=5, steps=80); print(driver.machine.checksums(0, 1000))"
     )
     outputs = {

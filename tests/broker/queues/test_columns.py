@@ -15,7 +15,7 @@ from node.broker.queues.state import consumer
 from node.broker.queues.state.runs import size_of
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import HEADER_BYTES, Driver, config, enqueue_with, packed, replies, slices_of
-from tests.broker.queues.test_blocks import Q, seen, use_tiny_blocks, view
+from tests.broker.queues.tiny_blocks import Q, seen, use_tiny_blocks, view
 from tests.sweeps import sweep
 
 CONFIGS = (

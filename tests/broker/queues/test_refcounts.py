@@ -11,7 +11,7 @@ from node.broker.queues.state import packed, refcounts
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.refcounts import EntryRefCounts, LiveSnapshot
 from node.broker.queues.state.runs import COUNT, LOG_INDEX, PLAIN_TRAITS, Run
-from tests.broker.queues.test_blocks import use_tiny_blocks
+from tests.broker.queues.tiny_blocks import use_tiny_blocks
 from tests.counting import counted
 
 

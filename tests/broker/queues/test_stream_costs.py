@@ -10,7 +10,7 @@ from node.broker.queues.streams import merging
 from node.broker.queues.streams.commands import MERGE_LAYOUT
 from node.control.merger import MERGES
 from tests.broker.queues.driver import config, enqueue_with
-from tests.broker.queues.test_streams import UID, Scene
+from tests.broker.queues.stream_scene import UID, Scene
 from tests.control.lone_leader import LoneLeader
 
 

@@ -9,7 +9,7 @@ from node.broker.queues.streams import merging
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.queues.streams.groups import ANSWER_TIMEOUT_MS
 from tests.broker.queues.replicas import START_MS
-from tests.broker.queues.test_streams import FIRST, UID, Scene
+from tests.broker.queues.stream_scene import FIRST, UID, Scene
 
 
 class Group(Scene):

@@ -15,8 +15,7 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import forgetting, names
 from node.broker.queues.streams.stream import StoredOffset
 from tests.broker.queues.driver import config, replies
-from tests.broker.queues.test_stream_publishers import with_saved_names
-from tests.broker.queues.test_streams import FIRST, UID, Scene
+from tests.broker.queues.stream_scene import FIRST, UID, Scene, with_saved_names
 
 
 def test_each_command_takes_a_name_beyond_the_limit_of_1_0(monkeypatch):

@@ -17,8 +17,8 @@ from node.broker.queues.streams import publishers
 from node.broker.queues.streams.commands import Seek, StreamFacts, Whence
 from node.broker.queues.streams.stream import Stream
 from node.broker.version import Behaviour
-from tests.broker.queues.driver import Driver, config, enqueue_with, replies
-from tests.broker.queues.test_streams import FIRST, UID, Scene
+from tests.broker.queues.driver import enqueue_with, replies
+from tests.broker.queues.stream_scene import FIRST, UID, Scene, with_saved_names
 from tests.broker.queues.whole_state import state_bytes
 
 DAY_MS = 86_400_000
@@ -162,15 +162,6 @@ def test_a_group_of_the_last_release_ignores_all_of_it(monkeypatch):
         *streams.attach_reader(attach, FIRST, b"g", partition=-1),
     )
     assert (scene.submit(new), state_bytes(scene.machine)) == ([], before)
-
-
-def with_saved_names(count):
-    driver = Driver()
-    driver.queue(UID, config(x_queue_type="stream"))
-    driver.run(*[streams.declare_publisher(9, UID, b"%0200d" % number) for number in range(count)])
-    driver.checkpoint()
-    assert not driver.machine.is_save_due
-    return driver
 
 
 def test_forgotten_names_free_their_memory_with_a_checkpoint_that_comes_at_once():

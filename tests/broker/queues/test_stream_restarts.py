@@ -13,7 +13,7 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import groups, merging, readers
 from node.broker.queues.streams.commands import Seek, Whence
 from tests.broker.queues.driver import enqueue_with
-from tests.broker.queues.test_streams import UID, Scene
+from tests.broker.queues.stream_scene import UID, Scene
 from tests.sim.checks.queues import audit
 from tests.sweeps import sweep
 

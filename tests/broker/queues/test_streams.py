@@ -4,9 +4,8 @@ import random
 
 import pytest
 
-from cluster.types import Entry
 from node.broker.argument_tables import encode_table
-from node.broker.effects import Deliver, Recall, Rejection, Reply
+from node.broker.effects import Recall, Rejection
 from node.broker.queues import commands, engine, retention
 from node.broker.queues.commands import links
 from node.broker.queues.legacy import name_limits
@@ -16,59 +15,9 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import merging, overtaking
 from node.broker.queues.streams.commands import Seek, Whence
 from node.broker.version import NEWEST, Behaviour
-from node.control.merger import MERGES
-from tests.broker.queues.driver import config, enqueue_with
-from tests.broker.queues.replicas import START_MS, Replicas
-from tests.control.lone_leader import LoneLeader
-
-UID = 7
-FIRST = Seek(Whence.FIRST)
-
-
-class Scene(Replicas):
-    """Checks each delivery against what was published at its offset."""
-
-    def __init__(self, **arguments):
-        super().__init__()
-        self.published, self.got = [], {}
-        self.do(commands.create_queue(0, UID, config(x_queue_type="stream", **arguments)))
-
-    @property
-    def stream(self):
-        return self.machine.stream(UID)
-
-    def do(self, command):
-        return self.note(self.submit(command))
-
-    def note(self, effects):
-        for _, effect in effects:
-            for piece in effect.slices if isinstance(effect, Deliver) else ():
-                offsets = range(piece.first_id - 1, piece.first_id - 1 + piece.count)
-                assert list(self.bodies(piece)) == [self.published[offset] for offset in offsets]
-                self.got[effect.consumer] += offsets
-        return next((effect.value for _, effect in effects if isinstance(effect, Reply)), None)
-
-    def publish(self, *sizes, **options):
-        bodies = [(b"%d." % number * size)[:size] for number, size in enumerate(sizes, len(self.published))]
-        self.published += bodies
-        self.do(enqueue_with([UID], len(sizes), b"".join(len(b).to_bytes(8) + b for b in bodies), **options))
-
-    def attach(self, number, start=FIRST, name=b"", prefetch=0):
-        self.got[number] = []
-        attach = commands.attach(
-            9, number, number, UID, prefetch=prefetch, no_ack=False, exclusive=False, priority=0
-        )
-        return self.do(streams.attach_reader(attach, start, name))
-
-    def ack(self, number, first, last):
-        self.do(commands.settle(number, [(first + 1, last + 1)]))
-
-    def merges(self):
-        """What the leader would submit now."""
-        leader = LoneLeader(
-            MERGES, lambda index: Entry(index=index, term=1, kind=0, ts=0, data=self._log[index])
-        )
-        return leader.step(self.machine)
+from tests.broker.queues.driver import enqueue_with
+from tests.broker.queues.replicas import START_MS
+from tests.broker.queues.stream_scene import FIRST, UID, Scene
 
 
 @pytest.fixture(autouse=True)

@@ -8,15 +8,7 @@ from cluster.membership.leader_balancer import PEER_STABLE_MS, TRANSFER_BACKOFF_
 from cluster.multiraft.group_runner import RESEND_MS
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.envelope import Health
-from tests.cluster.multiraft.test_host import Cluster
-
-GROUP = 1
-
-
-def with_leader() -> tuple[Cluster, int]:
-    cluster = Cluster(seed=1, nodes=4)
-    cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
-    return cluster, cluster.hosts[1].groups[GROUP].leader
+from tests.cluster.multiraft.hosts import GROUP, with_leader
 
 
 def test_transfer_waits_for_a_membership_change() -> None:

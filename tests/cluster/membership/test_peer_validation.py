@@ -30,7 +30,7 @@ from cluster.replication.origin import BATCH_HEADER, BOOT_MAX, EPOCH_SHIFT, ORIG
 from cluster.replication.version import FIRST, encode
 from cluster.roster import NODE_ID_MAX
 from cluster.types import TRANSIENT_GROUP_BASE, Configuration, Entry, EntryKind, SnapshotMeta
-from tests.cluster.multiraft.test_host import Cluster
+from tests.cluster.multiraft.hosts import Cluster
 
 FAR = 1 << 50
 NO_NODE = NODE_ID_MAX + 1

@@ -7,30 +7,13 @@ from itertools import combinations
 
 import pytest
 
-from cluster.membership.planner import add_and_regroup_shards, colocated_pairs, plan
+from cluster.membership.planner import colocated_pairs, plan
 from cluster.membership.roster_changes import admit, set_profile, set_replicas, set_state
 from cluster.membership.usage import Usage
 from cluster.roster import LeaveReason, Placement, Profile, Roster, State
+from tests.cluster.membership.plans import NINE, SHARDS, grown, moved_votes, planned, refined
 from tests.rosters import roster_of, with_active
 from tests.sweeps import sweep
-
-SHARDS = 16
-
-
-def planned(roster: Roster, down: tuple[int, ...] = ()) -> Roster:
-    """The next roster of a cluster that has carried out this one."""
-    voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
-    return replace(roster, placements=plan(roster, [n for n in roster.members if n not in down], voting))
-
-
-def refined(roster: Roster, size_bytes: int = 0) -> Roster:
-    voting = {gid: placement.voters for gid, placement in enumerate(roster.placements)}
-    return add_and_regroup_shards(planned(roster), voting, Usage(stored=dict.fromkeys(voting, size_bytes)))
-
-
-def grown(roster: Roster, state: State = State.ACTIVE, zone: str = "", host: str = "") -> Roster:
-    node = roster.next_id
-    return set_state(admit(roster, Profile(f"n{node}", host=host, zone=zone), ()), node, state)
 
 
 def in_zones(zones: str) -> Roster:
@@ -38,12 +21,6 @@ def in_zones(zones: str) -> Roster:
     for node, zone in enumerate(zones, start=1):
         roster = set_profile(roster, node, Profile(f"n{node}", host=f"h{node}", zone=zone))
     return roster
-
-
-def moved_votes(before: Roster, after: Roster) -> int:
-    return sum(
-        len({*b.voters} - {*a.voters}) for a, b in zip(before.placements, after.placements, strict=True)
-    )
 
 
 def spread(counts: Counter[int], roster: Roster) -> int:
@@ -191,9 +168,6 @@ def test_plan_is_as_well_spread_as_can_be_and_rests(seed: int) -> None:
         for voters, _ in roster.placements[1:]:
             assert len(voters) == count and {*voters} <= {*active}
             assert colocated_pairs(roster, voters) == best
-
-
-NINE = with_active(roster_of(3, SHARDS), *[f"n{node}+{process}" for node in (1, 2, 3) for process in (2, 3)])
 
 
 def test_processes_of_one_node_share_its_votes_and_add_none() -> None:

@@ -1,7 +1,6 @@
 """Load and disk balance by swaps, come to rest, and respect the room of each node."""
 
 import random
-from collections import Counter
 from dataclasses import replace
 
 import pytest
@@ -9,36 +8,13 @@ import pytest
 from cluster.membership.planner import add_and_regroup_shards, plan
 from cluster.membership.roster_changes import set_state
 from cluster.membership.swaps import IMBALANCE_MS_MIN, Swapper, swap
-from cluster.membership.usage import Usage
 from cluster.roster import LeaveReason, Roster, State
-from tests.cluster.membership.test_planner import NINE, grown, moved_votes, refined
+from tests.cluster.membership.plans import GIB, NINE, borne, grown, moved_votes, refined, usage_of
 from tests.rosters import roster_of
 from tests.sweeps import sweep
 
-GIB = 1 << 30
 BUSY = 20_000
 SIX = refined(roster_of(6, 16))
-
-
-def usage_of(
-    roster: Roster,
-    load: dict[int, int] | None = None,
-    stored: dict[int, int] | None = None,
-    disks: dict[int, int] | None = None,
-) -> Usage:
-    """Shards that are not named are idle and empty, and disks that are not named have 100 GiB."""
-    nothing = dict.fromkeys(range(1, roster.shard_count + 1), 0)
-    usage = Usage(nothing | (load or {}), nothing | (stored or {}))
-    held = borne(roster, usage.stored)
-    usage.free = {node: (disks or {}).get(node, 100 * GIB) - held[node] for node in roster.members}
-    return usage
-
-
-def borne(roster: Roster, amounts: dict[int, int]) -> Counter[int]:
-    total: Counter[int] = Counter()
-    for gid, amount in amounts.items():
-        total.update(dict.fromkeys(roster.placements[gid].voters, amount))
-    return total
 
 
 def voting_of(roster: Roster) -> dict[int, tuple[int, ...]]:

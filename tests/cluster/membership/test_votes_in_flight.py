@@ -5,8 +5,7 @@ from dataclasses import replace
 from cluster.membership.reconfiguration import Reconfiguration
 from cluster.replication.envelope import Health
 from cluster.roster import Placement, Roster
-from tests.cluster.membership.test_leadership_transfers import GROUP, with_leader
-from tests.cluster.multiraft.test_host import Cluster
+from tests.cluster.multiraft.hosts import GROUP, Cluster, with_leader
 
 
 def with_voters(roster: Roster, leader: int, *others: int) -> Roster:

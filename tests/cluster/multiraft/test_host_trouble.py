@@ -1,7 +1,6 @@
 """The host: duties that were forgotten, clocks that were fooled, pipelines into memory that stood still."""
 
 import random
-from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from typing import Any
 
@@ -13,61 +12,16 @@ from cluster.repair.snapshot_senders import NO_PROGRESS_GRACE_MS
 from cluster.replication.envelope import Envelope, Expect
 from cluster.replication.origin import BATCH_BYTES_MAX, CommandPipeline
 from cluster.replication.read_barriers import BARRIER_RETRY_MS
-from cluster.replication.state_machine import ApplyContext, Row, StateMachine
 from cluster.replication.steps import TurnBudget
 from cluster.replication.transient_group import TURN_BYTES_MAX, TransientGroup
 from cluster.replication.version import FIRST
 from cluster.types import TRANSIENT_GROUP_BASE, Configuration, GroupId
 from node.relay.frames import FrameCodec
-from tests.cluster.multiraft.test_host import Cluster
+from tests.cluster.multiraft.hosts import Cluster, CountingMachine
 from tests.rosters import roster_of
 from tests.sim.disk import Disk
 
 START_MS = 1_700_000_000_000
-
-
-class CountingMachine(StateMachine):
-    """Counts what it is told, and replies with the index."""
-
-    version = 1
-    is_save_due = is_counting = False
-
-    def __init__(self) -> None:
-        self.applied = 0
-        self.gone: list[int] = []
-
-    def blank(self) -> "CountingMachine":
-        return CountingMachine()
-
-    def understands(self, data: bytes, offset: int) -> bool:
-        return True
-
-    def apply(self, meta: ApplyContext, data: bytes, offset: int) -> list[Any]:
-        self.applied += len(data) - offset
-        return [meta.index] if len(data) > offset else []
-
-    def origin_gone(self, meta: ApplyContext) -> list[Any]:
-        self.gone.append(meta.origin)
-        return []
-
-    def live(self) -> Mapping[int, int]:
-        return {}
-
-    def serves(self) -> bool:
-        return False
-
-    def take_dead(self) -> list[int]:
-        return []
-
-    def checkpoint(self, *, full: bool) -> list[Row]:
-        return []
-
-    def checksums(self, start: int, size: int) -> tuple[dict[int, int], int]:
-        """Nothing to compare."""
-        return {}, 0
-
-    def restore(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
-        pass
 
 
 class OneHost:

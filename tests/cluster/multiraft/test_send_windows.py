@@ -14,7 +14,7 @@ from cluster.replication import compactor
 from cluster.replication.envelope import Envelope
 from cluster.replication.state_machine import ApplyContext
 from cluster.types import GUARANTEED_INFLIGHT_BYTES, Configuration, Entry, SnapshotMeta
-from tests.cluster.multiraft import test_host
+from tests.cluster.multiraft import hosts
 from tests.sim.disk import Disk
 from tests.sim.world import SimNode
 from tests.sweeps import sweep
@@ -24,7 +24,7 @@ LARGE_BYTES = 2 * GUARANTEED_INFLIGHT_BYTES
 PADDING = bytes(LARGE_BYTES)
 
 
-class Machine(test_host.ListMachine):
+class Machine(hosts.ListMachine):
     def understands(self, data: bytes, offset: int) -> bool:
         return True
 
@@ -33,7 +33,7 @@ class Machine(test_host.ListMachine):
         return super().apply(meta, data[: offset + 8] if len(data) > LARGE_BYTES else data, offset)
 
 
-class Cluster(test_host.Cluster):
+class Cluster(hosts.Cluster):
     """Its windows take one large entry. `sent` counts the large appends and batches for each node."""
 
     def __init__(self, seed: int = 1) -> None:
@@ -78,7 +78,7 @@ class Cluster(test_host.Cluster):
 
 @pytest.fixture(autouse=True)
 def _many_groups(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(test_host, "GROUPS", GROUPS)
+    monkeypatch.setattr(hosts, "GROUPS", GROUPS)
 
 
 def test_message_for_all_groups_is_copied_for_one_at_a_time() -> None:

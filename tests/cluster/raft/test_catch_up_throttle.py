@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from cluster.raft import catch_up_throttle
-from tests.cluster.multiraft.test_host import Cluster, ListMachine
+from tests.cluster.multiraft.hosts import Cluster, ListMachine
 from tests.sim.world import SimNode
 
 MISSED = 30

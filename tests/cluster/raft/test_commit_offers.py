@@ -5,21 +5,7 @@ import pytest
 from cluster.raft.membership import Operation
 from cluster.raft.rpc import AppendReply, Heartbeat, HeartbeatReply
 from tests.cluster.raft.network import Network
-
-
-def proposed(voters: int = 3, learners: tuple[int, ...] = ()) -> Network:
-    """All members have the entry `x`, and none has it durably. No reply to it reaches the leader."""
-    group = Network(voters, learners)
-    group.elect(1).propose(b"x")
-    group.is_cut = lambda message: isinstance(message, AppendReply)
-    exchange(group)
-    return group
-
-
-def exchange(group: Network) -> None:
-    group.pump()
-    while group.deliver():
-        group.pump()
+from tests.cluster.raft.staging import exchange, proposed
 
 
 @pytest.mark.parametrize("order", [(1, 2), (2, 1)])

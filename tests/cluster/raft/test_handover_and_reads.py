@@ -5,7 +5,7 @@ import pytest
 from cluster.raft.ready import ReadState, Role
 from cluster.raft.rpc import HeartbeatReply, ReadIndex, TimeoutNow
 from tests.cluster.raft.network import ELECTION_TICKS, Network
-from tests.cluster.raft.test_membership import REMOVE
+from tests.cluster.raft.staging import REMOVE
 
 
 def test_lead_goes_to_a_member_that_is_up_to_date() -> None:

@@ -19,9 +19,7 @@ from cluster.raft.rpc import AppendReply, HeartbeatReply, InstallSnapshot, Timeo
 from cluster.types import Configuration, EntryKind, SnapshotMeta
 from tests.cluster.raft.disk import Saved
 from tests.cluster.raft.network import ELECTION_TICKS, Member, Network
-from tests.cluster.raft.test_elections import answers, append, entry, role, with_log
-
-VOTER, LEARNER, REMOVE = Operation.ADD_VOTER, Operation.ADD_LEARNER, Operation.REMOVE
+from tests.cluster.raft.staging import LEARNER, REMOVE, VOTER, answers, append, entry, role, with_log
 
 
 @pytest.mark.parametrize(

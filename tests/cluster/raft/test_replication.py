@@ -11,7 +11,7 @@ from cluster.raft.rpc import AppendEntries, AppendReply, Heartbeat, HeartbeatRep
 from cluster.types import Configuration, EntryKind, HardState
 from tests.cluster.raft.disk import Disk
 from tests.cluster.raft.network import Member, Network
-from tests.cluster.raft.test_elections import answers, append, entry, with_log
+from tests.cluster.raft.staging import answers, append, entry, with_log
 
 
 def appends(messages: Sequence[object], target: int) -> list[AppendEntries]:

@@ -7,7 +7,7 @@ from cluster.raft.ready import ReadState
 from cluster.raft.rpc import AppendReply, Heartbeat, HeartbeatReply, RaftMessage, ReadIndex, ReadIndexReply
 from cluster.types import Configuration
 from tests.cluster.raft.network import Network
-from tests.cluster.raft.test_commit_offers import proposed
+from tests.cluster.raft.staging import proposed
 
 
 def messages_of_read(group: Network, node: int) -> list[type]:

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from cluster.replication.checksums import Divergence
-from tests.cluster.multiraft.test_host import Cluster
+from tests.cluster.multiraft.hosts import Cluster
 from tests.sim.world import SimNode
 
 GROUP = 1

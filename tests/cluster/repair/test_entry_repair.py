@@ -1,46 +1,12 @@
 """Damaged rows of entries come back from other members."""
 
-from collections.abc import Mapping
-
 import pytest
 
 from cluster.interfaces import LostEntry, RepairPending
 from cluster.repair.entry_repair import RETRY_MS
 from cluster.replication.envelope import RepairReply, RepairRequest
-from tests.cluster.multiraft.test_host import Cluster, ListMachine
-
-GROUP = 1
-NUMBERS = 8
-
-
-class KeepingMachine(ListMachine):
-    """Needs the data of all its entries for ever."""
-
-    def live(self) -> Mapping[int, int]:
-        return {index: 1 for index, _, _ in self.reports}
-
-
-class Damaged(Cluster):
-    """Three hosts with some entries on all disks; node 3 is down, and `index` is one of the entries."""
-
-    def __init__(self, monkeypatch: pytest.MonkeyPatch, machine: type[ListMachine] = KeepingMachine) -> None:
-        monkeypatch.setattr("tests.cluster.multiraft.test_host.ListMachine", machine)
-        super().__init__(seed=1)
-        self.run(2_000)
-        for _ in range(NUMBERS):
-            self.submit(1, GROUP)
-            self.run(100)
-        self.index = self.machines[1][GROUP].reports[NUMBERS // 2][0]
-        self.world.crash(3)
-
-    def run(self, ms: int) -> None:
-        """Let time pass."""
-        self.world.run(until_ms=self.world.now_ms + ms)
-
-    def damage(self, *nodes: int) -> None:
-        """Damage the row of the entry on the disks of these nodes."""
-        for node in nodes:
-            self.world.nodes[node].disk.damage(GROUP, self.index)
+from tests.cluster.multiraft.hosts import Cluster, ListMachine
+from tests.cluster.repair.scenes import GROUP, NUMBERS, Damaged, KeepingMachine
 
 
 def test_node_applies_a_damaged_entry_when_another_member_has_given_it_back(
@@ -139,7 +105,7 @@ def test_a_leader_steps_down_when_a_snapshot_needs_an_entry_out_of_its_reach(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The leader reaches only a member that lags, and the third member, which has the entry, reaches both others."""
-    monkeypatch.setattr("tests.cluster.multiraft.test_host.ListMachine", KeepingMachine)
+    monkeypatch.setattr("tests.cluster.multiraft.hosts.ListMachine", KeepingMachine)
     monkeypatch.setattr("cluster.replication.compactor.CHECKPOINT_ENTRIES", 20)
     cluster = Cluster(seed=1)
     world, machines = cluster.world, cluster.machines

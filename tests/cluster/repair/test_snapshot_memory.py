@@ -8,7 +8,7 @@ from cluster.repair.snapshot import PARTS_IN_FLIGHT_MAX
 from cluster.repair.snapshot_senders import NO_PROGRESS_GRACE_MS, STALLED_MS_MAX
 from cluster.replication.envelope import Health, SnapshotOffer, SnapshotPart
 from cluster.replication.state_machine import Row
-from tests.cluster.repair.test_snapshot_pace import (
+from tests.cluster.repair.scenes import (
     ENTRY_BYTES,
     LATE,
     PASS,
@@ -16,7 +16,7 @@ from tests.cluster.repair.test_snapshot_pace import (
     SHARDS,
     BacklogMachine,
     Copy,
-    small_limits,  # noqa: F401 - a fixture
+    small_limits,  # noqa: F401
 )
 from tests.sim.disk import Disk
 

@@ -4,7 +4,7 @@ import pytest
 
 from cluster.multiraft.host import Host
 from cluster.replication.version import RELEASE_0_4
-from tests.cluster.multiraft.test_host import Cluster
+from tests.cluster.multiraft.hosts import Cluster
 
 GROUP = 1
 ACK, MESSAGE = 1, 2

@@ -3,7 +3,7 @@
 import pytest
 
 from cluster.replication.origin import BATCH_HEADER, PIPELINED_BATCH_BYTES_MIN, CommandPipeline
-from tests.cluster.multiraft.test_host import Cluster
+from tests.cluster.multiraft.hosts import Cluster
 
 GROUP = 1
 COMMAND = (bytes(8),)

@@ -15,7 +15,7 @@ from node.broker.version import NEWEST
 from tests.cluster.standby.memory_copy import MemoryCopy
 from tests.sim.checks.queues import state_of
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_partitions import wait
+from tests.sim.steps import client_of, publish, step, wait
 
 
 def standby() -> tuple[Follower, MemoryCopy]:
@@ -66,3 +66,13 @@ def check_equal(cluster: SimCluster, copy: MemoryCopy) -> None:
         assert state_of(machine) == state_of(group.machine)
         assert set(machine.live()) <= set(copy.entries[gid])
         assert max(copy.entries[gid], default=0) <= cut.index
+
+
+def replace_messages(cluster: SimCluster) -> None:
+    client = client_of(cluster, 1)
+    client.amqp.purge(1, "q")
+    step(cluster, client, 100)
+    assert publish(cluster, client, "q", 2) == [True] * 2
+    for group in cluster.cores[1].host.groups.values():
+        group.compactor.request_checkpoint()
+    wait(cluster, 100)

@@ -8,12 +8,17 @@ from cluster.backup import export
 from cluster.backup.stream import BackupFailed, Entries, decode
 from cluster.standby.follower import RETRY_MS, Follower
 from node.broker.version import NEWEST
-from tests.cluster.standby.following import begin_round, check_equal, follow, frames, standby
-from tests.cluster.standby.test_follower import replace_messages
+from tests.cluster.standby.following import (
+    begin_round,
+    check_equal,
+    follow,
+    frames,
+    replace_messages,
+    standby,
+)
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backups import with_messages
-from tests.sim.scenarios.test_partitions import client_of, publish
-from tests.sim.scenarios.test_rollback import restart_all
+from tests.sim.faults.scripted import restart_all
+from tests.sim.steps import client_of, publish, with_messages
 
 
 @pytest.fixture(autouse=True)

@@ -17,23 +17,18 @@ from cluster.backup.stream import (
 from cluster.standby import follower as module
 from cluster.standby.follower import Follower, Refused
 from node.broker.version import NEWEST
-from tests.cluster.standby.following import answer, begin_round, check_equal, follow, frames, standby
+from tests.cluster.standby.following import (
+    answer,
+    begin_round,
+    check_equal,
+    follow,
+    frames,
+    replace_messages,
+    standby,
+)
 from tests.cluster.standby.memory_copy import MemoryCopy
-from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backups import with_messages
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, publish, wait
-from tests.sim.scenarios.test_rollback import restart_all
-
-
-def replace_messages(cluster: SimCluster) -> None:
-    client = client_of(cluster, 1)
-    client.amqp.purge(1, "q")
-    step(cluster, client, 100)
-    assert publish(cluster, client, "q", 2) == [True] * 2
-    for group in cluster.cores[1].host.groups.values():
-        group.compactor.request_checkpoint()
-    wait(cluster, 100)
+from tests.sim.faults.scripted import restart_all
+from tests.sim.steps import with_messages
 
 
 def content(copy: MemoryCopy) -> object:

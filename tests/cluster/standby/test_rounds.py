@@ -11,13 +11,13 @@ from cluster.replication import cut_changes, hollow
 from cluster.standby.follower import Follower
 from node.control import hollower
 from tests.cluster.standby.following import answer, begin_round, check_equal, follow, frames, standby
+from tests.sim.backups import begin, finish
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios import test_hollowing
-from tests.sim.scenarios.test_backups import Load, begin, finish, holds_nothing, run_until, with_messages
-from tests.sim.scenarios.test_backups_across_nodes import fill, is_released, messages_in, spread
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_membership import settle
-from tests.sim.scenarios.test_partitions import client_of, cut, publish, started, wait
+from tests.sim.faults.scripted import cut
+from tests.sim.scenarios import sparse_entries
+from tests.sim.scenarios.backed_up import Load, fill, holds_nothing, is_released, messages_in, spread
+from tests.sim.scenarios.members import settle
+from tests.sim.steps import client_of, publish, run_until, started, step, wait, with_messages
 
 
 def whole_groups(cluster: SimCluster, follower: Follower, node: int = 1) -> list[int]:
@@ -158,12 +158,12 @@ def test_primary_hollows_between_rounds_and_the_copy_does_after_its_commit(
 ) -> None:
     monkeypatch.setattr(hollower, "ROUND_INTERVAL_MS", 100)
     cluster, (early, copy), (late, other) = started(1, 1), standby(), standby()
-    client = test_hollowing.fill(cluster)
+    client = sparse_entries.fill(cluster)
     follow(cluster, early)
-    test_hollowing.purge(cluster, client)
+    sparse_entries.purge(cluster, client)
     seen = []
     copy.on_step = lambda _: seen.extend(map(hollow.hollowed_at_index, copy.entries[1].values()))
-    assert follow(cluster, early).size_bytes < test_hollowing.WHOLE_BYTES // 10
+    assert follow(cluster, early).size_bytes < sparse_entries.WHOLE_BYTES // 10
     follow(cluster, late)
     check_equal(cluster, copy)
     assert copy.entries[1] == other.entries[1]

@@ -12,9 +12,9 @@ from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_network import free_ports, until
-
-HOST = "127.0.0.1"
+from tests.cluster.transport.ends import HOST, certificate_files, make_certificate
+from tests.net.loops import until
+from tests.ports import free_ports
 
 
 class Pair:
@@ -53,25 +53,17 @@ class Pair:
             await network.close()
 
 
-def make(ca: CertificateAuthority, name: str, host: str = HOST) -> PeerCertificate:
-    return PeerCertificate(*contents(ca, name, host))
-
-
-def contents(ca: CertificateAuthority, name: str, host: str = HOST) -> list[bytes]:
-    return [file.read_bytes() for file in (*ca.make(name, [host]), ca.file)]
-
-
 def test_nodes_of_one_ca_connect(tmp_path: Path) -> None:
     """Also after both have got certificates of another CA: the first one goes on all the time."""
     ca = CertificateAuthority(tmp_path)
-    one, two = make(ca, "n1"), make(ca, "n2")
+    one, two = make_certificate(ca, "n1"), make_certificate(ca, "n2")
 
     async def run() -> None:
         async with Pair(one, two) as pair:
             await until(lambda: sorted(pair.up) == [1, 2])
             other = CertificateAuthority(tmp_path / "other")
-            one.replace(*contents(other, "n1"))
-            two.replace(*contents(other, "n2"))
+            one.replace(*certificate_files(other, "n1"))
+            two.replace(*certificate_files(other, "n2"))
             await pair.restart_second()
             await until(lambda: sorted(pair.up) == [1, 2])
 
@@ -84,10 +76,10 @@ def test_node_that_cannot_prove_who_it_is_stays_out(
 ) -> None:
     """Whatever is wrong with it, the log of a node says so."""
     ca = CertificateAuthority(tmp_path)
-    one = make(ca, "n1")
+    one = make_certificate(ca, "n1")
     two = {
-        "authority": lambda: make(CertificateAuthority(tmp_path / "other"), "n2"),
-        "host": lambda: make(ca, "n2", "n2.example.com"),
+        "authority": lambda: make_certificate(CertificateAuthority(tmp_path / "other"), "n2"),
+        "host": lambda: make_certificate(ca, "n2", "n2.example.com"),
         "plain": lambda: None,
     }[wrong]()
 

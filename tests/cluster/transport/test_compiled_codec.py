@@ -26,7 +26,7 @@ from cluster.replication.envelope import (
 )
 from cluster.transport.codec import compiled_codec, parse, serialize
 from cluster.types import Configuration, Entry, SnapshotMeta
-from tests.cluster.transport.test_codec import MESSAGES, PEER_MESSAGES, full_envelope
+from tests.cluster.transport.samples import MESSAGES, PEER_MESSAGES, full_envelope
 
 pytest.importorskip("cluster.transport._codec")
 compiled = compiled_codec()

@@ -18,8 +18,9 @@ from cluster.transport.address_hints import decode_hints, encode_hints
 from cluster.transport.discovery import Discovery
 from cluster.transport.servicer import PeerServicer
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_discovery import identity
-from tests.cluster.transport.test_network import End, free_ports, until
+from tests.cluster.transport.ends import End, identity
+from tests.net.loops import until
+from tests.ports import free_ports
 
 HERE, OTHER = "127.0.0.1", "127.0.0.2"
 NEVER = ["never"]

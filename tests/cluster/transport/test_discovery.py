@@ -11,21 +11,12 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
 from cluster.transport.discovery import Discovery
 from cluster.transport.handshake import OLDER_RELEASE_TEXT
-from cluster.transport.hello import SERVICE, STREAM_METHOD, LocalIdentity
+from cluster.transport.hello import SERVICE, STREAM_METHOD
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
-from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_network import free_ports, until
-
-RECORD = BootstrapRecord("c1", ("s1", "s2"))
-QUIET = ConnectionEvents(lambda _node, _boot, _version: None, lambda _node, _refused: None)
-
-
-def identity(
-    node: int, *, mark: int = 0, remembers: int = 0, record: BootstrapRecord | None = RECORD
-) -> LocalIdentity:
-    discovery_reply = DiscoveryReply(f"s{node}", record, remembers, 5)
-    return LocalIdentity("c", node, 10 + node, lambda: mark, lambda _: discovery_reply, secret=SECRET)
+from tests.cluster.transport.ends import QUIET, RECORD, identity
+from tests.net.loops import until
+from tests.ports import free_ports
 
 
 def test_discovery_returns_the_reply_of_each_peer() -> None:

@@ -5,7 +5,7 @@ import pytest
 from cluster.transport import EVENT_ENGINE_OFF_FLAGS
 from cluster.transport.fallback import TUNED_GRPCIO_RELEASE, describe_fallback
 from cluster.transport.polled import TESTED_RELEASES
-from tests.cluster.transport.test_network import ROOT
+from tests.cluster.transport.ends import ROOT
 
 
 def test_the_locked_grpcio_has_both_tunings() -> None:

@@ -17,8 +17,10 @@ from cluster.transport.hello import BULK, CONTROL, LocalIdentity, hello_frame
 from cluster.transport.legacy import notes
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET, proved_call
-from tests.cluster.transport.test_codec import PEER_MESSAGES, full_envelope
-from tests.cluster.transport.test_network import End, free_ports, until
+from tests.cluster.transport.ends import End
+from tests.cluster.transport.samples import PEER_MESSAGES, full_envelope
+from tests.net.loops import until
+from tests.ports import free_ports
 
 DATA = st.lists(st.one_of(st.binary(max_size=200), st.sampled_from([127, 128, 16383, 16384]).map(bytes)))
 ENVELOPES = st.builds(

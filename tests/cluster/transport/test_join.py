@@ -2,8 +2,6 @@
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -16,73 +14,26 @@ from cluster.membership import roster_changes
 from cluster.membership.bootstrap import BootstrapRecord
 from cluster.replication.envelope import Envelope
 from cluster.replication.version import FIRST
-from cluster.roster import LeaveReason, Profile, Roster
+from cluster.roster import LeaveReason, Profile
 from cluster.transport import resolver, servicer
 from cluster.transport.authentication import PROOF_KEY
-from cluster.transport.hello import ANY_NODE_ID, LocalIdentity
 from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
-from cluster.transport.network import Network
 from cluster.transport.seeds import NO_ANSWER_TEXT, Seed, Seeds
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import lose_headers
-from tests.cluster.transport.test_certificates import HOST, make
-from tests.cluster.transport.test_discovery import QUIET, RECORD, identity
-from tests.cluster.transport.test_network import free_ports, until
-from tests.rosters import roster_of
+from tests.cluster.transport.ends import FIRST_ROSTER, HOST, RECORD, Member, joiner, make_certificate, running
+from tests.net.loops import until
+from tests.ports import free_ports
 
-FIRST_ROSTER = roster_of(1, 1)
 PROFILE = Profile("n2", "n2:7672", "machine", "zone", "s2")
 GROWN = replace(roster_changes.admit(FIRST_ROSTER, PROFILE, []), revision=1)
 SHRUNK = replace(roster_changes.remove(GROWN, 2, LeaveReason.DRAINED), revision=2)
 
 
-class Member:
-    """A node whose links follow its roster. Node N listens on `ports[N - 1]`."""
-
-    def __init__(self, node: int, roster: Roster, ports: list[int], **fields: Any) -> None:
-        self.roster, self._node, self._ports = roster, node, ports
-        self.received: list[Envelope] = []
-        own = replace(
-            identity(node, mark=99, remembers=7, record=fields.pop("record", RECORD)),
-            cluster_name="c",
-            roster=lambda: self.roster,
-            on_roster=self.follow,
-            **fields,
-        )
-        self.network = Network(
-            own, (HOST, ports[node - 1]), {}, self.received.append, QUIET, admit=self._admit
-        )
-        self.follow(roster)
-
-    def follow(self, roster: Roster) -> None:
-        self.roster = roster
-        others = [node for node in roster.members if node != self._node and self._node in roster.members]
-        self.network.set_peers({node: (HOST, self._ports[node - 1]) for node in others})
-
-    async def _admit(self, profile: Profile) -> int:
-        self.follow(replace(roster_changes.admit(self.roster, profile, [1]), revision=1))
-        return max(self.roster.members)
-
-
-@asynccontextmanager
-async def running(*members: Member) -> AsyncIterator[None]:
-    try:
-        for member in members:
-            await member.network.start()
-        yield
-    finally:
-        for member in members:
-            await member.network.close()
-
-
-def joiner(**fields: Any) -> LocalIdentity:
-    return replace(identity(ANY_NODE_ID, record=None), **{"cluster_name": "c", **fields})
-
-
 @pytest.mark.parametrize("has_tls", [False, True])
 def test_inquiry_changes_nothing_and_admission_gives_an_id(has_tls: bool, tmp_path: Path) -> None:
     ca, ports = CertificateAuthority(tmp_path), free_ports(2)
-    one, two = [make(ca, name) if has_tls else None for name in ("n1", "n2")]
+    one, two = [make_certificate(ca, name) if has_tls else None for name in ("n1", "n2")]
 
     async def run() -> None:
         member, seeds = Member(1, FIRST_ROSTER, ports, certificate=one), Seeds(joiner(certificate=two))

@@ -11,7 +11,9 @@ from collections.abc import Iterator
 from cluster.raft.rpc import Heartbeat
 from cluster.replication.envelope import Envelope
 from cluster.transport.hello import KEEPALIVE_MS, KEEPALIVE_TIMEOUT_MS
-from tests.cluster.transport.test_network import ROOT, End, free_ports, until
+from tests.cluster.transport.ends import ROOT, End
+from tests.net.loops import until
+from tests.ports import free_ports
 
 BUSY_S = (KEEPALIVE_MS + KEEPALIVE_TIMEOUT_MS) // 1000 + 1
 

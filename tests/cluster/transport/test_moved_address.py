@@ -12,8 +12,9 @@ from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from node.net.tls.ca import CertificateAuthority
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_certificates import make
-from tests.cluster.transport.test_network import free_ports, until
+from tests.cluster.transport.ends import make_certificate
+from tests.net.loops import until
+from tests.ports import free_ports
 
 
 class Moved:
@@ -92,7 +93,7 @@ def test_peer_is_reached_where_it_calls_from(tmp_path: Path, encrypted: bool) ->
     old_host = "127.0.0.2"  # nobody listens there
 
     def certificate(name: str, host: str) -> PeerCertificate | None:
-        return make(CertificateAuthority(tmp_path), name, host) if encrypted else None
+        return make_certificate(CertificateAuthority(tmp_path), name, host) if encrypted else None
 
     async def run() -> None:
         here, there = [("127.0.0.1", port) for port in free_ports(2)]

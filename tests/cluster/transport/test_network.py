@@ -1,100 +1,21 @@
 """Real links on 127.0.0.1: handshake, ups and downs, order, bounds."""
 
 import asyncio
-import atexit
 import functools
 import logging
 import socket
 import subprocess
 import sys
-import time
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
-from pathlib import Path
 
 import pytest
 
 from cluster.raft.rpc import Heartbeat
 from cluster.replication.envelope import Batch, Envelope, RecordsReply, RelayFrame
-from cluster.transport.hello import LocalIdentity, TransportError
-from cluster.transport.network import Network
-from cluster.transport.peer_connection import ConnectionEvents
-from cluster.transport.query import QueryHandler, ignore_query
+from cluster.transport.hello import TransportError
 from cluster.transport.send_queue import SendQueue, merge, split_by_lane
-from tests.cluster.transport.caller import SECRET
-
-ROOT = Path(__file__).parents[3]
-
-
-class End:
-    """One node's network, and the events that it reported."""
-
-    def __init__(
-        self,
-        node: int,
-        peers: dict[int, tuple[str, int]],
-        port: int,
-        boot: int,
-        cluster: str,
-        *,
-        secret: bytes = SECRET,
-        former_secret: bytes = b"",
-        on_query: QueryHandler = ignore_query,
-    ) -> None:
-        self.received: list[Envelope] = []
-        self.ups: list[tuple[int, int]] = []
-        self.downs: list[tuple[int, bool]] = []
-        events = ConnectionEvents(
-            lambda peer, peer_boot, _version: self.ups.append((peer, peer_boot)),
-            lambda peer, refused: self.downs.append((peer, refused)),
-        )
-        identity = LocalIdentity(cluster, node, boot, secret=secret, former_secret=former_secret)
-        self.network = Network(
-            identity, ("127.0.0.1", port), peers, self.received.append, events, on_query=on_query
-        )
-
-
-RESERVED_MAX = 32
-_reserved: list[socket.socket] = []
-
-
-@atexit.register
-def _release_ports(keep: int = 0) -> None:
-    while len(_reserved) > keep:
-        _reserved.pop(0).close()
-
-
-def free_ports(count: int) -> list[int]:
-    """They stay bound, so the kernel gives them to no other test. A server can listen on them all the same."""
-    _release_ports(keep=RESERVED_MAX)
-    sockets = [socket.socket() for _ in range(count)]
-    for sock in sockets:
-        sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        sock.bind(("127.0.0.1", 0))
-    _reserved.extend(sockets)
-    return [int(sock.getsockname()[1]) for sock in sockets]
-
-
-async def until(condition: Callable[[], bool], timeout_s: float = 30) -> float:
-    start = time.monotonic()
-    while not condition():
-        assert time.monotonic() - start < timeout_s, "it did not happen"
-        await asyncio.sleep(0.002)
-    return time.monotonic() - start
-
-
-@asynccontextmanager
-async def pair(cluster_2: str = "c", on_query: QueryHandler = ignore_query) -> AsyncIterator[tuple[End, End]]:
-    ports = free_ports(2)
-    one = End(1, {2: ("127.0.0.1", ports[1])}, ports[0], 11, "c", on_query=on_query)
-    two = End(2, {1: ("127.0.0.1", ports[0])}, ports[1], 22, cluster_2, on_query=on_query)
-    await one.network.start()
-    await two.network.start()
-    try:
-        yield one, two
-    finally:
-        await one.network.close()
-        await two.network.close()
+from tests.cluster.transport.ends import ROOT, End, pair
+from tests.net.loops import until
+from tests.ports import free_ports
 
 
 @pytest.mark.usefixtures("_each_api")

@@ -6,10 +6,9 @@ import pytest
 
 from cluster.transport.join import JoinReply
 from cluster.transport.seeds import Seeds
-from tests.cluster.transport.test_certificates import HOST
-from tests.cluster.transport.test_join import FIRST_ROSTER, Member, joiner, running
-from tests.cluster.transport.test_network import free_ports
+from tests.cluster.transport.ends import FIRST_ROSTER, HOST, Member, joiner, running
 from tests.forward_proxy import forward_proxy
+from tests.ports import free_ports
 
 
 def test_a_seed_is_called_directly(monkeypatch: pytest.MonkeyPatch) -> None:

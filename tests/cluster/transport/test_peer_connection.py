@@ -20,7 +20,8 @@ from cluster.transport.peer_connection import ConnectionEvents, PeerConnection
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_network import pair, until
+from tests.cluster.transport.ends import pair
+from tests.net.loops import until
 
 pytestmark = pytest.mark.usefixtures("_each_api")
 

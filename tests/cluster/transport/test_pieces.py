@@ -19,7 +19,8 @@ from cluster.transport.pieces import PIECE_BYTES, Admission, Reassembly, to_fram
 from cluster.types import Entry
 from cluster.wire import peer_pb2 as pb
 from tests.cluster.transport.caller import SECRET
-from tests.cluster.transport.test_network import free_ports, until
+from tests.net.loops import until
+from tests.ports import free_ports
 
 LARGE = random.Random(1).randbytes(PIECE_BYTES) * 3 + b"end"
 

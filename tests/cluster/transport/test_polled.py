@@ -8,7 +8,7 @@ import grpc
 import pytest
 
 from cluster.transport.polled import IS_GRPCIO_SUPPORTED, PolledCall, PolledChannel
-from tests.cluster.transport.test_network import until
+from tests.net.loops import until
 
 if_used = pytest.mark.skipif(
     not IS_GRPCIO_SUPPORTED, reason="this grpcio is used through its public API alone"

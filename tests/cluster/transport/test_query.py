@@ -9,7 +9,8 @@ import pytest
 from cluster.transport import query
 from cluster.transport.hello import QUERY_METHOD, SERVICE
 from cluster.wire import peer_pb2 as pb
-from tests.cluster.transport.test_network import pair, until
+from tests.cluster.transport.ends import pair
+from tests.net.loops import until
 
 HELD_S = 30.0
 

@@ -20,7 +20,9 @@ from cluster.transport.hello import BULK, CONTROL, LocalIdentity, hello_frame
 from cluster.transport.network import Network
 from cluster.transport.peer_connection import ConnectionEvents
 from tests.cluster.transport.caller import PATH, SECRET, call_with, challenge, lose_headers, proved_call
-from tests.cluster.transport.test_network import End, free_ports, until
+from tests.cluster.transport.ends import End
+from tests.net.loops import until
+from tests.ports import free_ports
 
 HELLO = hello_frame(LocalIdentity("c", 2, 22, secret=SECRET), 1, BULK).SerializeToString()
 ENVELOPE = to_bytes(Envelope(2, 22, 11))

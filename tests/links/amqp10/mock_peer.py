@@ -13,6 +13,8 @@ from node.protocols.amqp10.wire.sections import decode_message
 
 CHANNEL, HANDLE, FIRST_ID = 7, 3, MASK - 5
 """Its numbers differ from the client's, and soon wrap."""
+PUSH = {"dest_protocol": "amqp10", "dest_uri": "amqp://u:p@mock", "dest_address": "q", "dest_queue": None}
+PULL = {"src_protocol": "amqp10", "src_uri": "amqp://u:p@mock", "src_address": "q", "src_queue": None}
 
 
 class MockPeer:

@@ -11,8 +11,7 @@ from node.links.amqp10.capability import ARTEMIS_PRODUCT
 from node.links.shovel.settings import parse_shovel
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp10.wire import performatives as p
-from tests.links.amqp10.mock_peer import HANDLE, MockPeer
-from tests.links.amqp10.test_other_brokers import PULL, PUSH
+from tests.links.amqp10.mock_peer import HANDLE, PULL, PUSH, MockPeer
 from tests.links.managed import NAMES, Site, value_of
 
 ENDS = pytest.mark.parametrize(("side", "keys"), [("src", PULL), ("dest", PUSH)])

@@ -8,8 +8,7 @@ from node.broker.metadata.records import LinkAction
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header, Message, data_body, decode_message, encode_message
 from node.protocols.amqp10.wire.types import Symbol, Timestamp, Uint
-from tests.links.amqp10.mock_peer import MockPeer
-from tests.links.amqp10.test_other_brokers import PULL, PUSH
+from tests.links.amqp10.mock_peer import PULL, PUSH, MockPeer
 from tests.links.managed import Site, numbered
 
 LOCK_TICKS, DELIVERIES_MAX = 20, 5

@@ -12,12 +12,9 @@ from node.protocols.amqp10.wire.frames import AMQP_HEADER
 from node.protocols.amqp10.wire.sections import Message, Properties, data_body, decode_message, encode_message
 from node.protocols.amqp10.wire.types import Symbol
 from tests.links import pair
-from tests.links.amqp10.mock_peer import HANDLE, MockPeer
+from tests.links.amqp10.ends import BARE, Peer, is_whole
+from tests.links.amqp10.mock_peer import HANDLE, PULL, PUSH, MockPeer
 from tests.links.managed import Site, numbered
-from tests.links.test_amqp10_messages import BARE, Peer, is_whole
-
-PUSH = {"dest_protocol": "amqp10", "dest_uri": "amqp://u:p@mock", "dest_address": "q", "dest_queue": None}
-PULL = {"src_protocol": "amqp10", "src_uri": "amqp://u:p@mock", "src_address": "q", "src_queue": None}
 
 
 def site_with(**options):

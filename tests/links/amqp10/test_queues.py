@@ -13,11 +13,8 @@ from node.links.amqp10.management import LINK_PAIR_CAPABILITY, QueueLookup
 from node.links.shovel.settings import parse_shovel
 from node.protocols.amqp10.wire.sections import Message, Properties, data_body, encode_message
 from node.runtime.protocols.amqp091 import amqp_session_factory
+from tests.links.amqp10.ends import BARE, PULL, PUSH, THERE, Peer, is_whole
 from tests.links.managed import Site, numbered, value_of
-from tests.links.test_amqp10_messages import BARE, THERE, Peer, is_whole
-
-PUSH = {"dest_protocol": "amqp10", "dest_uri": THERE, "dest_address": "/queues/out", "dest_queue": None}
-PULL = {"src_protocol": "amqp10", "src_uri": THERE, "src_address": "/queues/in", "src_queue": None}
 
 
 @pytest.mark.parametrize("uri", [THERE, "amqp://"])

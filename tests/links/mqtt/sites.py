@@ -173,3 +173,9 @@ def kept_filters(broker):
     metadata = broker.core.metadata
     queues = [metadata.subscribers.queue(each.uid) for each in metadata.topology.queues()]
     return [sorted(each.filters) for each in queues if each]
+
+
+def carry(sites, count):
+    """So many wires move once, in turn."""
+    for at in range(count):
+        sites.wires[at % len(sites.wires)].carry()

@@ -15,14 +15,8 @@ from node.protocols.mqtt.session.delivery.stale_ids import ATTEMPTS_MAX
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
 from tests.links import pair
-from tests.links.mqtt.sites import Device, Puppet, Sites, numbers, topic
+from tests.links.mqtt.sites import Device, Puppet, Sites, carry, numbers, topic
 from tests.protocols.mqtt import client as wire
-
-
-def carry(sites, count):
-    """So many wires move once, in turn."""
-    for at in range(count):
-        sites.wires[at % len(sites.wires)].carry()
 
 
 def said(sites, puppet, *packets):

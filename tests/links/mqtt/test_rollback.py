@@ -7,9 +7,8 @@ import pytest
 from cluster.backup.restore import restored_rows
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.session import MqttSession
-from tests.links.mqtt.sites import Device, Sites, numbers
-from tests.links.mqtt.test_exactly_once import carry
-from tests.links.test_stream_incarnations import restart, snapshot
+from tests.links.mqtt.sites import Device, Sites, carry, numbers
+from tests.links.streams import restart, snapshot
 from tests.node.single_node import SHARD
 from tests.sweeps import sweep
 

@@ -17,7 +17,7 @@ from node.management.stats.local import LocalStats
 from node.management.stats.process import ProcessStats
 from node.system.log_buffer import LogBuffer
 from tests.management.api.client import ApiDriver, Response
-from tests.management.test_status import status_of
+from tests.management.simulated_status import status_of
 from tests.sim.cluster import SimCluster
 from tests.sim.world import START_MS, World
 

@@ -3,10 +3,7 @@
 `node.errors.drop_traceback` says how an error can keep a request in memory.
 """
 
-import asyncio
 import json
-import socket
-import struct
 from base64 import b64encode
 from collections.abc import Awaitable, Callable
 
@@ -17,42 +14,13 @@ from node.management.http.server import AdminServer, build
 from node.net.sockets import listen
 from tests.leftovers import nothing_left_of
 from tests.management.api.client import ApiDriver
+from tests.management.api.sockets import Client
 from tests.net.loops import run
 
 LOGIN = f"Authorization: Basic {b64encode(b'guest:right').decode()}\r\n"
 PUBLISH = "POST /api/exchanges/%2F/amq.default/publish HTTP/1.1\r\nHost: here\r\n"
 BODIES = [bytes(100_000)] * 100
 """Together, these messages are more than the sockets can hold."""
-PASSES = 1000
-"""After this many passes of the event loop, the node has done its work and waits for the client."""
-
-
-class Client:
-    """An HTTP client that uses a raw socket. It runs in the same event loop as the node."""
-
-    def __init__(self, port: int) -> None:
-        self._socket = socket.create_connection(("127.0.0.1", port))
-        self._socket.setblocking(False)
-
-    async def send(self, text: str) -> None:
-        await asyncio.get_running_loop().sock_sendall(self._socket, text.encode())
-        await let_node_work()
-
-    async def status(self) -> int:
-        """Read the beginning of the answer."""
-        head = await asyncio.get_running_loop().sock_recv(self._socket, len("HTTP/1.1 200"))
-        await let_node_work()
-        return int(head[-3:])
-
-    async def leave(self, *, is_reset: bool) -> None:
-        self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", is_reset, 0))
-        self._socket.close()
-        await let_node_work()
-
-
-async def let_node_work() -> None:
-    for _ in range(PASSES):
-        await asyncio.sleep(0)
 
 
 async def reads_no_messages(client: Client) -> None:

@@ -17,39 +17,9 @@ from node.management.definitions.export_notes import REFUSED_TEXT
 from node.management.definitions.topology import BindingSection
 from tests.broker.metadata.driver import MetadataDriver
 from tests.management.api.client import ApiDriver
+from tests.management.api.definitions import ANNA, BINDING, EXCHANGE, OPERATOR, POLICY, QUEUE, SHA256
 
 RABBITMQ = Path(__file__).parents[2] / "golden/definitions/rabbitmq-3.10.8.json"
-QUEUE = {
-    "name": "jobs",
-    "vhost": "/",
-    "durable": True,
-    "auto_delete": False,
-    "arguments": {"x-max-length": 5},
-}
-EXCHANGE = {
-    "name": "news",
-    "vhost": "/",
-    "type": "topic",
-    "durable": True,
-    "auto_delete": False,
-    "internal": False,
-    "arguments": {},
-}
-BINDING = {
-    "source": "news",
-    "vhost": "/",
-    "destination": "jobs",
-    "destination_type": "queue",
-    "routing_key": "a.#",
-    "arguments": {},
-}
-GOVERNED = {"pattern": "^j", "apply-to": "queues", "definition": {"max-length": 9}, "priority": 1}
-POLICY = {"vhost": "/", "name": "p", **GOVERNED}
-OPERATOR = {"vhost": "/", "component": "operator_policy", "name": "o", "value": GOVERNED}
-SHA256 = "rabbit_password_hashing_sha256"
-OLD = {"password_hash": "5P2Lm828mOYH1fvLfF/TLr8VRb4Ok4WrzmfcW0gjgK8t0Zxx", "hashing_algorithm": SHA256}
-"""What RabbitMQ keeps of the password test12."""
-ANNA = {"name": "anna", **OLD, "tags": ["management"], "limits": {"max-channels": 5}}
 PATTERNS = {"write": "^j", "read": ".*"}
 PERMISSION = {"user": "anna", "vhost": "v", "configure": "", **PATTERNS}
 DEFINITIONS: dict[str, Any] = {

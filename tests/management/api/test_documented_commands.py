@@ -1,44 +1,20 @@
 """The commands of the pages for operators, each run as it stands there, in the order of the page."""
 
-import asyncio
 import io
 import re
 import shlex
-import threading
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from aiohttp.test_utils import TestServer
 
 from node.cli.main import main
-from node.management.http.server import build
 from tests.management.api.client import ApiDriver
+from tests.management.api.sockets import served
+
+__all__ = ["served"]
 
 PAGES = Path(__file__).parents[3] / "docs/operations"
 COMMAND = re.compile(r'(?:echo "(?P<said>[^"]*)" \| )?warren (?P<arguments>.*)')
-
-
-@pytest.fixture
-def served(monkeypatch: pytest.MonkeyPatch) -> Iterator[ApiDriver]:
-    """A node that serves in a thread, and that the commands of this one ask."""
-    api = ApiDriver()
-    loop = asyncio.new_event_loop()
-
-    async def start() -> TestServer:
-        server = TestServer(build(api.node.status, api.node))
-        await server.start_server()
-        return server
-
-    thread = threading.Thread(target=loop.run_forever)
-    thread.start()
-    server = asyncio.run_coroutine_threadsafe(start(), loop).result()
-    monkeypatch.setenv("WARREN_URL", f"http://guest:right@127.0.0.1:{server.port}")
-    yield api
-    asyncio.run_coroutine_threadsafe(server.close(), loop).result()
-    loop.call_soon_threadsafe(loop.stop)
-    thread.join()
-    loop.close()
 
 
 @pytest.mark.parametrize("page", ["users.md"])

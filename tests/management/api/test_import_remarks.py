@@ -13,8 +13,17 @@ from node.broker.version import Behaviour
 from node.management.api.parsing.multipart import PARTS_MAX
 from node.management.definitions.definitions import Definitions
 from tests.management.api.client import ApiDriver
-from tests.management.api.test_definitions import ANNA, BINDING, EXCHANGE, OLD, OPERATOR, POLICY, QUEUE
-from tests.management.api.test_own_export import at_the_start, by_command
+from tests.management.api.definitions import (
+    ANNA,
+    BINDING,
+    EXCHANGE,
+    OLD,
+    OPERATOR,
+    POLICY,
+    QUEUE,
+    at_the_start,
+    by_command,
+)
 
 ALL = {"configure": ".*", "write": ".*", "read": ".*"}
 SHOVEL = {"vhost": "/", "component": "shovel", "name": "mover", "value": {"src-uri": "amqp://u:hush@h"}}

@@ -10,12 +10,10 @@ from node.control.queue_moves import copy_sender
 from node.management.api.resources.messages import moved_ids
 from node.message.properties import BasicProperties
 from node.session.flow_control.output_budget import OutputBudget
-from tests.management.api.resources.topology.test_queue_moves import COUNT, QUEUE, Site
+from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
 from tests.management.api.simulated import SimulatedApi
 from tests.sim.cutovers import cutover
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, wait
-from tests.sim.scenarios.test_queue_moves import record_of, until
+from tests.sim.steps import client_of, record_of, step, until, wait
 
 STREAM = {"x-queue-type": "stream"}
 MESSAGES = f"{QUEUE}/messages"

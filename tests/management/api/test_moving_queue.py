@@ -9,12 +9,11 @@ import pytest
 from node.broker.metadata import changes
 from node.control.queue_moves.copy_sender import CopySender
 from node.session.pending_requests import Script
-from tests.management.api.resources.topology.test_queue_moves import COUNT, QUEUE, Site
+from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
 from tests.management.api.simulated import SimulatedApi, apis_of
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import wait
-from tests.sim.scenarios.test_queue_moves import begin, is_at_rest, record_of, until, with_queue
+from tests.sim.scenarios.moving import begin, is_at_rest, with_queue
+from tests.sim.steps import record_of, step, until, wait
 
 
 def with_consumer(nodes: int) -> tuple[SimCluster, dict[int, SimulatedApi]]:

@@ -9,20 +9,11 @@ import pytest
 from node.management.api.resource import METHODS, Resource
 from node.management.api.resources.openapi import describe
 from tests.management.api.client import ApiDriver
+from tests.management.api.paths import fill
 
 PATHS = describe()["paths"]
-NAMES = {
-    "vhost": "%2F", "queue": "jobs", "exchange": "amq.fanout", "user": "anna", "node": "n1", "kind": "q",
-    "destination": "jobs", "properties_key": "~", "limit": "max-connections", "port": "5672", "protocol": "amqp",
-    "within": "1", "unit": "months", "name": "quorum_queue",
-}  # fmt: skip
-"""What stands in a path for each name. Others are called `x`, and are absent."""
 LONG = 300 * "a"
 TYPES = {"array": list, "object": dict}
-
-
-def fill(path: str) -> str:
-    return re.sub(r"{(\w+)}", lambda found: NAMES.get(found[1], "x"), path).removeprefix("/")
 
 
 def new_api() -> ApiDriver:

@@ -1,13 +1,11 @@
 """A cluster's own export always imports, over HTTP, by the command and at the start, and nothing differs then."""
 
-import argparse
 import asyncio
 import json
 import os
 import random
 from base64 import b64encode
-from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -16,22 +14,18 @@ import pytest
 from node.broker.metadata import changes
 from node.broker.metadata.policies.parameter import JsonText
 from node.cli import split_definitions
-from node.cli.api_client import ApiClient
-from node.cli.commands import definitions as command
 from node.cli.http_client import RequestError
-from node.config.addresses import Address
 from node.config.settings import ConfigError
 from node.limits import ARGUMENT_VALUES_MAX, DESCRIPTION_SIZE_MAX, PARAMETER_DEPTH_MAX
-from node.management.administration import Administration
 from node.management.api import request_body
 from node.management.api import server as api_server
 from node.management.api.resources.config.definitions import DefinitionsBody
 from node.management.http import server as http
 from node.message import field_types as p
-from node.net.sockets import listen
 from node.protocols.amqp091.wire import methods as m
-from node.runtime import load_definitions
 from tests.management.api.client import ApiDriver
+from tests.management.api.definitions import at_the_start, by_command
+from tests.management.api.sockets import http_server
 from tests.management.api.stored_state import assert_export_imports, nested, stored
 
 VALUES: list[Any] = [
@@ -82,33 +76,6 @@ def filled(seed: int) -> ApiDriver:
 def by_http(api: ApiDriver, file: Path) -> None:
     answer = api("POST", "definitions", file.read_bytes())
     assert answer.status == 204 or answer.json["left_out"] == []
-
-
-def at_the_start(api: ApiDriver, file: Path) -> None:
-    administration = Administration(api.core, api.alone.turn)
-    asyncio.run(load_definitions.load(api.core, administration, load_definitions.read_definitions(file)))
-
-
-def by_command(api: ApiDriver, file: Path) -> None:
-    """The real command, against the node on a free port."""
-
-    async def serve() -> None:
-        async with http_server(api) as url:
-            options = argparse.Namespace(file=file, vhost=None, dry_run=False)
-            await asyncio.to_thread(command._import, ApiClient(url), options)
-
-    asyncio.run(serve())
-
-
-@asynccontextmanager
-async def http_server(api: ApiDriver) -> AsyncIterator[str]:
-    (listening,) = listen(Address("127.0.0.1", 0), "http")
-    server = http.AdminServer(http.build(api.node.status, api.node))
-    await server.start([listening])
-    try:
-        yield f"http://guest:right@127.0.0.1:{listening.getsockname()[1]}"
-    finally:
-        await server.close()
 
 
 def exported(api: ApiDriver, folder: Path) -> Path:

@@ -13,7 +13,7 @@ from node.management.http.server import AdminServer, build
 from node.net.sockets import listen
 from node.session.flow_control.memory_guard import Room
 from tests.management.api.client import ApiDriver
-from tests.management.api.test_broken_requests import Client
+from tests.management.api.sockets import Client
 
 BUDGET_BYTES = 400_000
 BEGUN_BYTES = 40_000

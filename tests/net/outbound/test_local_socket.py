@@ -13,7 +13,7 @@ from node.session.interfaces import Close, PauseReading, ResumeReading, Write
 from tests.leftovers import no_cycles
 from tests.net.loops import run
 from tests.net.outbound.events import Events, passes, until
-from tests.net.test_listener import Server
+from tests.net.recording_server import Server
 
 
 def play(scenario: Callable[[Server, LocalSocket, Events], Awaitable[None]]) -> None:

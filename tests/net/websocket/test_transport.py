@@ -18,13 +18,9 @@ from node.net.websocket.transport import WebSockets, WebSocketTransport
 from node.session.interfaces import Abort, Close, PauseReading, ResumeReading, Write
 from tests.leftovers import nothing_left_of
 from tests.net.loops import run
-from tests.net.test_listener import Server
-from tests.net.test_proxy_protocol import HEADER, Streams, connected, until_cut
-from tests.net.websocket.test_upgrade import endpoint, request
-
-
-def frame(payload: bytes, opcode: Opcode = Opcode.BINARY) -> bytes:
-    return Frame(opcode, payload).serialize(mask=True)
+from tests.net.proxy_client import HEADER, Streams, connected, until_cut
+from tests.net.recording_server import Server
+from tests.net.websocket.samples import endpoint, frame, request
 
 
 async def frames_until_end(reader: asyncio.StreamReader) -> list[tuple[Opcode, bytes]]:

@@ -14,21 +14,13 @@ from node.limits import (
 from node.message.properties import BasicProperties
 from node.message.records import pack_record, read_record
 from node.protocols.stomp.connection.connection import Connection
-from node.protocols.stomp.connection.requests import SessionNaming
 from node.protocols.stomp.options import StompOptions
-from node.protocols.stomp.session.destinations import resolve
 from node.protocols.stomp.wire.messages import message_frames, template_of
 from tests.protocols.stomp.client import frame
+from tests.protocols.stomp.connected import connected
 from tests.protocols.stomp.frames import Decoder, Frame
 
 SEND = b"SEND\ndestination:q\n"
-
-
-def connected(headers: str = "accept-version:1.2", **options: int) -> Connection:
-    connection = Connection(StompOptions(**options), 0)
-    connection.receive_data(frame(f"CONNECT {headers}"), 0)
-    connection.accept(SessionNaming("session", resolve, lambda: "temporary"))
-    return connection
 
 
 def sent(connection: Connection) -> list[Frame]:

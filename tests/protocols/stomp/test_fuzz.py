@@ -12,8 +12,8 @@ from node.protocols.stomp.wire.frames import VERSIONS
 from node.protocols.stomp.wire.messages import message_frames, template_of
 from tests.contract.broker import Broker
 from tests.protocols.stomp.client import Client, assert_nothing_is_held, frame
+from tests.protocols.stomp.connected import connected
 from tests.protocols.stomp.frames import Decoder
-from tests.protocols.stomp.test_connection import connected
 from tests.sweeps import sweep
 
 DESTINATIONS = ("p", "/queue/q", "/amq/queue/p", "/topic/t", "/exchange/amq.fanout", "/reply-queue/x", "/a/b")

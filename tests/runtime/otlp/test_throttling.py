@@ -8,8 +8,8 @@ from google.protobuf.any_pb2 import Any
 from google.protobuf.duration_pb2 import Duration
 
 from node.runtime.otlp import exporter
+from tests.runtime.otlp.export import EXPIRED, Export, answer
 from tests.runtime.otlp.receiver import Receiver
-from tests.runtime.otlp.test_exporter import EXPIRED, Export, answer
 
 NOON = "Fri, 01 Jan 1999 12:00:00 GMT"
 

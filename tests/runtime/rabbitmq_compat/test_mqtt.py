@@ -4,11 +4,10 @@ import pytest
 
 from node.config.settings import ConfigError
 from tests.runtime.rabbitmq_compat.conftest import Container
+from tests.runtime.rabbitmq_compat.samples import PLUGINS, VERIFY
 
-PLUGINS = "etc/rabbitmq/enabled_plugins"
 TLS = "mqtt.listeners.ssl.default = 8883\nssl_options.certfile = /c\nssl_options.keyfile = /k\n"
 WEB_TLS = "web_mqtt.ssl.port = 15676\nweb_mqtt.ssl.certfile = /c\nweb_mqtt.ssl.keyfile = /k\n"
-VERIFY = "ssl_options.cacertfile = /a\nssl_options.verify = verify_peer\n"
 
 
 @pytest.mark.parametrize(

@@ -4,7 +4,7 @@ import pytest
 
 from node.config.settings import ConfigError
 from tests.runtime.rabbitmq_compat.conftest import Container
-from tests.runtime.rabbitmq_compat.test_mqtt import PLUGINS, VERIFY
+from tests.runtime.rabbitmq_compat.samples import PLUGINS, VERIFY
 
 TLS = "stomp.listeners.ssl.default = 61614\nssl_options.certfile = /c\nssl_options.keyfile = /k\n"
 WEB_TLS = "web_stomp.ssl.port = 15673\nweb_stomp.ssl.certfile = /c\nweb_stomp.ssl.keyfile = /k\n"

@@ -4,7 +4,7 @@ import pytest
 
 from node.config.rabbitmq_plugins import PLUGINS_BUILT_IN, running_plugins
 from tests.runtime.rabbitmq_compat.conftest import Container
-from tests.runtime.rabbitmq_compat.test_mqtt import PLUGINS
+from tests.runtime.rabbitmq_compat.samples import PLUGINS
 
 TLS = "stream.listeners.ssl.1 = 5551\nssl_options.certfile = /c\nssl_options.keyfile = /k\n"
 HOST = "stream_advertised_host"

@@ -21,8 +21,8 @@ from node.runtime.standby.primary_client import PrimaryClient, PrimaryError
 from node.storage import standby_copy
 from node.storage.crash_marker import record_bus_error
 from node.storage.data_directory import StartupError, claim
-from tests.cluster.transport.test_network import free_ports
 from tests.management.advice import advice_of
+from tests.ports import free_ports
 from tests.runtime.standby.sites import PASSWORD, Blank, Primary, in_loop, two_sites, unavailable, until
 
 

@@ -1,27 +1,9 @@
 """Limits of users and vhosts: whoever reaches one is refused, and no one else."""
 
-from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
 from node.protocols.amqp091.wire import methods as m
+from tests.session.access.brokers import limit, limited
 from tests.session.client import Client
-from tests.session.loopback import Loopback
-
-
-def limited(scope: Scope, name: str, **limits: int | None) -> Loopback:
-    """A broker with users u and w, and one limit."""
-    broker = Loopback()
-    for user in ("u", "w"):
-        broker.submit_elsewhere(0, changes.add_user(0, user, b"", b""))
-        broker.submit_elsewhere(0, changes.set_permissions(0, user, "/", ".*", ".*", ".*"))
-    limit(broker, scope, name, **limits)
-    return broker
-
-
-def limit(broker: Loopback, scope: Scope, name: str, **limits: int | None) -> None:
-    """Set limits; a name is written with _ for -."""
-    given = {key.replace("_", "-"): value for key, value in limits.items()}
-    broker.submit_elsewhere(0, changes.set_limits(0, scope, name, given))
-    broker.run()
 
 
 def end_of(client: Client) -> str:

@@ -10,7 +10,7 @@ from node.broker.metadata.state.accounts import CHANGES_KEPT
 from node.protocols.amqp091.wire import methods as m
 from node.session.access import revocation
 from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
-from tests.session.access.test_tokens import NEXT, TOKEN, broker_for, identity, refusal
+from tests.session.access.brokers import NEXT, TOKEN, broker_for, identity, refusal
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher, ready_count, watched

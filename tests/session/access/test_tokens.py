@@ -7,31 +7,11 @@ import pytest
 from node.broker.metadata import changes
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity, read_scopes
-from tests.session.client import Client, content
+from tests.session.access.brokers import ENDS_S, NEXT, TOKEN, broker_for, identity, refusal
+from tests.session.client import content
 from tests.session.loopback import Loopback
 
-TOKEN = "eyJh.first.c"
-NEXT = "eyJh.next.c"
-ENDS_S = 3600
 PUBLISH = content(1, "q", b"")
-
-
-def identity(*scopes: str, user: str = "anna", ends_s: int = ENDS_S) -> Identity:
-    return Identity(user, read_scopes(scopes, "", ends_s))
-
-
-def broker_for(*scopes: str) -> Loopback:
-    """There is a queue q, and a token with these scopes."""
-    broker = Loopback(takes_tokens=True)
-    broker.connect().login().open().call(m.QueueDeclare(queue="q", durable=True), m.QueueDeclareOk)
-    broker.tokens[TOKEN] = identity(*scopes)
-    return broker
-
-
-def refusal(client: Client) -> str:
-    """What the broker closed the channel or the connection with; "" if it did not."""
-    closed = [each for each in client.take_methods() if isinstance(each, m.ChannelClose | m.ConnectionClose)]
-    return f"{closed[0].reply_code} {closed[0].reply_text}" if closed else ""
 
 
 @pytest.mark.parametrize(

@@ -19,7 +19,7 @@ from node.session.channels import streams
 from node.session.channels.channel import ClientChannel
 from node.session.flow_control.accounting import charged_bytes
 from tests.session.client import content
-from tests.session.delivery.test_stream_reader import writer
+from tests.session.delivery.stream_clients import writer
 from tests.session.loopback import Loopback
 from tests.session.remote_shards import RemoteShards
 

@@ -6,7 +6,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.clients import closes
 from tests.session.client import Client
-from tests.session.delivery.test_repair_pending import damaged
+from tests.session.internals import damaged
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher, ready_count
 

@@ -10,7 +10,7 @@ from node.broker.queues import engine
 from node.broker.queues.read_ahead import TIMEOUT_MS_MIN
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client
-from tests.session.delivery.test_read_ahead_delivery import total_read_ahead
+from tests.session.internals import total_read_ahead
 from tests.session.loopback import Loopback
 
 TICK_MS = 50

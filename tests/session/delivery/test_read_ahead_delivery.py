@@ -3,10 +3,10 @@
 import pytest
 
 from node.broker.queues.commands import CommandKind
-from node.broker.queues.state.consumer import read_ahead_count
 from node.protocols.amqp091.wire import methods as m
 from node.session.delivery.read_ahead import AGE_MS_MAX
 from tests.session.client import Client
+from tests.session.internals import total_read_ahead
 from tests.session.loopback import SHARDS, Loopback
 from tests.session.ready import ready, ready_count, watched
 
@@ -27,11 +27,6 @@ def _fast(broker: Loopback, published: int) -> Client:
     client.take()
     client.send(1, m.BasicAck(PREFETCH, multiple=True))
     return client
-
-
-def total_read_ahead(broker: Loopback) -> int:
-    queues = [queue for machine in broker.machines.values() for queue in machine._queues.values()]
-    return sum(read_ahead_count(queue.consumers.reading_ahead.values()) for queue in queues)
 
 
 def test_read_ahead_never_passes_the_prefetch() -> None:

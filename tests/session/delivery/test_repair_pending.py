@@ -2,18 +2,9 @@
 
 from cluster.interfaces import LostEntry, RepairPending
 from node.protocols.amqp091.wire import methods as m
-from tests.session.client import Client
+from tests.session.internals import damaged
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
-
-
-def damaged(broker: Loopback, client: Client) -> int:
-    """The group of q, whose entries cannot be read from now on."""
-    record = broker.metadata.topology.queue("/", "q")
-    assert record is not None
-    broker.damaged[record.group] = RepairPending
-    client.take()
-    return record.group
 
 
 def test_consumer_gets_all_in_order_when_a_damaged_message_is_back() -> None:

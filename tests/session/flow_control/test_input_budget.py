@@ -8,7 +8,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
-from tests.session.access.test_connection_limits import limited
+from tests.session.access.brokers import limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched

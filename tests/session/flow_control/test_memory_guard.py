@@ -14,7 +14,7 @@ from node.session.flow_control import charges, memory_guard
 from node.session.flow_control.memory_guard import CONNECTION_SHARE_DIVISOR, IDLE_MS, UNMEASURED_ROOM, Room
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
-from tests.session.access.test_connection_limits import limited
+from tests.session.access.brokers import limited
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
 

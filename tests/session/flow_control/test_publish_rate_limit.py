@@ -3,7 +3,7 @@
 from node.broker.metadata.records import Scope
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import publish_rate_limit
-from tests.session.access.test_connection_limits import limit, limited
+from tests.session.access.brokers import limit, limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, ready_count, watched

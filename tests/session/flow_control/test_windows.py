@@ -14,7 +14,7 @@ from node.session.flow_control.memory_guard import (
     Room,
 )
 from tests.session.client import Client
-from tests.session.delivery.test_stream_reader import offsets, reader, writer
+from tests.session.delivery.stream_clients import offsets, reader, writer
 from tests.session.loopback import Loopback
 from tests.session.ready import ready, ready_count, watched
 from tests.session.remote_shards import RemoteShards

@@ -1,7 +1,6 @@
 """`amq.rabbitmq.event`. The expected keys and headers were observed on RabbitMQ 4.2 with rabbitmq_event_exchange."""
 
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
@@ -11,58 +10,15 @@ from node.broker.metadata import changes
 from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope, VhostMetadata
 from node.broker.version import Behaviour
-from node.config.addresses import Address
 from node.message.field_types import Decimal, Long
 from node.protocols.amqp091.wire import methods as m
 from node.session.access.token_scopes import Identity, read_scopes
-from node.session.interfaces import HTTP_API, NETWORK, ClientKind, LocalEnd
+from node.session.interfaces import HTTP_API
 from node.session.monitoring import events, sender
 from node.session.pending_requests import Script, Task
-from tests.session.client import Client, content
-from tests.session.loopback import OTHER_NODE, SHARDS, Loopback
-
-Headers = dict[str, Any]
-Parts = tuple[bytes, ...]
-
-
-class Audit:
-    """A node with a client that listens to events."""
-
-    def __init__(self, *patterns: str, **options: Any) -> None:
-        self.broker = Loopback(**options)
-        self.listener = self.client()
-        self.listener.call(m.QueueDeclare(queue="audit", durable=True), m.QueueDeclareOk)
-        self.listener.call(m.BasicConsume(queue="audit", no_ack=True), m.BasicConsumeOk)
-        for pattern in patterns:
-            self.listener.send(1, m.QueueBind(queue="audit", exchange=EVENT_EXCHANGE, routing_key=pattern))
-        self.first = self.take()
-
-    def connect(self, kind: ClientKind = NETWORK) -> Client:
-        client = self.broker.connect()
-        session = self.broker.frontend.sessions()[-1]
-        session.kind, session.peer, session.local = kind, "127.0.0.1:4000", LocalEnd(Address("::1", 5672))
-        return client
-
-    def client(self, user: str = "guest") -> Client:
-        return self.connect().login(user=user).open()
-
-    def change(self, *commands: Parts) -> None:
-        for command in commands:
-            self.broker.submit(0, command)
-            self.broker.run()
-
-    def take(self) -> list[tuple[str, Headers]]:
-        deliveries = [each for each in self.listener.take() if isinstance(each.method, m.BasicDeliver)]
-        return [(each.method.routing_key, dict(each.properties.headers or {})) for each in deliveries]
-
-    def keys(self) -> list[str]:
-        return [key for key, _ in self.take()]
-
-
-def declare(name: str, *, exclusive: bool = False, vhost: str = "/") -> Parts:
-    return changes.declare_queue(
-        0, vhost, name, durable=True, exclusive=exclusive, auto_delete=False, arguments={}, group=1, session=7
-    )
+from tests.session.client import content
+from tests.session.loopback import OTHER_NODE, Loopback
+from tests.session.monitoring.listeners import Audit, Headers, Parts, declare, hold_shards, refusal
 
 
 def test_event_is_a_persistent_message_with_headers_and_no_body() -> None:
@@ -296,10 +252,6 @@ def test_large_change_is_published_over_several_ticks(monkeypatch: pytest.Monkey
     assert counts == [10, 10, 5, 0]
 
 
-def hold_shards(broker: Loopback) -> None:
-    broker.held = dict.fromkeys(range(1, SHARDS + 1))
-
-
 @pytest.mark.parametrize(
     ("bound", "hinder"),
     [
@@ -333,11 +285,6 @@ def test_event_that_a_full_queue_refuses_is_counted_as_dropped() -> None:
     audit.change(*[changes.add_vhost(0, name) for name in "abc"])
     audit.broker.tick(50)
     assert audit.broker.dropped_events == [2]
-
-
-def refusal(client: Client) -> int:
-    (closed,) = [method for method in client.take_methods() if isinstance(method, m.ChannelClose)]
-    return closed.reply_code
 
 
 def test_clients_cannot_publish_to_the_exchange_or_delete_it() -> None:

@@ -15,31 +15,7 @@ from node.session.monitoring import firehose
 from node.session.topology import direct_reply
 from tests.session.client import Received, content
 from tests.session.loopback import SHARDS
-from tests.session.monitoring.test_events import Audit, refusal
-
-
-class Traced(Audit):
-    """A node whose firehose is on, with a listener, a queue `q` and a client."""
-
-    def __init__(self, pattern: str = "#") -> None:
-        super().__init__()
-        self.listener.call(
-            m.QueueBind(queue="audit", exchange=TRACE_EXCHANGE, routing_key=pattern), m.QueueBindOk
-        )
-        self.change(changes.set_tracing(0, "/", is_on=True))
-        self.user = self.client()
-        self.declare("q")
-
-    def declare(self, queue: str, arguments: Table | None = None) -> None:
-        self.user.call(m.QueueDeclare(queue=queue, durable=True, arguments=arguments or {}), m.QueueDeclareOk)
-
-    def copies(self, ticks: int = 3) -> list[Received]:
-        for _ in range(ticks):
-            self.broker.tick(50)
-        return self.listener.take()
-
-    def keys(self) -> list[str]:
-        return [each.method.routing_key for each in self.copies()]
+from tests.session.monitoring.listeners import Audit, Traced, refusal
 
 
 def headers_of(copy: Received) -> dict[str, Any]:

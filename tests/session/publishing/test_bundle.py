@@ -10,8 +10,8 @@ from node.limits import RUN_BYTES_MAX_DEFAULT
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import content
+from tests.session.internals import submitted_runs
 from tests.session.loopback import Loopback
-from tests.session.publishing.test_directives import _runs
 from tests.session.ready import declare, publisher
 
 
@@ -34,7 +34,9 @@ def test_times_and_dedup_ids_of_a_burst_are_columns_of_one_command() -> None:
     client = publisher(broker)
     client.write(MIXED)
     columns = TimeColumns((5000, -1, 6000, -1, -1), (0, 0, 0, 70, 70))
-    assert _runs(broker) == [(5, MessageOptions(dedup_ids=(b"", b"", b"a", b"", b""), columns=columns))]
+    assert submitted_runs(broker) == [
+        (5, MessageOptions(dedup_ids=(b"", b"", b"a", b"", b""), columns=columns))
+    ]
     assert client.take_methods() == [m.BasicAck(6, multiple=True)]
 
 
@@ -43,7 +45,7 @@ def test_group_of_an_older_release_gets_a_command_for_each_time() -> None:
     client = publisher(broker)
     broker.metadata.version = Behaviour.RELEASE_0_4
     client.write(MIXED)
-    assert _runs(broker) == [
+    assert submitted_runs(broker) == [
         (1, MessageOptions(ttl_ms=5000)),
         (1, None),
         (1, MessageOptions(ttl_ms=6000, dedup_ids=(b"a",))),
@@ -59,7 +61,7 @@ def test_transaction_keeps_the_columns() -> None:
     client.call(m.TxSelect(), m.TxSelectOk)
     client.write(_burst("q", {"expiration": "5000"}, {"expiration": "6000"}))
     client.call(m.TxCommit(), m.TxCommitOk)
-    assert _runs(broker) == [(2, MessageOptions(columns=TimeColumns((5000, 6000))))]
+    assert submitted_runs(broker) == [(2, MessageOptions(columns=TimeColumns((5000, 6000))))]
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,7 @@ from typing import Any
 import pytest
 
 from node.broker.metadata import changes
-from node.broker.queues.commands import CommandKind, MessageOptions
-from node.broker.queues.commands.publishing import decode_enqueue, decode_enqueue_with
+from node.broker.queues.commands import MessageOptions
 from node.message.field_types import (
     Byte,
     Decimal,
@@ -20,6 +19,7 @@ from node.message.field_types import (
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from tests.session.client import Client, Received, content
+from tests.session.internals import submitted_runs
 from tests.session.loopback import Loopback
 from tests.session.ready import declare, publisher
 
@@ -33,19 +33,6 @@ def _get(client: Client, queue: str = "q") -> Received:
     return received
 
 
-def _runs(broker: Loopback) -> list[tuple[int, MessageOptions | None]]:
-    """Count and options of each enqueue that this node has submitted since the last call."""
-    found: list[tuple[int, MessageOptions | None]] = []
-    for _, data in broker.commands:
-        if data[0] == CommandKind.ENQUEUE:
-            found.append((decode_enqueue(data, 5, len(data))[1], None))
-        elif data[0] in (CommandKind.ENQUEUE_WITH, CommandKind.ENQUEUE_COLUMNS):
-            _, count, _, options = decode_enqueue_with(data, 5, len(data))
-            found.append((count, options))
-    broker.commands.clear()
-    return found
-
-
 def _close_text(client: Client) -> str:
     (close,) = [method for method in client.take_methods() if isinstance(method, m.ChannelClose)]
     assert {key: getattr(close, key) for key in PUBLISH} == PUBLISH
@@ -57,7 +44,7 @@ def _options_of(**properties: Any) -> MessageOptions | None:
     client = publisher(broker)
     client.publish("q", b"x", properties=BasicProperties(**properties))
     assert client.take_methods() == [m.BasicAck(2, multiple=False)]
-    ((count, options),) = _runs(broker)
+    ((count, options),) = submitted_runs(broker)
     assert count == 1
     return options
 
@@ -142,7 +129,7 @@ def test_priority_is_capped_at_the_maximum_of_the_queue() -> None:
     declare(broker, "p", {"x-max-priority": 10})
     for priority in (0, 3, 10, 200):
         client.publish("p", b"", properties=BasicProperties(priority=priority))
-    assert [options.priority if options else 0 for _, options in _runs(broker)] == [0, 3, 10, 10]
+    assert [options.priority if options else 0 for _, options in submitted_runs(broker)] == [0, 3, 10, 10]
 
 
 # CC and BCC
@@ -328,7 +315,7 @@ def test_messages_that_ask_the_same_make_one_run() -> None:
             for name in (b"a", b"b", b"c")
         )
     )
-    assert _runs(broker) == [(3, MessageOptions(ttl_ms=9, dedup_ids=(b"a", b"b", b"c")))]
+    assert submitted_runs(broker) == [(3, MessageOptions(ttl_ms=9, dedup_ids=(b"a", b"b", b"c")))]
     assert client.take_methods() == [m.BasicAck(4, multiple=True)]
     assert broker.frontend.pending_bytes == 0
 
@@ -393,4 +380,4 @@ def test_large_message_that_comes_frame_by_frame_is_special_too() -> None:
     whole = content(1, "q", b"x" * 100_000, properties=BasicProperties(expiration="5"))
     client.write(whole[:70_000])
     client.write(whole[70_000:])
-    assert _runs(broker) == [(1, MessageOptions(ttl_ms=5))]
+    assert submitted_runs(broker) == [(1, MessageOptions(ttl_ms=5))]

@@ -13,7 +13,7 @@ from tests.amqp_client import Received
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.session.client import Client
 from tests.session.loopback import Loopback
-from tests.session.monitoring.test_events import Audit
+from tests.session.monitoring.listeners import Audit
 
 KEY = "consumer.created"
 DYING = {"x-message-ttl": 0, "x-dead-letter-exchange": "amq.topic", "x-dead-letter-routing-key": KEY}

@@ -14,7 +14,7 @@ from node.broker.metadata import changes
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.publishing import publish, sorter, sorter_reference, uncached
-from tests.session.access.test_tokens import ENDS_S, TOKEN, identity, refusal
+from tests.session.access.brokers import ENDS_S, TOKEN, identity, refusal
 from tests.session.client import Client, content
 from tests.session.loopback import Loopback
 from tests.session.ready import publisher

@@ -8,7 +8,7 @@ from cluster.cluster_time import TICK_MS
 from node.session.topology import request_batcher
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient
-from tests.sim.scenarios.test_metadata_lease import ROUND_MS, answer_ms, took_ms
+from tests.sim.scenarios.latency import ROUND_MS, answer_ms, took_ms
 
 QUEUES = 8
 

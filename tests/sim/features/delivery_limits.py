@@ -33,7 +33,7 @@ from tests.sim.disk import Disk
 from tests.sim.faults.clocks import ERRORS_MS
 from tests.sim.features.base import FeaturePublisher, Plain
 from tests.sim.features.key_order import HEADERS
-from tests.sim.scenarios.test_cluster import step
+from tests.sim.steps import step
 from tests.sim.world import SimNode
 
 if TYPE_CHECKING:

@@ -31,7 +31,7 @@ from tests.sim.links.network import Network
 from tests.sim.links.site import Site
 from tests.sim.part import Part
 from tests.sim.run import STALL_TIMEOUT_MS, Run
-from tests.sim.scenarios.test_partitions import publish, wait
+from tests.sim.steps import publish, wait
 
 SKEW_MS = 3
 """The run's world lets that of the second cluster catch up so often."""

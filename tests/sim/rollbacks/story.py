@@ -19,8 +19,8 @@ from tests.sim.checks.history import Violation, require
 from tests.sim.cluster import SimCluster
 from tests.sim.rollbacks import clients
 from tests.sim.run import Report
-from tests.sim.scenarios.test_partitions import client_of, declare, wait
 from tests.sim.standby.site import promoted, taken_of
+from tests.sim.steps import client_of, declare, wait
 from tests.sim.world import SimNode
 
 STEP_MS = 20

@@ -8,7 +8,7 @@ from node.broker.queues.moves.states import NO_STATE, MoveState, MoveStates, Sta
 from node.core import NodeCore
 from node.session.topology.moving_queues import CutoverProgress
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_queue_moves import record_of
+from tests.sim.steps import record_of
 
 STEPS = (
     "plan",

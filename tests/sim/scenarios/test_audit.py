@@ -20,7 +20,7 @@ from node.protocols.amqp091.wire import methods
 from node.session.audited_change import AuditedChange
 from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
+from tests.sim.steps import client_of, declare, publish, started, wait
 
 
 def audit_at(cluster: SimCluster, node: int, query: str = "") -> list[dict]:

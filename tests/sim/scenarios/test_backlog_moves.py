@@ -1,7 +1,5 @@
 """A queue moves with its messages. Its twin gets the same ones and stays, and no client can tell the two apart."""
 
-import random
-
 import pytest
 
 from cluster.types import METADATA_GROUP
@@ -9,53 +7,19 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import MoveReason
 from node.broker.queues.moves.states import MoveStates
 from node.control.queue_moves import copy_sender, transfers
-from node.message.properties import BasicProperties
 from tests.amqp_client import Received
-from tests.sim.checks.queues import audit
 from tests.sim.cluster import SimCluster
 from tests.sim.cutovers import counts_of, cutover
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until, with_queue
-
-TWINS = ("q", "twin")
-COUNT = 300
-DELAY_MS = 4_000
-KINDS = {
-    "plain": {},
-    "priorities": {"x-max-priority": 3},
-    "limit of bytes": {"x-max-length-bytes": 1 << 30, "x-delivery-limit": 9},
-    "by key": {"x-order-by": "routing-key"},
-    "stream": {"x-queue-type": "stream"},
-}
+from tests.sim.faults.scripted import cut
+from tests.sim.scenarios.moving import arrive, begin, holders, with_queue
+from tests.sim.scenarios.twin_queues import COUNT, DELAY_MS, KINDS, TWINS, filled
+from tests.sim.steps import client_of, record_of, step, until, wait
 
 
 @pytest.fixture(autouse=True)
 def small_commands(monkeypatch):
     monkeypatch.setattr(copy_sender, "COMMAND_BYTES_MAX", 2_000)
     monkeypatch.setattr(copy_sender, "WINDOW_BYTES", 4_000)
-
-
-def filled(arguments: dict, *, has_delays: bool = False) -> SimCluster:
-    cluster, chance = started(3, 2), random.Random(1)
-    until(cluster, cluster.is_placed)
-    client = client_of(cluster, 1)
-    for name in TWINS:
-        declare(cluster, client, name, arguments, durable=True)
-        client.amqp.bind(1, name, "amq.fanout", "")
-    for number in range(COUNT):
-        headers = (
-            {"x-delay": DELAY_MS + 400 * chance.randrange(3)} if has_delays and number % 5 == 0 else None
-        )
-        properties = BasicProperties(priority=number // 9 % 3, headers=headers)
-        body = b"%d" % number + b" " * chance.randrange(200)
-        client.amqp.publish(1, "amq.fanout", f"k{number % 7}", body, properties=properties)
-        if number % 20 == 19:
-            step(cluster, client, 10)
-    wait(cluster, 100)
-    for core in cluster.cores.values():
-        core.host.senders.limit.per_s = 100_000
-    return cluster
 
 
 def consume(cluster: SimCluster, name: str, acks=lambda _number: True) -> list[tuple]:
@@ -78,14 +42,6 @@ def consume(cluster: SimCluster, name: str, acks=lambda _number: True) -> list[t
     client.amqp.close()
     step(cluster, client, 50)
     return sorted(got, key=lambda each: each[0]) if record_of(cluster, name).settings.order_by else got
-
-
-def arrive(cluster: SimCluster, target: int) -> None:
-    until(cluster, lambda: record_of(cluster).group == target and is_at_rest(cluster))
-    assert holders(cluster) == {target}
-    for node in cluster.running():
-        for machine in cluster.cores[node].shards.values():
-            audit(f"n{node}", machine)
 
 
 def copied_bytes(cluster: SimCluster, target: int) -> int:

@@ -1,20 +1,13 @@
 """A publisher at full speed gets back-pressure on whole nodes: its consumers stay busy, and the queue stays short."""
 
-from collections import deque
-
 import pytest
 
 from node.session.flow_control import consumer_lag
-from node.session.flow_control.unread_deliveries import SocketBacklog
-from tests.amqp_client import ClientEvent, Confirmed, Received
-from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import ready_cluster, step
+from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.steady_load import JOB_MS, MEASURED_MS, Publisher, Worker, connected
+from tests.sim.steps import ready_cluster, step
 from tests.sweeps import sweep
-
-WINDOW = 40
-MEASURED_MS = 2000
-JOB_MS = 2
-"""A worker needs this time for a message."""
 
 
 @pytest.fixture(autouse=True)
@@ -22,72 +15,6 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
     """All rates here are lower than in the product, so that the tests are short."""
     monkeypatch.setattr(consumer_lag, "FAST_ACKS_PER_S", 100)
     monkeypatch.setattr(consumer_lag, "FREE_CONFIRMS_PER_S", 100)
-
-
-def connected(cluster: SimCluster, node: int) -> SimClient:
-    """Connect a client to a node, and let the client declare the queue q."""
-    client = SimClient(cluster, node)
-    step(cluster, client)
-    client.amqp.open_channel(1)
-    client.amqp.declare(1, "q", durable=True)
-    step(cluster, client)
-    return client
-
-
-def set_delay(cluster: SimCluster, delay_ms: int) -> None:
-    """Let each envelope between two nodes take exactly `delay_ms`."""
-    for rules in cluster.world.rules.values():
-        rules.delay_ms = (delay_ms, delay_ms)
-
-
-class Publisher:
-    """Sends a new message for each confirm."""
-
-    def __init__(self, client: SimClient) -> None:
-        self.client = client
-        self.count = 0
-        client.on_event = self._on_event
-        client.amqp.confirm_select(1, no_wait=True)
-        self._publish(WINDOW)
-        client.flush()
-
-    def _on_event(self, event: ClientEvent) -> None:
-        assert isinstance(event, Confirmed) and event.ok
-        self._publish(len(event.seqs))
-
-    def _publish(self, count: int) -> None:
-        self.count += count
-        for _ in range(count):
-            self.client.amqp.publish(1, "", "q", b"")
-
-
-class Worker:
-    """A consumer that works on one message at a time."""
-
-    def __init__(self, client: SimClient, prefetch: int = 2) -> None:
-        self.client = client
-        self.count = 0
-        self._tags: deque[int] = deque()
-        client.on_event = self._on_event
-        client.amqp.qos(1, prefetch)
-        client.amqp.consume(1, "q")
-        client.flush()
-        self._work()
-
-    def _on_event(self, event: ClientEvent) -> None:
-        if isinstance(event, Received):
-            self._tags.append(event.method.delivery_tag)  # type: ignore[union-attr]  # nothing is returned
-
-    def backlog(self, _conn: int) -> SocketBacklog:
-        """As if it read each message only when it is its turn."""
-        return SocketBacklog(self.count + len(self._tags), len(self._tags))
-
-    def _work(self) -> None:
-        if self._tags:
-            self.count += 1
-            self.client.amqp.ack(1, self._tags.popleft())
-            self.client.flush()
-        self.client.cluster.world.after(JOB_MS, self._work)
 
 
 def _working(

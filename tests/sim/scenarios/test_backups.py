@@ -1,8 +1,5 @@
 """Backups of whole nodes: under random faults, and in the situations that a seed seldom meets."""
 
-from collections.abc import Callable
-from itertools import pairwise
-
 import pytest
 
 from cluster.backup import pin_set
@@ -10,13 +7,14 @@ from cluster.backup.cut import SEARCH_MS_MAX
 from cluster.backup.export import Pause
 from cluster.backup.stream import BackupFailed
 from cluster.replication.envelope import Health
-from tests.amqp_client import Confirmed, Received
+from tests.amqp_client import Received
 from tests.sim import workloads
 from tests.sim.backups import RestoredCluster, Taken, begin, finish
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_membership import settle
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+from tests.sim.faults.scripted import cut
+from tests.sim.scenarios.backed_up import Load, holds_nothing
+from tests.sim.scenarios.members import settle
+from tests.sim.steps import client_of, declare, publish, run_until, started, step, wait, with_messages
 from tests.sweeps import sweep
 
 
@@ -24,51 +22,6 @@ from tests.sweeps import sweep
 @pytest.mark.parametrize("seed", sweep(range(1, 5), sample=[4]))
 def test_restore_equals_the_cut_whatever_fails(seed: int) -> None:
     assert workloads.backups(seed).execute().failure == ""
-
-
-class Load:
-    """A publisher that never lets its shard come to rest."""
-
-    def __init__(self, cluster: SimCluster, node: int) -> None:
-        self.cluster, self.client = cluster, client_of(cluster, node)
-        self.confirmed_ms: list[int] = []
-        declare(cluster, self.client, f"load{node}", durable=True)
-        self.client.on_event = self._on_event
-        self._publish(f"load{node}")
-
-    def _publish(self, queue: str) -> None:
-        self.client.amqp.publish(1, "", queue, b"x")
-        self.client.flush()
-        self.cluster.world.after(3, lambda: self._publish(queue))
-
-    def _on_event(self, event: object) -> None:
-        if isinstance(event, Confirmed):
-            self.confirmed_ms += [self.cluster.world.now_ms] * len(event.seqs)
-
-    @property
-    def gap_ms_max(self) -> int:
-        return max(b - a for a, b in pairwise([*self.confirmed_ms, self.cluster.world.now_ms]))
-
-
-def run_until(cluster: SimCluster, holds: Callable[[], object]) -> None:
-    for _ in range(5_000):
-        if holds():
-            return
-        wait(cluster, 1)
-    raise AssertionError("it never happened")
-
-
-def holds_nothing(cluster: SimCluster, node: int) -> bool:
-    compactors = [group.compactor for group in cluster.cores[node].host.groups.values()]
-    return not any(each.checkpoint_pins or each._pinned_indexes for each in compactors)
-
-
-def with_messages(count: int, nodes: int = 3) -> SimCluster:
-    cluster = started(nodes)
-    client = client_of(cluster, 1)
-    declare(cluster, client, "q", durable=True)
-    assert publish(cluster, client, "q", count) == [True] * count
-    return cluster
 
 
 @pytest.mark.parametrize("is_degraded", [False, True], ids=["all up", "one down"])

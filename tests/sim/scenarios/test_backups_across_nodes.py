@@ -10,38 +10,14 @@ from cluster.backup.remote import SILENT_MS_MAX
 from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import set_replicas
 from cluster.replication.envelope import BackupReply, BackupRequest, Envelope, Health
-from tests.sim.backups import RestoredCluster, Taken
+from tests.sim.backups import RestoredCluster, Taken, begin, finish
 from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import cut
 from tests.sim.recovery import depths
-from tests.sim.scenarios.test_backups import Load, begin, finish, holds_nothing, run_until
-from tests.sim.scenarios.test_membership import settle
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+from tests.sim.scenarios.backed_up import Load, fill, is_released, messages_in, spread
+from tests.sim.scenarios.members import settle
+from tests.sim.steps import run_until, started, wait
 from tests.sim.world import SimNode
-
-
-def fill(cluster: SimCluster, prefix: str = "q") -> int:
-    """Put messages into a new queue for each shard. Returns how many."""
-    clients = {node: client_of(cluster, node) for node in cluster.running()}
-    shards = set()
-    for gid, placement in enumerate(cluster.roster.placements[1:], start=1):
-        client, name = clients[placement.leader], f"{prefix}{gid}"
-        declare(cluster, client, name, durable=True)
-        assert publish(cluster, client, name, 2) == [True] * 2
-        shards.add(cluster.cores[client.node].metadata.topology.queue("/", name).group)
-    assert max(shards) == cluster.roster.shard_count
-    return 2 * cluster.roster.shard_count
-
-
-def spread() -> tuple[SimCluster, int]:
-    cluster = started(5)
-    run_until(cluster, cluster.is_placed)
-    assert all(core.host.replicas.gateways for core in cluster.cores.values())
-    return cluster, fill(cluster)
-
-
-def messages_in(taken: Taken) -> int:
-    assert set(taken.entries) >= {(gid, index) for gid, live in taken.live.items() for index in live}
-    return sum(position.messages for position in taken.header.groups)
 
 
 def holders(cluster: SimCluster) -> list[int]:
@@ -53,13 +29,6 @@ def cut_at(cluster: SimCluster, node: int) -> tuple[Backup, int]:
     backup = begin(cluster, node)
     run_until(cluster, lambda: backup.records)
     return backup, holders(cluster)[0]
-
-
-def is_released(cluster: SimCluster) -> bool:
-    return all(
-        holds_nothing(cluster, node) and not cluster.cores[node].host.backups.served
-        for node in cluster.running()
-    )
 
 
 def test_all_nodes_serve_whole_backups_at_once() -> None:

@@ -10,8 +10,7 @@ from node.broker.metadata import changes
 from node.control.processes import with_process_count
 from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_gateway_limits import placed
+from tests.sim.steps import placed, step
 
 GIB = 1 << 30
 

@@ -4,9 +4,8 @@ import pytest
 
 from cluster.replication.envelope import Envelope
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backpressure import connected
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_gateway_limits import placed
+from tests.sim.scenarios.steady_load import connected
+from tests.sim.steps import placed, step
 from tests.sim.world import SimNode
 
 DAY_MS = 86_400_000

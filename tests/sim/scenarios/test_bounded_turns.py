@@ -15,7 +15,7 @@ from node.broker.queues.engine import Engine
 from tests.amqp_client import Confirmed, Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_cluster import step
+from tests.sim.steps import step
 
 QUEUES = 33
 SHARD = 1

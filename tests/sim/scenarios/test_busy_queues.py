@@ -6,9 +6,8 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.control.queue_moves import busy_queues, policy, traffic
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_gateway_limits import placed
-from tests.sim.scenarios.test_partitions import client_of, wait
-from tests.sim.scenarios.test_queue_moves import Stream, record_of
+from tests.sim.scenarios.moving import Stream
+from tests.sim.steps import client_of, placed, record_of, wait
 
 
 @pytest.fixture(autouse=True)

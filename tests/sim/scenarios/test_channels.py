@@ -8,7 +8,7 @@ from node.message.properties import BasicProperties, decode_header
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ChannelGone, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import ready_cluster, step
+from tests.sim.steps import ready_cluster, step
 from tests.sweeps import sweep
 
 REPLIES = "amq.rabbitmq.reply-to"

@@ -6,21 +6,9 @@ import pytest
 
 from cluster.types import METADATA_GROUP, GroupId
 from tests.amqp_client import Confirmed, ConnectionReady, Received, Replied
-from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.cluster import SimClient
+from tests.sim.steps import ready_cluster, step
 from tests.sim.world import SimNode
-
-
-def ready_cluster(seed: int = 1) -> SimCluster:
-    """Three nodes that have elected their leaders."""
-    cluster = SimCluster(seed)
-    cluster.world.run(until_ms=cluster.world.now_ms + 4000)
-    return cluster
-
-
-def step(cluster: SimCluster, client: SimClient, ms: int = 500) -> None:
-    """Send what the client has to say, and let time pass."""
-    client.flush()
-    cluster.world.run(until_ms=cluster.world.now_ms + ms)
 
 
 @pytest.mark.parametrize(("producer", "consumer"), [(1, 2), (2, 3), (3, 1), (1, 1)])

@@ -9,9 +9,8 @@ from node.control.usage_reports import DiskGauges
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, is_at_rest, record_of, until
+from tests.sim.scenarios.moving import begin, is_at_rest
+from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
 
 SHOP = {"x-colocate": "shop"}
 

@@ -9,12 +9,11 @@ from cluster.replication.group import Group
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import refcounts
 from tests.amqp_client import Received
-from tests.broker.queues.test_blocks import use_tiny_blocks
+from tests.broker.queues.tiny_blocks import use_tiny_blocks
+from tests.sim.backups import begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.page_cache import ColdDisks
-from tests.sim.scenarios.test_backups import begin, finish
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.steps import client_of, declare, started, step, wait
 
 COUNT = 60
 BODIES = [b"%d" % number for number in range(COUNT)]

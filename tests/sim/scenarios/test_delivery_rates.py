@@ -5,9 +5,8 @@ import pytest
 from cluster.cluster_time import SKEW_TOLERANCE_MS
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, holders, record_of
+from tests.sim.scenarios.moving import begin, holders
+from tests.sim.steps import client_of, declare, publish, record_of, started, step, wait
 
 HOUR = 3_600_000
 

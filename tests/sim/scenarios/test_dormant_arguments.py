@@ -11,10 +11,9 @@ from node.session.topology.new_arguments import VERSION_WAIT_MS_MAX
 from tests.amqp_client import ChannelGone, Received
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backlog_moves import arrive
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, wait
-from tests.sim.scenarios.test_queue_moves import begin, record_of, until
+from tests.sim.scenarios.dormant_arguments import await_arguments, change, restart
+from tests.sim.scenarios.moving import arrive, begin
+from tests.sim.steps import client_of, declare, record_of, step, wait
 
 RATE = {"x-delivery-rate": "1/h"}
 
@@ -27,24 +26,6 @@ def delivered_of_three(cluster: SimCluster, name: str = "q") -> int:
     step(cluster, client, 200)
     cluster.disconnect(client)
     return sum(isinstance(each, Received) for each in client.events)
-
-
-def restart(cluster: SimCluster) -> None:
-    cluster.crash(1)
-    cluster.world.start(1)
-    wait(cluster, 2_000)
-
-
-def await_arguments(cluster: SimCluster, name: str = "q") -> None:
-    wait(cluster, 100)
-    record = record_of(cluster, name)
-    shard = cluster.cores[1].shards[record.group]
-    until(cluster, lambda: shard.arguments_of(record.uid)[0] == record.effective_arguments)
-
-
-def change(cluster: SimCluster, arguments: dict) -> None:
-    cluster.cores[1].submit(METADATA_GROUP, changes.change_queue(0, "/", "q", arguments))
-    await_arguments(cluster)
 
 
 @pytest.mark.parametrize("is_metadata_first", [True, False])

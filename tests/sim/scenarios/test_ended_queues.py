@@ -17,9 +17,7 @@ from node.session.forwarding.dead_lettering import DeadLetterForwarder
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, started, wait
-from tests.sim.scenarios.test_queue_moves import record_of, until
+from tests.sim.steps import client_of, record_of, started, step, until, wait
 
 BODIES = [b"1", b"2", b"3"]
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}

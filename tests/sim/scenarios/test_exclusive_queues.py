@@ -5,7 +5,7 @@ import pytest
 from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import ConnectionGone, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
+from tests.sim.steps import step
 
 
 def lone_client() -> tuple[SimCluster, SimClient]:

@@ -15,11 +15,10 @@ from node.control.queue_moves import copy_sender, transfers
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Confirmed, Received, Replied
 from tests.sim.checks.queues import audit
+from tests.sim.faults.scripted import GIB, cut, set_free
 from tests.sim.scenarios.move_steps import STEPS, keepers, steps_of
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_low_disk import GIB, set_free
-from tests.sim.scenarios.test_partitions import client_of, cut, wait
-from tests.sim.scenarios.test_queue_moves import is_at_rest, record_of, until, with_queue
+from tests.sim.scenarios.moving import is_at_rest, with_queue
+from tests.sim.steps import client_of, record_of, step, until, wait
 from tests.sweeps import sweep
 
 BACKLOG = 60

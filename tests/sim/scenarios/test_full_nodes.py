@@ -11,9 +11,7 @@ from node.control import usage_reports
 from node.control.queue_moves import copy_sender, disk_policy, explanation, policy, transfers
 from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import record_of, until
+from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
 
 NAMES = [f"q{number}" for number in range(8)]
 COUNT = 10

@@ -7,17 +7,9 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import Scope
 from node.session.flow_control import consumer_lag, unread_deliveries
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backpressure import JOB_MS, MEASURED_MS, Publisher, Worker, connected, set_delay
-from tests.sim.scenarios.test_cluster import step
-
-
-def placed(nodes: int, shards: int) -> SimCluster:
-    cluster = SimCluster(1, nodes, shards)
-    for _ in range(30):
-        cluster.world.run(until_ms=cluster.world.now_ms + 1000)
-        if cluster.is_placed():
-            return cluster
-    raise AssertionError("the cluster has not settled")
+from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.steady_load import JOB_MS, MEASURED_MS, Publisher, Worker, connected
+from tests.sim.steps import placed, step
 
 
 def with_queue() -> tuple[SimCluster, int, list[int]]:

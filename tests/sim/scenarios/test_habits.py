@@ -12,7 +12,7 @@ from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import AmqpClient, ChannelGone, Received, Replied
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet
 from tests.sim.cluster import SimClient
-from tests.sim.scenarios.test_metadata_lease import answer_ms, took_ms
+from tests.sim.scenarios.latency import answer_ms, took_ms
 
 
 class Scene:

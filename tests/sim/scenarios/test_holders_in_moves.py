@@ -21,24 +21,8 @@ from tests.broker.queues.copying import seal_queue
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
-from tests.sim.scenarios.test_backlog_moves import arrive
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import Stream, begin, record_of, until
-
-
-def filled(count: int, arguments: dict | None = None, nodes: int = 3) -> tuple[SimCluster, int]:
-    cluster = started(nodes, 2)
-    until(cluster, cluster.is_placed)
-    client = client_of(cluster, 1)
-    declare(cluster, client, "q", arguments or {}, durable=True)
-    client.amqp.bind(1, "q", "amq.fanout", "")
-    for number in range(count):
-        client.amqp.publish(1, "amq.fanout", f"k{number % 7}", b"%d" % number)
-        if number % 50 == 0:
-            step(cluster, client, 5)
-    step(cluster, client, 100)
-    return cluster, record_of(cluster).uid
+from tests.sim.scenarios.moving import Stream, arrive, begin, filled
+from tests.sim.steps import client_of, declare, record_of, step, until, wait
 
 
 def received(client: SimClient) -> list[tuple[int, bool]]:

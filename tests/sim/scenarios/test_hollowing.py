@@ -8,48 +8,16 @@ from cluster.types import EntryKind
 from node.control import hollower
 from tests.amqp_client import Received
 from tests.sim import swarm
-from tests.sim.backups import RestoredCluster
+from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_backups import begin, finish
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.sparse_entries import BUSY, SHARD, SLOW, WHOLE_BYTES, compact, fill, purge
+from tests.sim.steps import client_of, consume, declare, started, step, wait
 from tests.sweeps import sweep
-
-SHARD = 1
-SLOW = [b"%100d" % number for number in range(5)]
-BUSY = [b"%1000d" % number for number in range(20)]
-WHOLE_BYTES = len(SLOW) * sum(map(len, BUSY))
 
 
 @pytest.fixture(autouse=True)
 def _short_rounds(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(hollower, "ROUND_INTERVAL_MS", 100)
-
-
-def fill(cluster: SimCluster, slow: str = "slow", arguments=None) -> SimClient:
-    client = client_of(cluster, 1)
-    declare(cluster, client, "slow", durable=True)
-    declare(cluster, client, "busy", arguments, durable=True)
-    for body in SLOW:
-        for each in [*BUSY[:10], body, *BUSY[10:]]:
-            client.amqp.publish(1, "", slow if each is body else "busy", each)
-        step(cluster, client, 50)
-    return client
-
-
-def compact(cluster: SimCluster, nodes: tuple[int, ...] = ()) -> None:
-    for _ in range(2):
-        for node, group in cluster.replicas(SHARD).items():
-            if node in (nodes or cluster.running()):
-                group.compact_soon()
-        wait(cluster, 100)
-    wait(cluster, 1_500)
-
-
-def purge(cluster: SimCluster, client: SimClient, nodes: tuple[int, ...] = ()) -> None:
-    client.amqp.purge(1, "busy")
-    step(cluster, client, 200)
-    compact(cluster, nodes)
 
 
 def ack_busy(cluster: SimCluster, client: SimClient) -> None:
@@ -65,13 +33,6 @@ def ack_busy(cluster: SimCluster, client: SimClient) -> None:
 def stored_bytes(cluster: SimCluster, node: int) -> int:
     disk = cluster.world.nodes[node].disk
     return sum(len(disk.data(SHARD, index)) for index in disk.stored_below(SHARD, 1 << 40))
-
-
-def consume(cluster: SimCluster, node: int, queue: str = "slow") -> list[bytes]:
-    client = client_of(cluster, node)
-    client.amqp.consume(1, queue, no_ack=True)
-    step(cluster, client, 1_000)
-    return [event.body for event in client.events if isinstance(event, Received)]
 
 
 def damage(cluster: SimCluster, node: int) -> None:

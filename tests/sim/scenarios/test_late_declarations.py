@@ -7,11 +7,9 @@ import pytest
 from node.protocols.amqp091.wire.methods import QueueDeclareOk
 from tests.amqp_client import ChannelGone, Replied
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_orderly_close import slow_down
-from tests.sim.scenarios.test_partitions import client_of
-from tests.sim.scenarios.test_queue_moves import record_of
-from tests.sim.scenarios.test_relay import until
+from tests.sim.faults.scripted import slow_down
+from tests.sim.scenarios.gateway import until
+from tests.sim.steps import client_of, record_of, step
 
 ENDS: dict[str, dict[str, Any]] = {
     "x-expires": {"arguments": {"x-expires": 50}},

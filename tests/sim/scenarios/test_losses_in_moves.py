@@ -9,15 +9,12 @@ from node.session.topology.queue_creation import QueueCreator
 from tests.amqp_client import Received
 from tests.management.api.simulated import SimulatedApi
 from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import lose
 from tests.sim.recovery import await_service, carry_out, plan_at, shown_at
 from tests.sim.scenarios.move_steps import keepers, steps_of
-from tests.sim.scenarios.test_backlog_moves import arrive
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_moves_in_disasters import send, take_all
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, record_of, until
-from tests.sim.scenarios.test_recovery import lose
-from tests.sim.scenarios.test_recovery_of_shards import names, placed, queue_at
+from tests.sim.scenarios.moving import arrive, begin, send, take_all_after_move
+from tests.sim.scenarios.spread_shards import names, placed, queue_at
+from tests.sim.steps import client_of, declare, publish, record_of, started, step, until, wait
 from tests.sim.streams.actors import offset_of
 
 
@@ -48,7 +45,9 @@ def test_emptied_target_confirms_nothing_that_the_queue_loses(
     client.amqp.publish(1, "", "q", b"deferred")
     client.flush()
     outcome = await_service(cluster, node)["queues_at_risk"]
-    assert take_all(cluster, node) == [b"x"] * (3 * (not is_source_lost) + is_confirmed) + [b"deferred"]
+    assert take_all_after_move(cluster, node) == [b"x"] * (3 * (not is_source_lost) + is_confirmed) + [
+        b"deferred"
+    ]
     for shown in (at_risk, outcome):
         assert [(each["name"], each["loses_all"]) for each in shown] == [("q", is_source_lost)]
     assert keepers(cluster, uid) == {record_of(cluster).group}

@@ -5,14 +5,11 @@ import pytest
 from cluster.membership import lifecycle, low_disks
 from cluster.replication.envelope import Envelope, Health
 from node.control.alarms import blocking_shortages
-from node.control.usage_reports import DiskGauges
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_backpressure import connected
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_gateway_limits import placed
+from tests.sim.faults.scripted import GIB, set_free
+from tests.sim.scenarios.steady_load import connected
+from tests.sim.steps import placed, step
 from tests.sim.world import SimNode
-
-GIB = 1 << 30
 
 
 @pytest.fixture(autouse=True)
@@ -24,13 +21,6 @@ def _scaled(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def run(cluster: SimCluster, time_ms: int) -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + time_ms)
-
-
-def set_free(cluster: SimCluster, node: int, free_bytes: int) -> None:
-    """0: its alarm is on."""
-    core = cluster.cores[node]
-    core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
-    core.host.health.set_shortage(Health(0) if free_bytes else Health.LOW_ON_DISK)
 
 
 def four_nodes(free_bytes: int = 100 * GIB) -> SimCluster:

@@ -6,41 +6,16 @@ from functools import partial
 import pytest
 
 from cluster.membership import manager
-from cluster.membership.reconfiguration import is_placed
 from cluster.membership.roster_changes import set_profile, set_replicas
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Expect
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Profile, State
 from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import cut
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
-
-
-def settle(cluster: SimCluster, *names: str) -> None:
-    """Run until these are the members, all are active, and each group has the voters that it should."""
-    for _ in range(300):
-        wait(cluster, 100)
-        roster = cluster.roster
-        members = {member.name: member.state for member in roster.members.values()}
-        groups = [
-            group
-            for node in roster.members
-            if node in cluster.cores
-            for group in cluster.cores[node].host.groups.values()
-        ]
-        is_planned = all(len(each.voters) >= min(roster.replicas, len(names)) for each in roster.placements)
-        if (
-            members == dict.fromkeys(names, State.ACTIVE)
-            and is_planned
-            and all(is_placed(roster, g) for g in groups)
-        ):
-            return
-    raise AssertionError(cluster.roster)
-
-
-def drain(cluster: SimCluster, node: int, *names: str) -> None:
-    cluster.request(node, partial(cluster.cores[node].host.membership.drain, names=list(names)))
+from tests.sim.scenarios.members import drain, settle
+from tests.sim.steps import client_of, declare, publish, started, wait
 
 
 def test_messages_outlast_the_only_founder():

@@ -13,30 +13,13 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.version import Behaviour
 from node.protocols.amqp091.wire.methods import QueueUnbind
-from tests.amqp_client import ChannelGone, Confirmed, Received, Replied
+from tests.amqp_client import ChannelGone, Confirmed, Received
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet
 from tests.sim.cluster import SimClient
+from tests.sim.scenarios.latency import ROUND_MS, answer_ms, took_ms
 
 BINDING_MS = promise_duration_ms(GRACE_MS // 2)
-ROUND_MS = 40
-"""Enough for a few rounds without a fault."""
-
-
-def took_ms(fleet: Fleet, holds: Callable[[], object], ms_max: int = 5 * GRACE_MS) -> int:
-    """Returns in the very millisecond in which it holds."""
-    began_ms = fleet.world.now_ms
-    while not holds():
-        assert fleet.world.now_ms - began_ms < ms_max
-        fleet.wait(1)
-    return fleet.world.now_ms - began_ms
-
-
-def answer_ms(fleet: Fleet, client: SimClient, kind: type = Replied) -> int:
-    """Send a client's request, and wait for nothing but its answer."""
-    client.events.clear()
-    client.flush()
-    return took_ms(fleet, lambda: any(isinstance(each, kind) for each in client.events))
 
 
 def change_ms(fleet: Fleet, node: int, command: Callable[[int], tuple[bytes, ...]]) -> int:

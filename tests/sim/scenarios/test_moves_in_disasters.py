@@ -9,46 +9,21 @@ from node.control.jobs import Job
 from node.control.queue_moves import copy_sender
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.session.topology.moving_queues import MovingQueues
-from tests.amqp_client import Confirmed, Received
+from tests.amqp_client import Received
+from tests.sim import backups
 from tests.sim.backups import RestoredCluster
 from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import lose
 from tests.sim.recovery import recover, shown_at
-from tests.sim.scenarios import test_backups
 from tests.sim.scenarios.move_steps import STEPS, keepers, steps_of
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, holders, is_at_rest, record_of, until, with_queue
-from tests.sim.scenarios.test_recovery import lose
+from tests.sim.scenarios.moving import begin, holders, is_at_rest, send, take_all_after_move, with_queue
+from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
 from tests.sim.streams.actors import offset_of
 from tests.sim.world import SimNode
 from tests.sweeps import sweep
 
 BACKLOG = [b"a", b"b", b"c"]
 INTO_QUEUE = {"x-message-ttl": 0, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"}
-
-
-def send(cluster: SimCluster, node: int, queue: str, *bodies: bytes) -> None:
-    client = client_of(cluster, node)
-    for body in bodies:
-        client.amqp.publish(1, "", queue, body)
-    step(cluster, client, 100)
-    assert sum(len(each.seqs) for each in client.events if isinstance(each, Confirmed) and each.ok) == len(
-        bodies
-    )
-
-
-def take_all(cluster: SimCluster, node: int) -> list[bytes]:
-    """Once no move is active, what a new consumer of `q` gets. It shows that a new message passes, too."""
-    until(cluster, lambda: is_at_rest(cluster))
-    client = client_of(cluster, node)
-    client.amqp.consume(1, "q", no_ack=True)
-    step(cluster, client, 3_000)
-    send(cluster, node, "q", b"new")
-    wait(cluster, 300)  # for the batch of acks
-    client.drop()
-    *bodies, last = [event.body for event in client.events if isinstance(event, Received)]
-    assert last == b"new"
-    return bodies
 
 
 def check_moves_again(cluster: SimCluster) -> None:
@@ -59,7 +34,7 @@ def check_moves_again(cluster: SimCluster) -> None:
     cluster.world.wake(cluster.world.nodes[node])
     wait(cluster, 500)
     assert holders(cluster) == {target} == {record_of(cluster).group}
-    assert take_all(cluster, node) == []
+    assert take_all_after_move(cluster, node) == []
 
 
 @pytest.mark.parametrize(
@@ -101,12 +76,12 @@ def test_restore_has_each_confirmed_message_once_and_ends_the_move(
         source, _ = begin(cluster)
         until(cluster, is_stopped)
         send(cluster, 3, "dying", b"1", b"2")
-        taken = test_backups.finish(cluster, 2, test_backups.begin(cluster, 2))
+        taken = backups.finish(cluster, 2, backups.begin(cluster, 2))
 
     restored = RestoredCluster(taken)
     assert has_reached(restored.cores[1]) and is_at_rest(restored) == (after in ("end", "trim"))
     wait(restored, 1_500)
-    assert take_all(restored, 1) == [*BACKLOG, b"1", b"2"]
+    assert take_all_after_move(restored, 1) == [*BACKLOG, b"1", b"2"]
     group = record_of(restored).group
     assert keepers(restored, record_of(restored).uid) == {group} and (
         group != source or after in ("begin", "stop")
@@ -141,7 +116,7 @@ def test_recovery_keeps_what_the_survivor_has_whichever_steps_it_lacks(
     cluster, _ = with_queue()
     send(cluster, 1, "q", *BACKLOG)
     survivor, has_last = recover_from_move(cluster, in_metadata, in_source, in_target)
-    assert take_all(cluster, survivor) == BACKLOG + [b"confirmed"] * has_last
+    assert take_all_after_move(cluster, survivor) == BACKLOG + [b"confirmed"] * has_last
     assert keepers(cluster, record_of(cluster).uid) == {record_of(cluster).group}
     check_moves_again(cluster)
 

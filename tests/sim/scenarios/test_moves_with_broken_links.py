@@ -3,9 +3,10 @@
 import pytest
 
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_membership import drain
-from tests.sim.scenarios.test_partitions import cut, wait
-from tests.sim.scenarios.test_relay import until
+from tests.sim.faults.scripted import cut
+from tests.sim.scenarios.gateway import until
+from tests.sim.scenarios.members import drain
+from tests.sim.steps import wait
 
 
 @pytest.mark.parametrize("follower", [0, 1])

@@ -10,9 +10,9 @@ from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import names
 from tests.sim.checks.memory import check_memory
 from tests.sim.scenarios.move_steps import steps_of
-from tests.sim.scenarios.test_backlog_moves import KINDS, arrive, filled
-from tests.sim.scenarios.test_partitions import wait
-from tests.sim.scenarios.test_queue_moves import begin, record_of, until
+from tests.sim.scenarios.moving import arrive, begin
+from tests.sim.scenarios.twin_queues import KINDS, filled
+from tests.sim.steps import record_of, until, wait
 
 COUNT = 600
 

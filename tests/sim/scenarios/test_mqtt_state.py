@@ -7,9 +7,9 @@ from node.broker.queues.commands import Parts
 from node.broker.queues.mqtt import commands as mqtt
 from node.broker.queues.mqtt import pages
 from node.limits import MESSAGE_SIZE_BYTES_MAX_DEFAULT
-from tests.relay.test_record_cache import record
+from tests.relay.samples import record
 from tests.sim.cluster import divert_effects
-from tests.sim.scenarios.test_relay import Scene, until
+from tests.sim.scenarios.gateway import Scene, until
 
 
 class Asker:

@@ -2,13 +2,10 @@
 
 from node.control.queue_moves import copy_sender
 from node.message.properties import BasicProperties
-from tests.management.api.resources.topology.test_queue_moves import COUNT, MOVE, Site
+from tests.management.api.resources.topology.moves import COUNT, MOVE, Site
 from tests.sim.cutovers import counts_of
-from tests.sim.scenarios.test_backlog_moves import arrive
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_holders_in_moves import filled
-from tests.sim.scenarios.test_partitions import client_of, wait
-from tests.sim.scenarios.test_queue_moves import begin, record_of, until
+from tests.sim.scenarios.moving import arrive, begin, filled
+from tests.sim.steps import client_of, record_of, step, until, wait
 
 
 def test_cancellation_after_the_seal_strands_no_queue_although_a_node_dies():

@@ -9,21 +9,12 @@ from node.protocols.amqp091.wire.methods import BasicAck
 from node.session.delivery.succession import Successions
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Received
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_membership import drain
-from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, publish, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, record_of
-from tests.sim.scenarios.test_relay import until
+from tests.sim.faults.scripted import SLOW_MS, slow_down
+from tests.sim.scenarios.gateway import until
+from tests.sim.scenarios.members import drain
+from tests.sim.scenarios.moving import begin
+from tests.sim.steps import client_of, close_reason, declare, publish, record_of, started, step, wait
 from tests.sweeps import sweep
-
-SLOW_MS = 300
-
-
-def slow_down(cluster: SimCluster, node: int) -> None:
-    """What a node sends takes long."""
-    for (source, _), rules in cluster.world.rules.items():
-        if source == node:
-            rules.delay_ms = (SLOW_MS, SLOW_MS)
 
 
 def on_close(client: SimClient, action: Callable[[], None]) -> None:

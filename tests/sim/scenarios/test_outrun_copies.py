@@ -13,9 +13,8 @@ from node.session.interfaces import CopyOutrun
 from tests.amqp_client import Confirmed, Received, Replied
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, is_at_rest, record_of, until
+from tests.sim.scenarios.moving import begin, is_at_rest
+from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
 
 COPY_BYTES_PER_S = 200_000
 BODY_BYTES = 10_000

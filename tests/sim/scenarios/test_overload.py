@@ -12,9 +12,8 @@ from cluster.timeouts import SESSION_GRACE_MS
 from node.session.interfaces import Write
 from tests.amqp_client import Confirmed
 from tests.sim.faults.slowness import Slowness
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import close_reason, flags, publish
-from tests.sim.scenarios.test_stalls import starve, watch, with_queue
+from tests.sim.scenarios.starving import starve, watch, with_queue
+from tests.sim.steps import close_reason, flags, publish, step
 
 
 @pytest.mark.parametrize(

@@ -7,68 +7,26 @@ import pytest
 from cluster.membership.availability import Readiness
 from cluster.replication.envelope import Health, HealthReport
 from node.session.frontend import CUT_OFF_TEXT
-from tests.amqp_client import Confirmed, ConnectionGone, ConnectionReady, Received
-from tests.management.test_status import status_of
+from tests.amqp_client import ConnectionReady
+from tests.management.simulated_status import status_of
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-
-FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
-
-
-def wait(cluster: SimCluster, ms: int) -> None:
-    cluster.world.run(until_ms=cluster.world.now_ms + ms)
-
-
-def started(nodes: int = 3, shards: int = 3) -> SimCluster:
-    cluster = SimCluster(1, nodes, shards)
-    wait(cluster, 1_500)
-    return cluster
-
-
-def client_of(cluster: SimCluster, node: int) -> SimClient:
-    client = SimClient(cluster, node)
-    step(cluster, client, 100)
-    client.amqp.open_channel(1)
-    client.amqp.confirm_select(1)
-    step(cluster, client, 100)
-    return client
-
-
-def cut(cluster: SimCluster, *pairs: tuple[int, int]) -> None:
-    for a, b in pairs:
-        cluster.world.cut(a, b)
-        cluster.world.cut(b, a)
-
-
-def publish(cluster: SimCluster, client: SimClient, queue: str, count: int = 1, ms: int = 300) -> list[bool]:
-    """Whether each message was confirmed, as far as the client was told in that time."""
-    client.events.clear()
-    for _ in range(count):
-        client.amqp.publish(1, "", queue, b"x")
-    step(cluster, client, ms)
-    confirms = sorted((seq, e.ok) for e in client.events if isinstance(e, Confirmed) for seq in e.seqs)
-    return [ok for _, ok in confirms]
-
-
-def declare(cluster: SimCluster, client: SimClient, queue: str, arguments=None, **flags) -> None:
-    client.amqp.declare(1, queue, arguments, **flags)
-    step(cluster, client, 200)
-
-
-def leaders(cluster: SimCluster) -> set[int]:
-    return {n for n, core in cluster.cores.items() if any(g.leads for g in core.host.groups.values())}
+from tests.sim.faults.scripted import cut
+from tests.sim.steps import (
+    FULL,
+    client_of,
+    close_reason,
+    declare,
+    flags,
+    leaders,
+    publish,
+    started,
+    step,
+    wait,
+)
 
 
 def alarms(cluster: SimCluster, node: int) -> list[str]:
     return [alarm.name for alarm in status_of(cluster, node, {}).alarms()]
-
-
-def close_reason(client: SimClient) -> list[tuple[int, str]]:
-    return [(e.reply_code, e.reply_text) for e in client.events if isinstance(e, ConnectionGone)]
-
-
-def flags(client: SimClient) -> list[bool]:
-    return [e.method.redelivered for e in client.events if isinstance(e, Received)]
 
 
 @pytest.mark.parametrize("way", ["both", "in", "out"])

@@ -1,115 +1,22 @@
 """Queues move between shards under traffic, and whichever node crashes at whichever step."""
 
-from collections.abc import Callable
 from itertools import product
 
 import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from node.broker.metadata.records import MovePhase, QueueRecord
+from node.broker.metadata.records import MovePhase
 from node.broker.queues.moves.states import MoveStates, Stage
 from node.control.queue_moves.coordinator import CLAIM_MS_MAX, FOLLOWER_TAKEOVER_MS
 from node.control.queue_moves.transfers import Transfer
 from node.protocols.amqp091.wire import methods
 from node.session.topology.moving_queues import MovingQueues
-from tests.amqp_client import ChannelGone, ClientEvent, Confirmed, Received, Replied
+from tests.amqp_client import ChannelGone, Received
 from tests.sim import workloads
-from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
+from tests.sim.scenarios.moving import Stream, begin, holders, is_at_rest, with_queue
+from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
 from tests.sweeps import sweep
-
-
-class Stream:
-    """One channel publishes numbers to a queue all the time, and another, or the same, consumes and acks them."""
-
-    def __init__(
-        self, publisher: SimClient, consumer: SimClient, queue: str = "q", period_ms: int = 4
-    ) -> None:
-        self.publisher, self.consumer, self.queue, self.period_ms = publisher, consumer, queue, period_ms
-        self.sent = 0
-        self.confirmed: list[int] = []
-        self.received: list[int] = []
-        self.surprises: list[ClientEvent] = []
-        self.is_running = True
-        publisher.on_event = consumer.on_event = self._on_event
-        consumer.amqp.qos(1, 10)
-        consumer.amqp.consume(1, queue, "c")
-        consumer.flush()
-        self._publish()
-
-    def _publish(self) -> None:
-        if self.is_running and self.publisher.is_open:
-            self.sent += 1
-            self.publisher.amqp.publish(1, "", self.queue, b"%d" % self.sent)
-            self.publisher.flush()
-            self.publisher.cluster.world.after(self.period_ms, self._publish)
-
-    def _on_event(self, event: ClientEvent) -> None:
-        match event:
-            case Confirmed(ok=True):
-                self.confirmed += event.seqs
-            case Received(method=methods.BasicDeliver(redelivered=False)):
-                self.received.append(int(event.body))
-                self.consumer.amqp.ack(1, event.method.delivery_tag)
-            case Replied(method=methods.BasicQosOk() | methods.BasicConsumeOk()):
-                pass
-            case _:
-                self.surprises.append(event)
-
-    def check(self) -> None:
-        self.is_running = False
-        wait(self.publisher.cluster, 500)
-        assert not self.surprises
-        assert self.received == sorted(self.confirmed) == list(range(1, self.sent + 1))
-
-
-def record_of(cluster: SimCluster, name: str = "q") -> QueueRecord:
-    record = cluster.cores[cluster.running()[0]].metadata.topology.queue("/", name)
-    assert record is not None
-    return record
-
-
-def begin(cluster: SimCluster) -> tuple[int, int]:
-    """Returns the source and the target."""
-    record = record_of(cluster)
-    target = record.group % cluster.shards + 1
-    cluster.cores[1].mover.begin(record.uid, source=record.group, target=target)
-    cluster.world.wake(cluster.world.nodes[1])
-    return record.group, target
-
-
-def until(cluster: SimCluster, holds: Callable[[], object], limit_ms: int = 20_000) -> None:
-    deadline_ms = cluster.world.now_ms + limit_ms
-    while not holds():
-        assert cluster.world.now_ms < deadline_ms
-        cluster.world.run(steps=1)
-
-
-def holders(cluster: SimCluster) -> set[int]:
-    uid = record_of(cluster).uid
-    cores = [cluster.cores[node] for node in cluster.running()]
-    return {gid for core in cores for gid, machine in core.shards.items() if machine.has_queue(uid)}
-
-
-def is_at_rest(cluster: SimCluster) -> bool:
-    cores = [cluster.cores[node] for node in cluster.running()]
-    return not any(
-        core.metadata.moves.plans or core.metadata.moves.active or core.frontend.moves.has_work
-        for core in cores
-    )
-
-
-def with_queue(nodes: int = 3, shards: int = 2) -> tuple[SimCluster, SimClient]:
-    cluster = started(nodes, shards)
-    until(cluster, cluster.is_placed)
-    client = client_of(cluster, 1)
-    declare(cluster, client, "q", durable=True)
-    client.amqp.get(1, "q")  # so that its shard has it
-    step(cluster, client, 100)
-    client.events.clear()
-    return cluster, client
 
 
 @pytest.mark.parametrize(

@@ -21,8 +21,7 @@ from node.session.pending_requests import Script, Task
 from tests.amqp_client import Received
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, leaders, publish, wait
+from tests.sim.steps import client_of, declare, leaders, publish, step, wait
 from tests.sim.world import LinkRules, SimNode
 
 SHARDS = 6

@@ -5,7 +5,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.rebuilds import rebuild
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, wait
+from tests.sim.steps import client_of, declare, publish, wait
 
 SHARD = 1
 

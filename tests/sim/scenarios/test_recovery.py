@@ -7,23 +7,10 @@ import pytest
 from cluster.membership.roster_changes import ChangeRefused
 from node.broker.metadata.records import RECOVERED_VHOST
 from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import cut, lose, restart
 from tests.sim.recovery import Interrupted, ask_all, carry_out, depths, failure, plan_at, recover, shown_at
-from tests.sim.scenarios.test_partitions import client_of, cut, declare, publish, started, wait
+from tests.sim.steps import client_of, declare, publish, started, wait
 from tests.sweeps import sweep
-
-
-def lose(cluster: SimCluster, *nodes: int) -> None:
-    for node in nodes:
-        cluster.retire(node)
-    cluster.world.heal()
-    wait(cluster, 100)
-
-
-def restart(cluster: SimCluster, node: int) -> None:
-    cluster.crash(node)
-    wait(cluster, 10)
-    cluster.world.start(node)
-    wait(cluster, 100)
 
 
 @pytest.mark.parametrize("seed", sweep(range(1, 7), sample=[1, 3, 4]))

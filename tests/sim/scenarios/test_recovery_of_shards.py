@@ -10,39 +10,17 @@ from cluster.roster import Placement, Roster
 from node.broker.metadata.changes import declare_queue
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
+from tests.sim.faults.scripted import lose, restart
 from tests.sim.recovery import depths, recover, shown_at
-from tests.sim.scenarios.test_backups import run_until
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, wait
-from tests.sim.scenarios.test_recovery import lose, restart
+from tests.sim.scenarios.spread_shards import names, placed, queue_at
+from tests.sim.steps import client_of, publish, run_until, step, wait
 from tests.sim.world import SimNode
-
-
-def placed(nodes: int, replicas: int) -> SimCluster:
-    cluster = SimCluster(1, nodes, 2, replicas=replicas)
-    wait(cluster, 3_000)
-    run_until(cluster, cluster.is_placed)
-    return cluster
-
-
-def queue_at(cluster: SimCluster, node: int, name: str) -> tuple[int, int]:
-    """Uid and shard of a new queue with three messages, in a shard that this node leads."""
-    client = client_of(cluster, node)
-    declare(cluster, client, name, durable=True)
-    assert publish(cluster, client, name, 3) == [True] * 3
-    record = cluster.cores[node].metadata.topology.queue("/", name)
-    assert cluster.roster.placements[record.group].leader == node
-    return record.uid, record.group
 
 
 def received(cluster: SimCluster, client: SimClient, queue: str) -> list[bytes]:
     client.amqp.consume(1, queue, no_ack=True)
     step(cluster, client, 300)
     return [event.body for event in client.events if isinstance(event, Received)]
-
-
-def names(nodes: tuple[int, ...]) -> list[str]:
-    return [f"n{node}" for node in nodes]
 
 
 def test_shard_that_has_lost_all_replicas_goes_on_empty_and_other_clients_notice_nothing() -> None:

@@ -1,59 +1,14 @@
 """Rare moments of replicas that come and go, with the product's own times."""
 
-from collections.abc import Callable
-from functools import partial
-
 import pytest
 
-from cluster.membership.roster_changes import set_replicas
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from tests.broker.queues.driver import enqueue
-from tests.relay.test_record_cache import record
-from tests.sim.cluster import SimClient, SimCluster, divert_effects
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import FULL, client_of, declare, flags, publish, wait
-
-
-def until(cluster: SimCluster, holds: Callable[[], object]) -> None:
-    deadline_ms = cluster.world.now_ms + 30_000
-    while not holds():
-        assert cluster.world.now_ms < deadline_ms
-        cluster.world.run(steps=1)
-
-
-class Scene:
-    """Four nodes and the queue q, with a client at the one that has no replica of it."""
-
-    def __init__(self, arguments: dict | None = None) -> None:
-        self.cluster = cluster = SimCluster(1, nodes=4, shards=4)
-        until(cluster, cluster.is_placed)
-        declare(cluster, client_of(cluster, 1), "q", arguments, durable=True)
-        queue = cluster.cores[1].metadata.topology.queue("/", "q")
-        assert queue is not None
-        self.gid, self.uid = queue.group, queue.uid
-        (self.node,) = cluster.gateways(self.gid)
-        self.client = client_of(cluster, self.node)
-
-    @property
-    def leader(self) -> int:
-        return next((node for node, group in self.cluster.replicas(self.gid).items() if group.leads), 0)
-
-    def set_replicas(self, replicas: int) -> None:
-        self.cluster.request(self.node, partial(set_replicas, replicas=replicas))
-
-    def has_replaced_gateway(self) -> bool:
-        return self.node in self.cluster.replicas(self.gid)
-
-    def compact(self) -> None:
-        for _ in range(2):
-            for group in self.cluster.replicas(self.gid).values():
-                group.compact_soon()
-            wait(self.cluster, 200)
-
-    def consume(self, client: SimClient) -> None:
-        client.amqp.consume(1, "q")
-        step(self.cluster, client, 300)
+from tests.relay.samples import record
+from tests.sim.cluster import SimCluster, divert_effects
+from tests.sim.scenarios.gateway import Scene, until
+from tests.sim.steps import FULL, client_of, flags, publish, step, wait
 
 
 def test_replica_takes_over_unnoticed_after_a_snapshot() -> None:

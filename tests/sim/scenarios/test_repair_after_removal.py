@@ -5,7 +5,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_partitions import client_of, declare, wait
+from tests.sim.steps import client_of, declare, wait
 
 
 @pytest.mark.long

@@ -4,11 +4,10 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
-from tests.sim.backups import RestoredCluster
+from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backups import begin, finish, with_messages
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, wait
-from tests.sim.scenarios.test_rollback import restart_all
+from tests.sim.faults.scripted import restart_all
+from tests.sim.steps import client_of, declare, publish, wait, with_messages
 
 LIFE_MS = 3_000
 QUEUES = {

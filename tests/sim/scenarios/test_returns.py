@@ -9,11 +9,9 @@ from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim import backups
 from tests.sim.cluster import SimCluster
 from tests.sim.features.base import properties_of
-from tests.sim.scenarios.test_backlog_moves import arrive
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_dormant_arguments import change, restart
-from tests.sim.scenarios.test_partitions import client_of, declare, wait
-from tests.sim.scenarios.test_queue_moves import begin
+from tests.sim.scenarios.dormant_arguments import change, restart
+from tests.sim.scenarios.moving import arrive, begin
+from tests.sim.steps import client_of, declare, step, wait
 
 RETURNED = {"x-delivery-limit": 9, "x-delayed-retry-type": "returned", "x-delayed-retry-min": 20}
 

@@ -17,9 +17,8 @@ from tests.sim.cluster import SimCluster, SimMqttClient
 from tests.sim.recovery import TO_GRAVEYARD, recover
 from tests.sim.rollbacks.clients import KEPT
 from tests.sim.rollbacks.story import SourceGoesBack, tell
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
-from tests.sim.scenarios.test_recovery_of_shards import placed
+from tests.sim.scenarios.spread_shards import placed
+from tests.sim.steps import client_of, declare, publish, started, step, wait
 from tests.sim.streams.actors import offset_of
 from tests.sim.world import SimNode
 from tests.sweeps import sweep

@@ -5,22 +5,10 @@ import copy
 import pytest
 
 from cluster.replication import incarnations
-from tests.sim.backups import Taken
+from tests.sim.backups import Taken, begin, finish
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backups import begin, finish, with_messages
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, publish, wait
-
-
-def restart_all(cluster: SimCluster, disks: dict | None = None) -> None:
-    for node, sim in cluster.world.nodes.items():
-        cluster.crash(node)
-        if disks is not None:
-            sim.disk.durable = disks[node]
-            sim.disk.crash(0)
-    for node in cluster.world.nodes:
-        cluster.world.start(node)
-    wait(cluster, 3_000)
+from tests.sim.faults.scripted import restart_all
+from tests.sim.steps import client_of, publish, step, with_messages
 
 
 def increment(cluster: SimCluster, base: Taken) -> Taken:

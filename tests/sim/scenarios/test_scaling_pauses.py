@@ -7,8 +7,8 @@ import pytest
 from cluster.membership.roster_changes import set_replicas
 from cluster.roster import State
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_membership import drain, settle
-from tests.sim.scenarios.test_partitions import wait
+from tests.sim.scenarios.members import drain, settle
+from tests.sim.steps import wait
 
 PERIOD_MS = 40
 PAUSE_MS_MAX = 250

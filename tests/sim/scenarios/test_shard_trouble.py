@@ -11,9 +11,9 @@ from cluster.replication.turn import GroupOutput
 from cluster.roster import Placement
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_backpressure import Publisher, connected, set_delay
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_gateway_limits import placed
+from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.steady_load import Publisher, connected
+from tests.sim.steps import placed, step
 
 SHARD = 1
 

@@ -6,10 +6,8 @@ from cluster.membership.roster_changes import set_replicas
 from cluster.raft.state import CAUGHT_UP_LAG_MAX
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, flags, publish, wait
-from tests.sim.scenarios.test_queue_moves import record_of
-from tests.sim.scenarios.test_relay import until
+from tests.sim.scenarios.gateway import until
+from tests.sim.steps import client_of, close_reason, declare, flags, publish, record_of, step, wait
 
 
 class Demotion:

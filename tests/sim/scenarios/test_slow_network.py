@@ -4,8 +4,9 @@ import pytest
 
 from node.session.delivery import read_ahead
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backpressure import JOB_MS, Worker, connected, set_delay
-from tests.sim.scenarios.test_cluster import ready_cluster, step
+from tests.sim.faults.scripted import set_delay
+from tests.sim.scenarios.steady_load import JOB_MS, Worker, connected
+from tests.sim.steps import ready_cluster, step
 
 MEASURED_MS = 1000
 

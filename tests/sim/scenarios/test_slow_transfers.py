@@ -10,8 +10,8 @@ from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.group import Group
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
-from tests.sim.scenarios.test_partitions import client_of, wait
-from tests.sim.scenarios.test_relay import until
+from tests.sim.scenarios.gateway import until
+from tests.sim.steps import client_of, wait
 
 ELECTION_MS = 2_000
 

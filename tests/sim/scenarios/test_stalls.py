@@ -9,54 +9,16 @@ from cluster.replication.envelope import Health
 from tests.amqp_client import Received
 from tests.management.advice import command_in
 from tests.management.watched import Watched
-from tests.sim.cluster import SimClient
-from tests.sim.limits import Limits
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, close_reason, declare, leaders, publish
+from tests.sim.scenarios.starving import starve, watch, with_queue
+from tests.sim.steps import client_of, close_reason, declare, leaders, publish, step
 from tests.sim.world import LinkRules
 
 QUICK = (0, 5)
 LONG = pytest.mark.long
 
 
-def watch(nodes: int) -> Watched:
-    watched = Watched(nodes, Limits(election_ticks=20))
-    watched.run_until(watched.cluster.is_placed)
-    watched.seen_alarms.clear()
-    return watched
-
-
-def with_queue(watched: Watched) -> tuple[dict[int, SimClient], int]:
-    """A client at each node, and the leader of the queue `q`."""
-    cluster = watched.cluster
-    clients = {node: client_of(cluster, node) for node in cluster.cores}
-    declare(cluster, clients[1], "q", durable=True)
-    record = cluster.cores[1].metadata.topology.queue("/", "q")
-    assert record is not None
-    return clients, cluster.cores[1].host.handles[record.group].leader
-
-
 def terms(watched: Watched) -> list[int]:
     return [handle.term for handle in watched.cluster.cores[1].host.handles.values()]
-
-
-def starve(watched: Watched, nodes: list[int], *, stop_ms: int, run_ms: int = 60) -> list[bool]:
-    """Pause these nodes again and again, until the returned list is emptied."""
-    world, is_on = watched.cluster.world, [True]
-
-    def stop() -> None:
-        for node in nodes if is_on else ():
-            world.pause(node)
-        if is_on:
-            world.after(stop_ms, go_on)
-
-    def go_on() -> None:
-        for node in nodes:
-            world.resume(node)
-        world.after(run_ms, stop)
-
-    stop()
-    return is_on
 
 
 def share_processor(watched: Watched, *percents: int) -> None:

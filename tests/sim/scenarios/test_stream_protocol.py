@@ -13,12 +13,11 @@ from node.protocols.stream.session.session import StreamSession
 from node.protocols.stream.wire.codes import Code
 from tests.cluster.standby.following import follow, standby
 from tests.protocols.stream import frames as f
-from tests.sim.backups import RestoredCluster
+from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_backups import begin, finish
-from tests.sim.scenarios.test_partitions import started, wait
 from tests.sim.sockets import SimSocket
 from tests.sim.standby.site import promoted, taken_of
+from tests.sim.steps import started, wait
 
 MEMBER = {"single-active-consumer": "true", "name": "billing", "super-stream": "orders"}
 PARTITIONS = ["s", "r"]

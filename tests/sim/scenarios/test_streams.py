@@ -9,11 +9,9 @@ from node.broker.metadata import changes
 from tests.amqp_client import Received
 from tests.sim import workloads
 from tests.sim.cluster import SimCluster
+from tests.sim.faults.scripted import lose, restart
 from tests.sim.recovery import depths, recover
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, publish, started, wait
-from tests.sim.scenarios.test_queue_moves import record_of
-from tests.sim.scenarios.test_recovery import lose, restart
+from tests.sim.steps import client_of, declare, publish, record_of, started, step, wait
 from tests.sim.streams.actors import offset_of
 
 STREAM = {"x-queue-type": "stream"}

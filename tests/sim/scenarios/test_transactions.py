@@ -5,11 +5,10 @@ from itertools import count
 import pytest
 
 from node.protocols.amqp091.wire import methods
-from tests.amqp_client import ChannelGone, Received, Replied
+from tests.amqp_client import ChannelGone, Replied
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, started, wait
-from tests.sim.scenarios.test_queue_moves import begin, holders
+from tests.sim.scenarios.moving import begin, holders
+from tests.sim.steps import client_of, started, step, take_all, wait
 
 HOMES = {"a-in": 1, "a-out": 1, "b-in": 2, "b-out": 2}
 """A queue is in the shard that the node of its declaration leads."""
@@ -25,15 +24,6 @@ def with_queues() -> SimCluster:
     groups = {record.name: record.group for record in cluster.cores[1].metadata.topology.queues()}
     assert groups["a-in"] == groups["a-out"] != groups["b-in"] == groups["b-out"]
     return cluster
-
-
-def take_all(cluster: SimCluster, client: SimClient, queue: str) -> list[bytes]:
-    client.events.clear()
-    for _ in range(3):
-        client.amqp.get(1, queue, no_ack=True)
-    step(cluster, client, 100)
-    assert isinstance(client.events[-1].method, methods.BasicGetEmpty)
-    return [event.body for event in client.events if isinstance(event, Received)]
 
 
 def commit_and_crash(cluster: SimCluster, ways: dict[str, str], steps: int) -> bool:

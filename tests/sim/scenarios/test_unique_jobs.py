@@ -2,13 +2,10 @@
 
 import pytest
 
-from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Received
 from tests.sim.cluster import SimClient, SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, started, wait
-from tests.sim.scenarios.test_transactions import take_all
+from tests.sim.steps import client_of, started, step, submit_job, take_all, wait
 
 
 def with_queues(*names: str, **more: str) -> SimCluster:
@@ -23,10 +20,6 @@ def with_queues(*names: str, **more: str) -> SimCluster:
     return cluster
 
 
-def submit(client: SimClient, queue: str, job: str, body: bytes = b"") -> None:
-    client.amqp.publish(1, "", queue, body, BasicProperties(headers={"x-deduplication-header": job}))
-
-
 def received(client: SimClient) -> int:
     return sum(isinstance(event, Received) for event in client.events)
 
@@ -39,7 +32,7 @@ def test_an_ack_does_not_wait_for_a_batch_while_another_node_gets_the_job_again(
     if way == "consume":
         worker.amqp.consume(1, "q", "c", no_ack=no_ack)
     for tag in range(1, 6):
-        submit(publisher, "q", "a")
+        submit_job(publisher, "q", "a")
         step(cluster, publisher, 15)
         if way == "get":
             worker.amqp.get(1, "q", no_ack=no_ack)
@@ -53,14 +46,14 @@ def test_an_ack_does_not_wait_for_a_batch_while_another_node_gets_the_job_again(
 def test_a_publish_does_not_overtake_the_ack_for_a_cancelled_consumer():
     cluster = with_queues("q")
     client = client_of(cluster, 2)
-    submit(client, "q", "a")
+    submit_job(client, "q", "a")
     client.amqp.consume(1, "q", "c")
     step(cluster, client, 100)
     client.amqp.cancel(1, "c")
     step(cluster, client, 100)
-    submit(client, "q", "a", b"early")
+    submit_job(client, "q", "a", b"early")
     client.amqp.ack(1, 1)
-    submit(client, "q", "a", b"again")
+    submit_job(client, "q", "a", b"again")
     assert take_all(cluster, client, "q") == [b"again"]
 
 
@@ -72,14 +65,14 @@ def test_a_transaction_can_ack_jobs_and_submit_them_again(queues):
     client.amqp.open_channel(1)
     for job in "abc":
         for queue in queues:
-            submit(client, queue, job)
+            submit_job(client, queue, job)
             client.amqp.get(1, queue)
     client.amqp.send(1, methods.TxSelect())
     step(cluster, client, 200)
     client.amqp.ack(1, 2 * len(queues), multiple=True)
     for job in "abcb":
         for queue in queues:
-            submit(client, queue, job, job.encode())
+            submit_job(client, queue, job, job.encode())
     client.amqp.send(1, methods.TxCommit())
     step(cluster, client, 200)
     assert client.events[-1].method == methods.TxCommitOk()
@@ -90,11 +83,11 @@ def test_a_transaction_can_ack_jobs_and_submit_them_again(queues):
 def test_a_dead_letter_comes_back_into_its_own_queue_and_takes_its_id_again():
     cluster = with_queues("q", x_dead_letter_exchange="")
     client = client_of(cluster, 2)
-    submit(client, "q", "a", b"first")
+    submit_job(client, "q", "a", b"first")
     client.amqp.get(1, "q")
     step(cluster, client, 100)
     client.amqp.reject(1, 1, requeue=False)
     client.flush()
     wait(cluster, 500)
-    submit(client, "q", "a", b"second")
+    submit_job(client, "q", "a", b"second")
     assert take_all(cluster, client, "q") == [b"first"]

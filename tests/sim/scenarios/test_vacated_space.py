@@ -8,10 +8,8 @@ from node.broker.queues.moves.states import MoveStates
 from node.control import hollower, vacated_space
 from node.control.queue_moves import copy_sender
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_hollowing import consume
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import is_at_rest, record_of, until
+from tests.sim.scenarios.moving import is_at_rest
+from tests.sim.steps import client_of, consume, declare, record_of, started, step, until, wait
 
 NAMES = [f"q{number}" for number in range(12)]
 BODIES = [b"%2000d" % number for number in range(5)]

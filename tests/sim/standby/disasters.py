@@ -11,9 +11,9 @@ from tests.sim import recovery
 from tests.sim.backups import holds_nothing
 from tests.sim.checks.history import require
 from tests.sim.run import STALL_TIMEOUT_MS, Report
-from tests.sim.scenarios.test_partitions import client_of, wait
 from tests.sim.standby.cuts import Cuts
 from tests.sim.standby.site import Site, promoted
+from tests.sim.steps import client_of, wait
 
 PAUSE_MS_MAX = 1_000
 QUEUES = ("old0", "old1", "dying0", "dying1")

@@ -29,7 +29,7 @@ from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.disk import is_deletion
 from tests.sim.part import Part
 from tests.sim.run import Run
-from tests.sim.scenarios.test_partitions import publish, wait
+from tests.sim.steps import publish, wait
 from tests.sim.streams.actors import Reader, Writer, offset_of
 from tests.sim.streams.model import KINDS, StreamModel
 from tests.sim.world import SimNode

@@ -10,8 +10,8 @@ from node.broker.queues.moves.locating import decode_places, locate_held
 from node.broker.queues.streams import commands as streams
 from node.session.delivery.read_ahead import ReadAheadBuffer
 from tests.broker.queues.driver import Driver, config, replies, slices_of
-from tests.broker.queues.handlers.test_copying import MOVE, UID, check_restart, moved, numbers_of, with_six
-from tests.broker.queues.test_streams import FIRST
+from tests.broker.queues.moved_queue import MOVE, UID, check_restart, moved, numbers_of, with_six
+from tests.broker.queues.stream_scene import FIRST
 
 
 def link(number: int) -> commands.Parts:

@@ -11,7 +11,7 @@ from node.broker.queues.moves import copy_commands, incoming, places
 from node.broker.queues.streams import commands as streams
 from tests.broker.queues.copying import copy_of
 from tests.broker.queues.driver import Driver, config, enqueue
-from tests.broker.queues.handlers.test_copying import MOVE, UID, check_restart, moved, numbered, seal
+from tests.broker.queues.moved_queue import MOVE, UID, check_restart, moved, numbered, seal
 from tests.counting import counted
 
 STREAM = config(x_queue_type="stream")

@@ -2,12 +2,10 @@
 
 import random
 import tracemalloc
-from uuid import UUID
 
 import pytest
 
 from node.broker.queues import commands
-from node.broker.queues.checkpoint.layout import DEDUP
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.commands.special_ids import LINKED
@@ -17,6 +15,7 @@ from node.broker.queues.state.dedup import IDS_MAX, DedupWindow, digests_of
 from node.broker.queues.state.queue import Queue
 from node.broker.version import Behaviour
 from tests.broker.queues.driver import Driver, enqueue_with, replies
+from tests.broker.queues.state.dedup_ids import saved_rows, stored, uuids
 from tests.broker.queues.whole_state import state_bytes
 
 
@@ -36,27 +35,10 @@ def test_dedup_window_evicts_the_oldest(monkeypatch: pytest.MonkeyPatch) -> None
     assert state_bytes(driver.machine) == state_bytes(driver.machines[2])
 
 
-def uuids(count: int, seed: int = 0) -> list[bytes]:
-    rng = random.Random(seed)
-    return [str(UUID(int=rng.getrandbits(128))).encode() for _ in range(count)]
-
-
 def at_version(driver: Driver, version: int) -> Driver:
     for machine in driver.machines.values():
         machine.version = version
     return driver
-
-
-def stored(driver: Driver, ids: list[bytes]) -> int:
-    """Publish a message with each id. Returns how many the queue has taken."""
-    before = driver.machine.counts(7)[0]
-    driver.run(enqueue_with([7], len(ids), dedup_ids=tuple(ids)))
-    return driver.machine.counts(7)[0] - before
-
-
-def saved_rows(driver: Driver) -> list[bytes]:
-    driver.checkpoint()
-    return [value for key, value in sorted(driver.store.items()) if key[:1] == b"Q" and key[9] == DEDUP]
 
 
 @pytest.mark.parametrize("count", [200, 1_000, 3 * IDS_MAX])

@@ -16,7 +16,7 @@ from node.broker.queues.state.dedup import DedupWindow, digests_of
 from node.broker.queues.state.digest_log import DigestLog
 from tests.broker.queues.copying import copy_of
 from tests.broker.queues.driver import Driver, config
-from tests.broker.queues.state.test_dedup import saved_rows, stored, uuids
+from tests.broker.queues.state.dedup_ids import saved_rows, stored, uuids
 from tests.broker.queues.whole_state import state_bytes
 
 

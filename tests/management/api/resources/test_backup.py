@@ -12,8 +12,8 @@ from cluster.backup.stream import Entries, Header, LiveIndexes, Record, read_rec
 from cluster.replication.envelope import Health
 from node.management.api.resources import backup as resource
 from node.management.http.server import build
-from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
+from tests.management.api.resources.primary import publish
 
 
 @pytest.fixture
@@ -21,13 +21,6 @@ def api() -> ApiDriver:
     api = ApiDriver()
     api.add_user("monitor", "monitoring", "policymaker")
     return api
-
-
-def _publish(api: ApiDriver, *bodies: bytes) -> None:
-    client = api.connect()
-    client.send(1, m.QueueDeclare(queue="q", durable=True))
-    for body in bodies:
-        client.publish("q", body)
 
 
 def _backup(api: ApiDriver, body: Any = None) -> tuple[Header, list[Record]]:
@@ -49,11 +42,11 @@ def _sent(records: list[Record]) -> bytes:
 
 
 def test_increment_lists_all_live_entries_and_sends_the_new_ones(api: ApiDriver) -> None:
-    _publish(api, b"first", b"second")
+    publish(api, b"first", b"second")
     header, records = _backup(api)
     assert (header.is_incremental, header.pause_ms, header.groups[1][4:7]) == (False, 0, (2, 2, 2))
     assert b"first" in _sent(records) and b"second" in _sent(records)
-    _publish(api, b"third")
+    publish(api, b"third")
     header, records = _backup(api, _after(header))
     assert (header.is_incremental, header.groups[1][4:7]) == (True, (3, 1, 3))
     assert [len(each.indexes) for each in records if isinstance(each, LiveIndexes)] == [3]
@@ -82,7 +75,7 @@ def test_increment_lists_all_live_entries_and_sends_the_new_ones(api: ApiDriver)
     ],
 )
 def test_base_that_does_not_fit_gets_a_full_backup(api: ApiDriver, change: dict[str, Any]) -> None:
-    _publish(api, b"first")
+    publish(api, b"first")
     header, records = _backup(api, _after(_backup(api)[0]) | change)
     assert not header.is_incremental and b"first" in _sent(records)
 
@@ -117,7 +110,7 @@ def test_second_backup_on_a_node_is_refused_until_the_first_ends(api: ApiDriver)
 def test_client_that_goes_away_releases_its_backup(
     api: ApiDriver, client_does: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _publish(api, *[bytes(100_000)] * 300)  # more than the sockets take
+    publish(api, *[bytes(100_000)] * 300)  # more than the sockets take
     backups = api.core.host.backups
     if client_does == "stall":
         monkeypatch.setattr(resource, "STALLED_MS_MAX", 200)

@@ -14,7 +14,7 @@ from node.management.stats.local import Clients
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring.stats import STUCK_MS
 from tests.management.api.client import ApiDriver
-from tests.management.api.test_without_replica import Cluster
+from tests.management.api.without_replica import Cluster
 from tests.session.client import Client
 from tests.sim.cluster import SimClient
 

@@ -1,7 +1,6 @@
 """`/api/standby` of a running cluster: who may use it, the ages of the standbys, and the retirement."""
 
 import asyncio
-from typing import Any
 
 import pytest
 from aiohttp.test_utils import make_mocked_request
@@ -14,12 +13,12 @@ from node.control import standby_reports
 from node.management.api.resource import Resource
 from tests.management.advice import advice_of, command_in
 from tests.management.api.client import ApiDriver
+from tests.management.api.paths import fill
+from tests.management.api.resources.primary import WEST, report
 from tests.management.api.simulated import SimulatedApi, apis_of
-from tests.management.api.test_openapi import fill
 from tests.sim.cluster import SimCluster
 
 RETIRE = {"cluster_id": "c1", "successor": "west"}
-WEST = "standby/standbys/west"
 
 
 @pytest.fixture
@@ -40,13 +39,6 @@ def cluster() -> SimCluster:
 
 def wait(cluster: SimCluster, time_ms: int) -> None:
     cluster.world.run(until_ms=cluster.world.now_ms + time_ms)
-
-
-def report(api: ApiDriver, age_ms: int = 0, *, user: str = "guest", **more: Any) -> int:
-    """Returns the instant."""
-    instant_ms = api.core.host.clock.ts - age_ms
-    assert api("PUT", WEST, {"cluster_id": "c1", "instant_ms": instant_ms} | more, user=user).status == 204
-    return instant_ms
 
 
 def alarm(api: ApiDriver, name: str) -> str | None:

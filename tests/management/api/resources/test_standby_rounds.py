@@ -10,12 +10,12 @@ from cluster.backup.stream import StreamResumed, encode
 from node.management import held_answers
 from tests.cluster.standby.following import standby
 from tests.management.api.client import ApiDriver
-from tests.management.api.resources.test_backup import _publish
+from tests.management.api.resources.primary import publish
 
 
 def test_rounds_run_beside_a_backup_and_move_no_log(caplog: pytest.LogCaptureFixture) -> None:
     api, (follower, copy) = ApiDriver(), standby()
-    _publish(api, b"first")
+    publish(api, b"first")
     api.core.host.backups.begin(cluster_id="c1", cluster_name="warren")
     applied = [group.applied for group in api.core.host.groups.values()]
     with caplog.at_level(logging.INFO, "node"):
@@ -31,13 +31,13 @@ def test_rounds_run_beside_a_backup_and_move_no_log(caplog: pytest.LogCaptureFix
 
 def test_answer_goes_on_at_any_byte() -> None:
     api, (follower, copy) = ApiDriver(), standby()
-    _publish(api, b"first")
+    publish(api, b"first")
 
     def ask() -> bytes:
         return api("POST", "standby/rounds", follower.begin().as_json() | {"reader": "r"}).body
 
     outcome = follower.feed(ask()[:-150])
-    _publish(api, b"after the cut")
+    publish(api, b"after the cut")
     for _ in range(150 // 5):
         assert outcome is None
         follower.fail()

@@ -8,29 +8,15 @@ from node.broker.version import Behaviour
 from node.errors import ConnectionForced
 from node.protocols.amqp10.wire import performatives as p
 from tests.protocols.amqp10.client import Link
+from tests.protocols.amqp10.session.outcomes import FAILED, GATEWAY, answer, counts
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 
-FAILED = p.Modified(delivery_failed=True)
 QUORUM = {"x-queue-type": "quorum"}
-GATEWAY = 4
-"""With so many nodes, the clients' node has no replica."""
 
 
 def jms_receiver(site: Site, credit: int, node: int = 0, **fields: Any) -> Link:
     session = site.session(node, properties={"product": "QpidJMS"})
     return site.receiver(credit, p.Source(Q, default_outcome=FAILED), session, **fields)
-
-
-def counts(link: Link) -> list[int]:
-    return [each.message.header.delivery_count or 0 for each in link.deliveries]
-
-
-def answer(site: Site, link: Link, *outcomes: p.Outcome) -> None:
-    """Return the only message with each outcome in turn."""
-    for outcome in outcomes:
-        last = link.deliveries[-1]
-        link.session.settle(last.id, outcome=outcome)
-        site.until(lambda last=last: link.deliveries[-1] is not last)
 
 
 @pytest.mark.parametrize("nodes", [1, GATEWAY])

@@ -3,8 +3,8 @@
 import pytest
 
 from node.protocols.amqp10.wire import performatives as p
+from tests.protocols.amqp10.session.controller import Controller
 from tests.protocols.amqp10.session.simulated import Site, numbered, numbers
-from tests.protocols.amqp10.session.test_transactions import Controller
 
 
 @pytest.fixture(params=[1, 4], ids=["replica", "gateway"])

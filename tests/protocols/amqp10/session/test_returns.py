@@ -7,9 +7,9 @@ import pytest
 from node.broker.version import Behaviour
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.types import Timestamp, Ulong
+from tests.protocols.amqp10.session.controller import Controller
+from tests.protocols.amqp10.session.outcomes import FAILED, GATEWAY, answer, counts
 from tests.protocols.amqp10.session.simulated import Site, numbers
-from tests.protocols.amqp10.session.test_delivery_count import FAILED, GATEWAY, answer, counts
-from tests.protocols.amqp10.session.test_transactions import Controller
 
 KINDS = [{}, {"x-order-by": "routing-key"}, {"x-fair-by": "routing-key"}]
 SLOW = {"x-delayed-retry-type": "all", "x-delayed-retry-min": 3_600_000}

@@ -12,7 +12,7 @@ from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Message, Properties, encode_message, value_body
 from node.protocols.amqp10.wire.types import Array, Symbol, Uint, Ulong
 from tests.protocols.amqp10.topology.application import Application, refusal, values
-from tests.session.access.test_tokens import NEXT, TOKEN, broker_for, identity
+from tests.session.access.brokers import NEXT, TOKEN, broker_for, identity
 
 BINDING = {"source": "amq.direct", "destination_queue": "q", "binding_key": "k"}
 RENEWAL = Properties(subject="PUT", to="/auth/tokens", reply_to="$me")

@@ -13,7 +13,7 @@ from node.broker.version import Behaviour
 from node.session.topology import request_batcher
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
-from tests.protocols.mqtt.session.test_succession import holding_back, home_of
+from tests.protocols.mqtt.session.succession import holding_back, home_of
 
 SHARDS = 8
 

@@ -2,7 +2,7 @@
 
 from node.message.properties import BasicProperties
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
-from tests.protocols.mqtt.session.test_permissions import (
+from tests.protocols.mqtt.session.permissions import (
     NOT_AUTHORIZED,
     add_user,
     confine_guest,

@@ -13,33 +13,17 @@ from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeDeclare, Q
 from node.protocols.mqtt.session.session import MqttSession
 from node.session.access.token_scopes import Identity, read_scopes
 from tests.protocols.mqtt import client as wire
-from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
+from tests.protocols.mqtt.session.fleet import Fleet, kinds
+from tests.protocols.mqtt.session.permissions import (
+    NOT_AUTHORIZED,
+    add_user,
+    confine_guest,
+    is_refused,
+    topics,
+)
 
 OWN = r"^phones\.{username}\."
-NOT_AUTHORIZED = 0x87
 FORGED = "$SYS/broker/uptime"
-
-
-def add_user(fleet: Fleet, name: str, topics: str | None = None, allowed: str = ".*") -> dict[str, Any]:
-    """Returns its login."""
-    confined = (
-        [] if topics is None else [changes.set_topic_permission(0, name, "/", "amq.topic", topics, topics)]
-    )
-    permit = changes.set_permissions(0, name, "/", allowed, allowed, allowed)
-    fleet.change(changes.add_user(0, name, b"", b""), permit, *confined)
-    return {"user": name, "password": "p"}
-
-
-def confine_guest(fleet: Fleet, pattern: str) -> None:
-    fleet.change(changes.set_topic_permission(0, "guest", "/", "amq.topic", pattern, pattern))
-
-
-def topics(device: Device) -> list[str]:
-    return [topic for topic, _ in device.messages()]
-
-
-def is_refused(events: list[Any]) -> bool:
-    return "ACCESS_REFUSED" in repr(events)
 
 
 # Topics

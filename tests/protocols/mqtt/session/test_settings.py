@@ -7,7 +7,7 @@ from node.protocols.mqtt.session.service import MqttService
 from node.session.interfaces import RequestRefused
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Fleet, kinds
-from tests.protocols.mqtt.session.test_permissions import NOT_AUTHORIZED, add_user, topics
+from tests.protocols.mqtt.session.permissions import NOT_AUTHORIZED, add_user, topics
 
 
 @pytest.mark.parametrize("is_clean", [True, False])

@@ -1,8 +1,5 @@
 """An old connection acts before the new one, however slow its node is."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
-
 import pytest
 
 from cluster.types import METADATA_GROUP
@@ -11,32 +8,8 @@ from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
 from node.session.topology.request_batcher import ROUND_MS_MAX
 from tests.protocols.mqtt import client as wire
-from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import KEPT, Device, Fleet, kinds
-
-WILL = Will("state", b"gone", qos=1)
-
-
-@contextmanager
-def holding_back(fleet: Fleet, node: int, *groups: int) -> Iterator[None]:
-    """The node's commands for these groups leave only at the end."""
-    core, late = fleet.cores[node], []
-    submit = core.submit
-
-    def hold(group: int, parts: tuple[bytes, ...], **options: bool) -> None:
-        late.append((group, parts)) if group in groups else submit(group, parts, **options)
-
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(core, "submit", hold)
-        yield
-    for group, parts in late:
-        submit(group, parts)
-    fleet.world.wake(fleet.world.nodes[node])
-    fleet.wait(1_000)
-
-
-def home_of(fleet: Fleet, client_id: str) -> int:
-    return fleet.cores[1].service(MqttService).shard_of("/", client_id)
+from tests.protocols.mqtt.session.succession import WILL, holding_back, home_of
 
 
 def test_will_is_not_sent_if_the_next_connection_overtakes_the_disconnect(fleet: Fleet) -> None:

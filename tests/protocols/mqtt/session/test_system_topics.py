@@ -9,7 +9,7 @@ from node.broker.metadata import changes
 from node.protocols.mqtt.session.system_metrics import TOPICS, SystemMetrics
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet
-from tests.protocols.mqtt.session.test_permissions import NOT_AUTHORIZED, add_user, topics
+from tests.protocols.mqtt.session.permissions import NOT_AUTHORIZED, add_user, topics
 
 UPTIME = "$SYS/broker/uptime"
 INTERVAL_MS = 10_100

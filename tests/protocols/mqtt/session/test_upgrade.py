@@ -5,7 +5,7 @@ import pytest
 from node.broker.version import Behaviour
 from node.session.publishing.topic_routes import TopicRoutes
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet, kinds
-from tests.protocols.mqtt.session.test_permissions import confine_guest
+from tests.protocols.mqtt.session.permissions import confine_guest
 
 
 def mixed_fleet(**options: bool) -> Fleet:

@@ -8,7 +8,7 @@ from cluster.replication.envelope import Health
 from node.broker.metadata.records import Scope
 from node.protocols.stream.connection import unpacking
 from node.session.flow_control.publish_rate_limit import CHUNK_BYTES
-from tests.contract.test_alarms import set_alarm
+from tests.contract.situations import set_alarm
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer
 

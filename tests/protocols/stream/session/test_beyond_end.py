@@ -9,8 +9,8 @@ from node.session.delivery import start_check
 from tests.contract.broker import VHOST
 from tests.management.api.simulated import apis_of
 from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.other_protocols import amqp091_reader, stomp_reader
 from tests.protocols.stream.session.peer import Peer
-from tests.protocols.stream.session.test_new_names import amqp091_reader, stomp_reader
 
 
 @pytest.fixture

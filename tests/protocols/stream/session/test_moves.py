@@ -5,8 +5,8 @@ import pytest
 from node.broker.metadata.records import MoveReason
 from tests.contract.broker import VHOST, Broker
 from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.groups import MEMBER, try_admit_in_order
 from tests.protocols.stream.session.peer import OK, Peer, message
-from tests.protocols.stream.session.test_subscribing import MEMBER, try_admit_in_order
 from tests.sim.cluster import WatchedFrontend, divert_effects
 from tests.sim.cutovers import EACH_HALT, cutover
 

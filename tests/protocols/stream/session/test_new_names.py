@@ -6,15 +6,13 @@ import pytest
 
 from cluster.replication.envelope import Health
 from node.core import NodeCore
-from node.protocols.amqp091.wire import methods
 from node.protocols.stream.wire.codes import Code
 from node.session.flow_control.memory_guard import Room
 from node.session.flow_control.stream_names import TOO_MANY_WAITING_TEXT
 from tests.contract.broker import VHOST, Broker
-from tests.contract.client import Client
-from tests.contract.drivers import amqp091, stomp
-from tests.contract.test_alarms import set_alarm
+from tests.contract.situations import set_alarm
 from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.other_protocols import amqp091_reader, stomp_reader
 from tests.protocols.stream.session.peer import OK, Peer
 
 
@@ -89,22 +87,6 @@ def test_publisher_needs_a_known_name_during_an_alarm(peer: Peer) -> None:
     set_alarm(peer.broker, Health.LOW_ON_MEMORY)
     codes = [peer.code(f.declare_publisher, 1, "s", name) for name in ("new", "reader", "old")]
     assert codes == [Code.UNAVAILABLE, Code.UNAVAILABLE, OK]
-
-
-def amqp091_reader(broker: Broker, name: str) -> Client:
-    client = broker.client(dialect=amqp091.DIALECTS[0])
-    client.driver._amqp.qos(amqp091.CONSUMING, 10)
-    client.driver._amqp.send(
-        amqp091.CONSUMING, methods.BasicConsume(queue="s", arguments={"x-stream-consumer": name})
-    )
-    return client
-
-
-def stomp_reader(broker: Broker, name: str) -> Client:
-    client = broker.client(dialect=stomp.DIALECTS[0])
-    headers = {"destination": "/amq/queue/s", "id": "1", "ack": "client", "prefetch-count": 10}
-    client.driver._send("SUBSCRIBE", headers | {"x-stream-consumer": name})
-    return client
 
 
 @pytest.mark.usefixtures("_anywhere")

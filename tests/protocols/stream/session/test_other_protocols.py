@@ -7,7 +7,7 @@ from node.protocols.amqp10.wire import sections
 from tests.contract.broker import VHOST, Broker
 from tests.contract.client import DONE, Client
 from tests.contract.drivers import amqp091, amqp10, main_dialects, stomp
-from tests.contract.test_odd_text import ODD
+from tests.contract.situations import ODD
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import Peer
 

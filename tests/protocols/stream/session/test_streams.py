@@ -2,19 +2,14 @@
 
 import pytest
 
-from node.broker.metadata import changes
 from node.protocols.stream.wire.codes import Code
 from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
 from node.session.interfaces import LocalEnd
 from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL_SCOPES, NONE, PASSWORD, USER, VHOST, Broker
 from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.other_protocols import add_classic_queue
 from tests.protocols.stream.session.peer import OK, Peer
-
-
-def add_classic_queue(broker: Broker, name: str, *, is_exclusive: bool = False) -> None:
-    flags = {"durable": not is_exclusive, "exclusive": is_exclusive, "auto_delete": False}
-    broker.change(changes.declare_queue(0, VHOST, name, arguments={}, group=1, session=0, **flags))
 
 
 def test_create_makes_a_stream_and_tells_an_equal_one_from_another(peer: Peer) -> None:

@@ -5,9 +5,8 @@ import pytest
 from node.protocols.stream.wire.codes import Code
 from tests.contract.broker import NONE, Broker
 from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.groups import MEMBER, try_admit_in_order
 from tests.protocols.stream.session.peer import OK, Peer, message
-
-MEMBER = {"single-active-consumer": "true", "name": "group"}
 
 
 @pytest.mark.parametrize(
@@ -116,13 +115,6 @@ def test_offset_that_is_not_stored_is_logged(peer: Peer, caplog) -> None:
     peer.broker.permit()
     assert (peer.lost_streams(), peer.code(f.query_offset, "app", "s")) == (["s"], Code.NO_OFFSET)
     assert "the offset of 'app' is not stored" in caplog.text
-
-
-def try_admit_in_order(member: Peer, start: f.Start = f.NONE, *before: bytes) -> list[bool]:
-    """Answer its ConsumerUpdates, and return whether they made it active."""
-    updates = member.take(f.CONSUMER_UPDATE)
-    member.send(*before, *[f.consumer_update_response(each.correlation_id, start) for each in updates])
-    return [each.value[1] for each in updates]
 
 
 def test_one_member_is_active_and_the_next_begins_where_its_client_says(start) -> None:

@@ -6,8 +6,8 @@ from node.broker.metadata import changes
 from node.protocols.stream.wire.codes import Code
 from tests.contract.broker import VHOST, Broker
 from tests.protocols.stream import frames as f
+from tests.protocols.stream.session.other_protocols import add_classic_queue
 from tests.protocols.stream.session.peer import OK, Peer
-from tests.protocols.stream.session.test_streams import add_classic_queue
 
 STREAMS, KEYS = ["o-west", "o-east", "o-north"], ["w", "e", "n"]
 

@@ -11,7 +11,7 @@ from node.cli.migrate.brokers import read_queue
 from node.cli.migrate.decisions import compensating_arguments
 from node.protocols.stomp.session.destinations import _arguments
 from tests.management.api.client import ApiDriver, Response
-from tests.management.api.resources.config.test_warnings import OPERATOR, POLICY, QUEUE, policy, reasons
+from tests.management.api.resources.config.policies import OPERATOR, POLICY, QUEUE, policy, reasons
 from tests.protocols.amqp10.topology.application import Application
 
 FAIR, ORDERED, STREAM = {"x-fair-by": "group-id"}, {"x-order-by": "routing-key"}, {"x-queue-type": "stream"}

@@ -8,18 +8,14 @@ import pytest
 from node.cli.main import main
 from node.cli.split_definitions import split_definitions
 from node.management.api.warnings import HEADER, LISTED_MAX
-from tests.management.api.client import ApiDriver, Response
-from tests.management.api.test_documented_commands import served  # noqa: F401 - a fixture
+from tests.management.api.client import ApiDriver
+from tests.management.api.resources.config.policies import OPERATOR, POLICY, QUEUE, policy, reasons
+from tests.management.api.sockets import served  # noqa: F401
 
-POLICY, OPERATOR, QUEUE = "policies/%2F/p", "operator-policies/%2F/p", "queues/%2F/jobs"
 DEAD = {"dead-letter-exchange": "amq.fanout"}
 REFUSING = {"max-length": 1, "overflow": "reject-publish"}
 FEDERATED = {"federation-upstream-set": "all"}
 OTHER = {"max-length": 100}
-
-
-def policy(definition: dict[str, Any], priority: int = 0, pattern: str = "^jobs") -> dict[str, Any]:
-    return {"pattern": pattern, "definition": definition, "priority": priority}
 
 
 def with_jobs(api: ApiDriver, definition: dict[str, Any] | None = None, **arguments: Any) -> ApiDriver:
@@ -32,11 +28,6 @@ def with_jobs(api: ApiDriver, definition: dict[str, Any] | None = None, **argume
         assert api("PUT", "policies/%2F/old", policy(definition)).status == 201
         api.alone.wait(40)  # the backfill counts the bytes
     return api
-
-
-def reasons(response: Response) -> list[str]:
-    assert response.status == 200, response.body
-    return [each["reason"] for each in response.json.get("warnings", ())]
 
 
 LOSSES = [

@@ -9,7 +9,7 @@ from node.broker.queues.machine import QueueMachine
 from node.management.metrics import queues as metrics
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
-from tests.management.api.test_without_replica import Cluster
+from tests.management.api.without_replica import Cluster
 
 REPLAY = "queues/%2F/jobs/replay"
 RETAINED = "queues/%2F/jobs/retained"

@@ -6,9 +6,8 @@ from cluster.replication.envelope import Health
 from node.broker.queues.streams import commands as streams
 from node.control.queue_moves import copy_sender, transfers
 from node.session.flow_control.memory_guard import HEADROOM_RESERVES
-from tests.management.api.resources.topology.test_queue_moves import COUNT, MOVE, QUEUE, Site, moves_at
-from tests.sim.scenarios.test_partitions import wait
-from tests.sim.scenarios.test_queue_moves import record_of, until
+from tests.management.api.resources.topology.moves import COUNT, MOVE, QUEUE, Site, moves_at
+from tests.sim.steps import record_of, until, wait
 
 RESERVE_BYTES = 4 << 20
 

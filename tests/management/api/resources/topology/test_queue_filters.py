@@ -5,7 +5,7 @@ import asyncio
 from node.management.stats.recorder import sample
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
-from tests.management.api.test_without_replica import LENIENT, Cluster
+from tests.management.api.without_replica import LENIENT, Cluster
 
 START_S = 1_800_000_000
 

@@ -1,77 +1,16 @@
 """An operator moves a queue, watches it and changes their mind, through any node."""
 
-from typing import Any
-
 import pytest
 
-from node.broker.metadata import changes
-from node.broker.queues.moves.states import MoveStates
 from node.broker.version import Behaviour
 from node.control.queue_moves import copy_sender, transfers
 from node.management.queue_moves import WAIT_REASONS
-from node.message.properties import BasicProperties
 from node.session.interfaces import QueueMoved
 from node.session.topology.moving_queues import MovingQueues
-from tests.management.api.simulated import SimulatedApi, apis_of
+from tests.management.api.resources.topology.moves import COUNT, MOVE, QUEUE, Site, add_user, moves_at
+from tests.management.api.simulated import apis_of
 from tests.sim.cluster import SimCluster
-from tests.sim.scenarios.test_cluster import step
-from tests.sim.scenarios.test_partitions import client_of, declare, started, wait
-from tests.sim.scenarios.test_queue_moves import is_at_rest, record_of, until
-
-QUEUE = "queues/%2F/q"
-MOVE = f"{QUEUE}/move"
-COUNT = 40
-
-
-class Site:
-    """A cluster whose queue `q` has the messages m0, m1 and so on, which are followed."""
-
-    def __init__(self, arguments: dict[str, Any] | None = None, nodes: int = 3) -> None:
-        self.cluster = cluster = started(nodes, 3)
-        until(cluster, cluster.is_placed)
-        add_user(cluster, "guest", "administrator")
-        cluster.cores[1].submit(0, changes.set_permissions(0, "guest", "/", ".*", ".*", ".*"))
-        self.client = client = client_of(cluster, 1)
-        declare(cluster, client, "q", arguments, durable=True)
-        for number in range(COUNT):
-            properties = BasicProperties(message_id=f"m{number}", headers={"x-trace": True})
-            client.amqp.publish(1, "", "q", b"x" * 1000, properties=properties)
-            step(cluster, client, 5)
-        wait(cluster, 100)
-        self.apis = apis_of(cluster)
-        self.api = self.apis[1]
-        self.source = record_of(cluster).group
-        self.target, self.third = sorted({1, 2, 3} - {self.source})[:2]
-
-    def begin(self, target: int = 0, bytes_per_s: int = 1 << 30) -> Any:
-        for core in self.cluster.cores.values():
-            core.host.senders.limit.per_s = bytes_per_s
-        answer = self.api("POST", MOVE, {"shard": target or self.target})
-        assert answer.status == 200, answer.body
-        return answer.json
-
-    def begin_slowly(self) -> None:
-        self.begin(bytes_per_s=20_000)
-        until(self.cluster, lambda: self.copied_bytes() > 10_000)
-
-    def copied_bytes(self) -> int:
-        incoming = self.cluster.cores[1].shards[self.target].state_of(MoveStates).incoming
-        return sum(copy.head.size_bytes for copy in incoming.by_uid.values())
-
-    def rest(self) -> int:
-        """Returns the queue's shard."""
-        until(self.cluster, lambda: is_at_rest(self.cluster))
-        return record_of(self.cluster).group
-
-
-def add_user(cluster: SimCluster, name: str, tag: str) -> None:
-    cluster.cores[1].submit(0, changes.add_user(0, name, b"", b"", (tag,)))
-    cluster.world.wake(cluster.world.nodes[1])
-    wait(cluster, 100)
-
-
-def moves_at(api: SimulatedApi, user: str = "guest") -> Any:
-    return api("GET", "cluster", user=user).json["queue_moves"]
+from tests.sim.steps import client_of, declare, record_of, until, wait
 
 
 @pytest.fixture

@@ -1,0 +1,46 @@
+"""Caps the memory of a node, and fills one of its queues with small messages."""
+
+import struct
+from collections.abc import Callable
+
+from integration.harness import PROGRAM, Node
+from integration.helpers.raw_client import BODY, CONTENT, Raw, frame, publish, short
+
+BURST = 2000
+QUEUE = "many"
+DAY_MS = 86_400_000
+BEGIN, END = publish(1, QUEUE), frame(BODY, 1, bytes(16))
+
+
+def capped(data_bytes: int, program: tuple[str, ...] = PROGRAM) -> tuple[str, ...]:
+    """The program of a node, started as by `prlimit --data`."""
+    script = (
+        "import os, resource, sys;"
+        f"resource.setrlimit(resource.RLIMIT_DATA, ({data_bytes}, {data_bytes}));"
+        "os.execv(sys.executable, [sys.executable, '-P', *sys.argv[1:]])"
+    )
+    return ("-c", script, *program)
+
+
+def scattered_ms(number: int) -> int:
+    """Each message gets another time, in no order."""
+    return DAY_MS + number * 7919 % DAY_MS
+
+
+def expiring(number: int) -> bytes:
+    return (
+        BEGIN
+        + frame(CONTENT, 1, struct.pack(">HHQH", 60, 0, 16, 0x100) + short(str(scattered_ms(number))))
+        + END
+    )
+
+
+def fill(node: Node, message: Callable[[int], bytes], count: int) -> None:
+    """Publish messages to `QUEUE`, and wait for their confirms."""
+    with Raw(node, timeout_s=120).open() as client:
+        assert client.is_alive()
+        confirmed = 0
+        for first in range(0, count, BURST):
+            client.send(b"".join(map(message, range(first, first + BURST))))
+            while confirmed < (first if first + BURST < count else count):
+                confirmed = max(confirmed, int.from_bytes(client.wait(60, 80)[:8]))

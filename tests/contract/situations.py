@@ -1,0 +1,40 @@
+"""Situations that several files of the contract suite put a broker or a client in."""
+
+import pytest
+
+from cluster.replication.envelope import Health
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
+from tests.contract.broker import WITNESS, Broker
+from tests.contract.client import DONE, Client
+from tests.contract.drivers import main_dialects
+
+RESERVE_BYTES = 128 << 10
+ODD = (
+    "a\n2026-01-01 ERROR forged",
+    "a\r\x1b[2J\x7f\x85",
+    "a\0b",
+    "a\u2028\u202e\U0001f407",
+    "a\uffff",
+    "a\udc80\udcff",
+    "a\"'\\{}%s<b>,=",
+)
+"""Line breaks, a terminal's commands, NUL, rare Unicode, a noncharacter, no UTF-8, and the syntax of formats."""
+TRANSACTIONAL = pytest.mark.parametrize(
+    "dialect", [each for each in main_dialects() if each.has_transactions], ids=str
+)
+
+
+def set_alarm(broker: Broker, shortage: Health, node: int = 1) -> None:
+    core = broker.cores[node]
+    core.host.health.set_shortage(shortage)
+    core.memory_reports.report(
+        *(Room(0, RESERVE_BYTES) if Health.LOW_ON_MEMORY in shortage else UNMEASURED_ROOM)
+    )
+    broker.wait(500)
+
+
+def forwarding(broker: Broker) -> Client:
+    """A client that has forwarded a delivery to the topic `t` and not committed."""
+    worker, publisher = broker.subscriber("orders"), broker.client(WITNESS)
+    assert (publisher.publish("orders"), worker.begin(), worker.forward()) == (DONE, DONE, DONE)
+    return worker
