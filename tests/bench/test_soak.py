@@ -5,9 +5,9 @@ from xml.etree import ElementTree as ET
 
 import pytest
 
-from bench.soak import plateau, report
-from bench.soak.curves import PANELS, draw
-from bench.soak.samples import Sample
+from integration.soak import plateau, report
+from integration.soak.curves import PANELS, draw
+from integration.soak.samples import Sample
 
 MIB = 1 << 20
 

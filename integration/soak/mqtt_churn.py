@@ -2,9 +2,9 @@
 
 from collections import deque
 
-from bench.soak.churn import SMALL_BODY, Scenario
-from bench.soak.device import Device
-from bench.soak.tally import CREATED
+from integration.soak.churn import SMALL_BODY, Scenario
+from integration.soak.device import Device
+from integration.soak.tally import CREATED
 from tests.protocols.mqtt.client import Will
 
 FILTERS = 10

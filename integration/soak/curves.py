@@ -2,8 +2,8 @@
 
 from collections.abc import Callable, Sequence
 
-from bench.soak.samples import Sample
 from bench.svg import Panel, curves
+from integration.soak.samples import Sample
 
 MIB = 1 << 20
 PANELS: dict[str, Callable[[Sample], float]] = {

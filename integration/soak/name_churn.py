@@ -8,9 +8,9 @@ from base64 import b64encode
 from collections.abc import Callable, Iterator
 from functools import partial
 
-from bench.soak.churn import KEPT_ROUNDS, SMALL_BODY, Scenario
-from bench.soak.client import Client, Refused, connect, receive
-from bench.soak.tally import CREATED
+from integration.soak.churn import KEPT_ROUNDS, SMALL_BODY, Scenario
+from integration.soak.client import Client, Refused, connect, receive
+from integration.soak.tally import CREATED
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp10.wire import performatives
 from tests.protocols.amqp10 import client as amqp10

@@ -1,4 +1,4 @@
-"""python -m bench.soak [--minutes 90]: mixed traffic with faults, backups and a standby, to find losses and leaks.
+"""python -m integration.soak: mixed traffic with faults, backups and a standby, to find losses and leaks.
 
 Numbered messages flow between all protocols, while other clients and their queues come and go. At the end, the standby
 takes over with a backlog. The exit status is 0 if nothing was lost, nothing has grown, the backups are intact, and
@@ -24,14 +24,14 @@ import lmdb
 
 from bench import machine
 from bench.clusters import SCRATCH
-from bench.soak import churn, faults, flows, mqtt_churn, name_churn, plateau, report, samples
-from bench.soak.client import TIMEOUT_S, Refused
-from bench.soak.curves import MIB, draw
-from bench.soak.sites import Primary, Site, port, succeed, two_sites
-from bench.soak.tally import CREATED
 from bench.tables import plain
 from integration.backup import commands
 from integration.harness import HOST, READY_S_MAX, wait_for
+from integration.soak import churn, faults, flows, mqtt_churn, name_churn, plateau, report, samples
+from integration.soak.client import TIMEOUT_S, Refused
+from integration.soak.curves import MIB, draw
+from integration.soak.sites import Primary, Site, port, succeed, two_sites
+from integration.soak.tally import CREATED
 
 USUAL = {"minutes": 90, "rate": 20, "pace": 2}
 CHURN = {"minutes": 140, "rate": 1, "pace": 20}
@@ -231,7 +231,7 @@ def _join(futures: list[Future[None]]) -> None:
 
 
 def main() -> int:
-    parser = argparse.ArgumentParser(prog="python -m bench.soak", description=__doc__)
+    parser = argparse.ArgumentParser(prog="python -m integration.soak", description=__doc__)
     parser.add_argument("--churn", action="store_true", help="ten times the churn, and no faults")
     parser.add_argument("--minutes", type=float, help="how long (90; with --churn 140)")
     parser.add_argument("--fault-minutes", type=float, default=10 / 3, help="between two faults (3.3)")

@@ -7,8 +7,8 @@ import contextlib
 from collections.abc import Callable
 from functools import partial, update_wrapper
 
-from bench.soak.client import Client, Refused
-from bench.soak.tally import CREATED
+from integration.soak.client import Client, Refused
+from integration.soak.tally import CREATED
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
 

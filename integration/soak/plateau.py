@@ -3,8 +3,8 @@
 import statistics
 from collections.abc import Callable, Sequence
 
-from bench.soak.samples import Sample
 from bench.tables import Table, number
+from integration.soak.samples import Sample
 
 SAMPLES_MIN = 10
 """Of a node in each quarter."""

@@ -3,7 +3,7 @@
 from collections import deque
 from typing import Any
 
-from bench.soak.client import Refused, connect, receive
+from integration.soak.client import Refused, connect, receive
 from tests.protocols.mqtt import client as wire
 
 FAILURE = 0x80

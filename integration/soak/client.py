@@ -5,7 +5,7 @@ import struct
 from collections import deque
 from typing import Any, TypeVar
 
-from bench.soak.tally import CREATED
+from integration.soak.tally import CREATED
 from node.message.properties import BasicProperties, encode_header
 from node.protocols.amqp091.wire import methods
 from node.protocols.amqp091.wire.methods import Method, decode_method, method_frame

@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from functools import partial
 
-from bench.soak.sites import port
 from integration.harness import HOST, Node
+from integration.soak.sites import port
 from tests.contract.driver import Done, Driver, Event, Login, Message
 from tests.contract.drivers import amqp091, amqp10, mqtt, stomp, stream
 from tests.protocols.stream import frames

@@ -4,9 +4,9 @@ import math
 import statistics
 from collections.abc import Sequence
 
-from bench.soak.curves import PANELS
-from bench.soak.samples import Sample
 from bench.tables import Table, number
+from integration.soak.curves import PANELS
+from integration.soak.samples import Sample
 
 WINDOW = 1 / 9
 """A figure is the median of this part of the run, so ten of ninety minutes."""

@@ -8,8 +8,8 @@ import shutil
 import time
 from collections.abc import Callable, Iterator
 
-from bench.soak.sites import Primary
 from integration.harness import Node
+from integration.soak.sites import Primary
 
 LASTS_S = 15
 
