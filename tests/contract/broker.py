@@ -30,6 +30,7 @@ from tests.auth.oauth.signer import AUDIENCE
 from tests.contract.client import DONE, Client
 from tests.contract.driver import Dialect, Login
 from tests.management.api.simulated import SimulatedLoop
+from tests.node.parts import handles_of, host_of
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode
@@ -51,7 +52,7 @@ class Shell:
         self.authenticator = Authenticator(
             lambda: core.metadata, make_token_verifier(config), make_chain(config)
         )
-        self._logins = LoginGate(config, core.host, self.authenticator)
+        self._logins = LoginGate(config, host_of(core), self.authenticator)
         self.listener = Listener(
             core.frontend,
             wake,
@@ -82,7 +83,7 @@ class Broker(SimCluster):
         self._errors: list[dict[str, Any]] = []
         self.loop.set_exception_handler(lambda _, error: self._errors.append(error))
         self._numbers = count(1)
-        while not all(handle.leader for core in self.cores.values() for handle in core.host.handles.values()):
+        while not all(handle.leader for core in self.cores.values() for handle in handles_of(core).values()):
             self.world.run(steps=10)
         if nodes > 1:
             self.wait(1_000)  # until the nodes know each other's state

@@ -7,6 +7,7 @@ from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.contract.broker import WITNESS, Broker
 from tests.contract.client import DONE, Client
 from tests.contract.drivers import main_dialects
+from tests.node.parts import health_of
 
 RESERVE_BYTES = 128 << 10
 ODD = (
@@ -26,7 +27,7 @@ TRANSACTIONAL = pytest.mark.parametrize(
 
 def set_alarm(broker: Broker, shortage: Health, node: int = 1) -> None:
     core = broker.cores[node]
-    core.host.health.set_shortage(shortage)
+    health_of(core).set_shortage(shortage)
     core.memory_reports.report(
         *(Room(0, RESERVE_BYTES) if Health.LOW_ON_MEMORY in shortage else UNMEASURED_ROOM)
     )

@@ -6,6 +6,7 @@ from cluster.membership import roster_changes
 from cluster.types import METADATA_GROUP
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, WAITING
+from tests.node.parts import health_of, known_leader
 
 
 def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> None:
@@ -18,7 +19,7 @@ def test_cut_off_node_confirms_nothing_and_closes_its_clients(start, sees) -> No
     sees("its node is cut off", idle, is_routine=True)
     sees("connecting to a node that is cut off or drained", broker.attempt(node=3), is_routine=True)
     broker.world.reconnect(3)
-    broker.wait_until(lambda: not broker.cores[3].host.health.availability.readiness.is_cut_off)
+    broker.wait_until(lambda: not health_of(broker.cores[3]).availability.readiness.is_cut_off)
     broker.wait(500)
     assert (broker.client(node=3).publish(body=b"again"), subscriber.bodies[-1]) == (DONE, b"again")
 
@@ -47,7 +48,7 @@ def test_clients_of_an_expired_session_are_logged_and_counted(broker: Broker, ca
 
 def test_stalled_disk_keeps_no_publisher_waiting(start, sees) -> None:
     broker = start(3)
-    sick = broker.cores[1].host.handles[1].leader
+    sick = known_leader(broker.cores[1], 1)
     healthy = sick % 3 + 1
     subscriber, far, near = (
         broker.subscriber(node=healthy),

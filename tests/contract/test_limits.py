@@ -8,6 +8,7 @@ from tests.contract.broker import VHOST, WITNESS, Broker
 from tests.contract.client import DONE, REFUSED
 from tests.contract.driver import Message
 from tests.contract.drivers import dialects
+from tests.node.parts import host_of
 
 SCOPES = pytest.mark.parametrize("scope", [Scope.USER, Scope.VHOST], ids=["user", "vhost"])
 SIZE_MAX = 10_000
@@ -103,7 +104,7 @@ def test_limit_of_a_copy_slows_a_publisher_until_it_lapses(broker: Broker, is_co
     store, publisher, core = broker.add_store(), broker.client(), broker.cores[1]
     queues = core.shards[store.group].stored_queues
     publisher.publish(body=b"first")
-    core.host.messenger.receive(2, PublishLimit(store.group, store.uid, 20_000))
+    host_of(core).messenger.receive(2, PublishLimit(store.group, store.uid, 20_000))
     publisher.publish(body=bytes(4_000), count=9, is_confirmed=is_confirmed)
     publisher.publish(body=bytes(4_000), count=50, is_confirmed=is_confirmed)
     assert 2 <= queues()[store.uid].books.received <= 10

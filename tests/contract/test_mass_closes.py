@@ -11,6 +11,7 @@ from node.session.frontend import Frontend
 from tests.contract.broker import USER, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, Client
 from tests.contract.fixtures import WORK_MAX, ends
+from tests.node.parts import context_of
 
 __all__ = ["ends"]
 
@@ -62,7 +63,7 @@ def test_client_that_waits_to_be_closed_neither_publishes_nor_receives(
     subscriber, publisher = broker.subscriber(user=USER), broker.client()
     frontend = broker.cores[1].frontend
     with monkeypatch.context() as patch:
-        frontend.context.closes.work = closes.TURN_WORK_MAX
+        context_of(frontend).closes.work = closes.TURN_WORK_MAX
         patch.setattr(closes.ClosePacer, "begin_turn", lambda _: None)
         patch.setattr(frontend, "left_over", ())  # or no time would pass
         patch.setattr(

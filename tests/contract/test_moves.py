@@ -5,12 +5,13 @@ import pytest
 from tests.contract.broker import WITNESS, Broker
 from tests.contract.client import DONE, WAITING
 from tests.contract.situations import TRANSACTIONAL, forwarding
+from tests.node.parts import consumers_of
 from tests.sim.cutovers import EACH_HALT, counts_of, cutover
 
 
 def subscribed_uid(broker: Broker) -> int:
     core = broker.cores[1]
-    uids = [each.uid for each in core.frontend.context.consumers.by_id.values()]
+    uids = [each.uid for each in consumers_of(core).by_id.values()]
     if not (uids and core.metadata.moves.is_movable(uids[-1])):
         pytest.skip("the subscription has no queue that can move")
     return uids[-1]

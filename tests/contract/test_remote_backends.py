@@ -10,6 +10,7 @@ from node.session.access.remote_grant import AccessQuestion
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.remote_backend import EVE, SECRET, URLS, Server, broker, server
+from tests.node.parts import context_of
 
 __all__ = ["broker", "server"]
 
@@ -162,7 +163,7 @@ def test_server_is_asked_again_at_a_bounded_rate_and_only_for_subscribers(
     frontend = broker.cores[1].frontend
     for session in frontend.sessions():
         session.grant.on_timer(0)
-    waiting = frontend.context.readers.unconfirmed
+    waiting = context_of(frontend).readers.unconfirmed
     assert len(waiting) == 3
     frontend.tick()
     assert len(waiting) == 2

@@ -10,6 +10,7 @@ from node.control.retiring import ACK_WAIT_MS_MAX
 from node.session.pending_requests import Script, Task
 from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
+from tests.node.parts import consumers_of, known_leader, requests_of
 from tests.sim.world import SimNode
 
 
@@ -22,7 +23,7 @@ def retire(broker: Broker, *, is_final: bool, node: int = 1) -> None:
             (yield from task.ask(METADATA_GROUP, changes.retire_cluster, "west", is_final=is_final))
         )
 
-    broker.cores[node].frontend.context.requests.run(ask)
+    requests_of(broker.cores[node]).run(ask)
     broker.world.wake(broker.world.nodes[node])
     broker.wait_until(lambda: bool(replies))
 
@@ -48,9 +49,7 @@ def test_clients_are_closed_as_in_a_stop_and_return_when_it_is_cleared(broker: B
 def test_consumer_may_ack_what_it_holds_and_gets_nothing_more(broker: Broker) -> None:
     subscriber, publisher = broker.subscriber(), broker.client()
     publisher.publish(body=b"held")
-    consumers = [
-        each for each in broker.cores[1].frontend.context.consumers.by_id.values() if not each.no_ack
-    ]
+    consumers = [each for each in consumers_of(broker.cores[1]).by_id.values() if not each.no_ack]
     retire(broker, is_final=False)
     assert publisher.publish(body=b"late") is DONE
     if consumers:  # a clean session of MQTT has no queue, and chunks need no acks
@@ -82,7 +81,7 @@ def test_node_that_has_missed_it_confirms_no_message_that_is_stored_later(start)
     """The publish is on its way to the shard's leader until the retirement is answered."""
     broker = start(3)
     count_at = bind_durable_queue(broker)
-    leaders = [broker.cores[1].host.handles[group].leader for group in (METADATA_GROUP, 1)]
+    leaders = [known_leader(broker.cores[1], group) for group in (METADATA_GROUP, 1)]
     behind = next(node for node in broker.cores if node not in leaders)
     publisher = broker.client(node=behind)
     assert publisher.publish() is DONE

@@ -5,6 +5,7 @@ import pytest
 from cluster.replication.envelope import Health
 from node.broker.metadata import changes
 from tests.links.managed import Site, numbered
+from tests.node.parts import health_of
 
 THERE = "amqp://guest:guest@there"
 PROTOCOLS = pytest.mark.parametrize("protocol", ["amqp091", "amqp10"])
@@ -25,13 +26,13 @@ def shovel_with_remote(side, protocol):
 @pytest.mark.parametrize("shortage", [Health.LOW_ON_DISK, Health.LOW_ON_MEMORY], ids=["disk", "memory"])
 def test_alarm_blocks_a_shovel_until_it_ends(protocol, shortage):
     site, source, destination = shovel_with_remote("src", protocol)
-    destination.core.host.health.set_shortage(shortage)
+    health_of(destination.core).set_shortage(shortage)
     site.wait(1)
     source.queue("in", *numbered(20))
     site.wait(3)
     assert site.row["state"] == "blocked"
     assert destination.counts("out")[0] <= 2
-    destination.core.host.health.set_shortage(Health(0))
+    health_of(destination.core).set_shortage(Health(0))
     site.wait(3)
     assert destination.bodies("out") == numbered(20)
     assert (site.row["forwarded"], site.row["doubtful"], site.manager.budget.held_bytes) == (20, 0, 0)

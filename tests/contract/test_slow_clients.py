@@ -8,6 +8,7 @@ from tests.contract.broker import Broker
 from tests.contract.client import DONE, REFUSED, WAITING
 from tests.contract.driver import Dialect, Message
 from tests.contract.drivers import main_dialects
+from tests.node.parts import session_options_of
 
 MIB = 1 << 20
 SMALL_NODE = {"memory_bytes_max": 1, "message_size_bytes_max": 256 << 10}
@@ -64,7 +65,7 @@ def test_clients_that_read_nothing_hold_up_no_other(start) -> None:
         client.link.set_reading(is_reading=False)
     publisher.publish("large", LARGE)
     frontend = broker.cores[1].frontend
-    assert frontend.unread_bytes > 2 * frontend.context.options.budget_bytes_max
+    assert frontend.unread_bytes > 2 * session_options_of(frontend).budget_bytes_max
     publisher.publish(body=bytes(1_000), count=50)
     assert (len(reading.messages), all(client.is_open for client in stuck)) == (50, True)
 

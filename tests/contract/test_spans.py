@@ -5,6 +5,7 @@ from collections.abc import Callable
 from node.session.tracing.notes import TraceNote
 from tests.contract.broker import Broker
 from tests.contract.driver import Dialect
+from tests.node.parts import tracer_of
 
 TRACEPARENT = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"
 SPANS = [("delivery", "acked"), ("publish", "confirmed"), ("wait", "delivered")]
@@ -20,7 +21,7 @@ FEWER = {
 def test_publish_wait_and_delivery_are_exported_once(start: Callable[..., Broker], dialect: Dialect) -> None:
     broker, notes = start(3), list[TraceNote]()
     for core in broker.cores.values():
-        core.frontend.context.tracer.subscribe(notes.append, 1)
+        tracer_of(core).subscribe(notes.append, 1)
     subscriber = broker.subscriber(node=3)
     broker.client(node=2).publish(headers={"traceparent": TRACEPARENT})
     subscriber.ack()

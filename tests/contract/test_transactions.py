@@ -4,6 +4,7 @@ from node.broker.metadata import changes
 from tests.contract.broker import VHOST, Broker
 from tests.contract.client import REFUSED
 from tests.contract.situations import TRANSACTIONAL, forwarding
+from tests.node.parts import context_of
 
 TIMEOUT_MS = 2_000
 
@@ -13,7 +14,7 @@ def set_policy(broker: Broker, pattern: str, definition: dict[str, object]) -> N
 
 
 def acks(broker: Broker) -> int:
-    return broker.cores[1].frontend.context.counters.vhost(VHOST).ack
+    return context_of(broker.cores[1]).counters.vhost(VHOST).ack
 
 
 @TRANSACTIONAL

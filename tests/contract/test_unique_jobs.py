@@ -7,6 +7,7 @@ from tests.contract.broker import PASSWORD, VHOST, WITNESS, Broker
 from tests.contract.client import DONE, Client
 from tests.contract.driver import Message
 from tests.contract.drivers import amqp091
+from tests.node.parts import known_leader
 
 JOB = {"x-deduplication-header": "page"}
 
@@ -37,7 +38,7 @@ def test_request_after_a_delivery_without_ack_is_not_dropped(start, has_replica:
     if queue.exclusive:
         pytest.skip("the queue is on the worker's node alone")
     first.hang_up()
-    leader = broker.cores[1].host.handles[queue.group].leader
+    leader = known_leader(broker.cores[1], queue.group)
     cores = broker.cores.items()
     node = next(
         node for node, core in cores if node != leader and (queue.group in core.shards) == has_replica

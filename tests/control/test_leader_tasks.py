@@ -12,6 +12,7 @@ from node.control import merger
 from tests.amqp_client import Received
 from tests.broker.queues.driver import config
 from tests.leftovers import no_cycles
+from tests.node.parts import host_of
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.protocols.mqtt.session.succession import WILL
 
@@ -64,4 +65,4 @@ def test_leader_rests_again(work: Callable[..., None], monkeypatch: pytest.Monke
         work(fleet, monkeypatch)
         fleet.wait(3 * IDLE_AFTER_MS)
     core = fleet.cores[1]
-    assert (core.host.idle_mode.is_possible(), core.frontend.open_requests) == (True, 0)
+    assert (host_of(core).idle_mode.is_possible(), core.frontend.open_requests) == (True, 0)

@@ -17,6 +17,7 @@ from node.control.queue_placement import (
     packing_target,
 )
 from tests.cluster.membership.plans import refined
+from tests.node.parts import groups_of, handles_of, membership_of
 from tests.rosters import roster_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import ready_cluster
@@ -121,7 +122,7 @@ def test_shard_with_a_large_backlog_gets_no_new_queue() -> None:
     core = cluster.cores[1]
     first = core.place("/", "a")
     assert core.place("/", "b") == first
-    core.host.membership.lifecycle.usage.stored[first] = PACKED_BYTES_MAX
+    membership_of(core).lifecycle.usage.stored[first] = PACKED_BYTES_MAX
     assert core.place("/", "c") != first
 
 
@@ -129,7 +130,7 @@ def test_stream_avoids_the_shards_that_store_much_more_than_another() -> None:
     core = ready_cluster().cores[1]
     own = core.place("/", "a")
     assert core.place("/", "b", is_stream=True) == own
-    stored, smallest = core.host.membership.lifecycle.usage.stored, own % 3 + 1
+    stored, smallest = membership_of(core).lifecycle.usage.stored, own % 3 + 1
     stored |= dict.fromkeys(core.shards, 9 * PACKED_BYTES_MAX) | {smallest: 8 * PACKED_BYTES_MAX}
     assert (core.place("/", "c"), core.place("/", "d", is_stream=True)) == (own, smallest)
 
@@ -137,8 +138,8 @@ def test_stream_avoids_the_shards_that_store_much_more_than_another() -> None:
 def test_shard_without_a_leader_or_behind_in_version_is_the_last_choice() -> None:
     core = ready_cluster().cores[1]
     placement, groups = (
-        QueuePlacement(core.host.handles, core.host.membership, core.metadata),
-        core.host.groups,
+        QueuePlacement(handles_of(core), membership_of(core), core.metadata),
+        groups_of(core),
     )
     groups[1].raft.leader = 0
     groups[2].machine.version -= 1

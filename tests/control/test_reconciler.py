@@ -5,6 +5,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import DIRECT_REPLY_UID_BIT
 from node.broker.queues import commands
 from node.control.reconciler import SYNCS_PER_TICK_MAX
+from tests.node.parts import directory_of, transients_of
 from tests.node.single_node import FIRST_UID, SHARD, SingleNode
 
 
@@ -51,9 +52,9 @@ def test_converged_shard_gets_no_command() -> None:
     node = SingleNode()
     node.declare(*(f"q{number}" for number in range(10)))
     node.wait(20)
-    submitted = node.core.host.directory[SHARD].pipeline.submitted
+    submitted = directory_of(node.core)[SHARD].pipeline.submitted
     node.wait(60)
-    assert node.core.host.directory[SHARD].pipeline.submitted == submitted
+    assert directory_of(node.core)[SHARD].pipeline.submitted == submitted
 
 
 def test_deletion_is_not_repeated_in_a_shard_that_has_done_it() -> None:
@@ -64,11 +65,11 @@ def test_deletion_is_not_repeated_in_a_shard_that_has_done_it() -> None:
     (uid,) = node.core.shards[SHARD].queue_uids()
     node.core.submit(SHARD, commands.delete_queue(0, uid, if_unused=False, if_empty=False))
     node.turn()
-    submitted = node.core.host.directory[SHARD].pipeline.submitted
+    submitted = directory_of(node.core)[SHARD].pipeline.submitted
     node.core.submit(METADATA_GROUP, changes.delete_queue(0, uid))
     node.turn()
     assert node.core.metadata.topology.queue_by_uid(uid) is None
-    assert node.core.host.directory[SHARD].pipeline.submitted == submitted
+    assert directory_of(node.core)[SHARD].pipeline.submitted == submitted
 
 
 def test_queues_of_a_deleted_vhost_are_deleted_in_their_shard() -> None:
@@ -105,7 +106,7 @@ def test_orphaned_transient_queue_is_deleted() -> None:
     assert machine.has_queue(FIRST_UID)
     node.wait(20)
     assert not machine.has_queue(FIRST_UID)
-    assert core.host.transients.own.entries == {}
+    assert transients_of(core).own.entries == {}
 
 
 def test_direct_reply_queue_is_no_orphan() -> None:
@@ -143,9 +144,9 @@ def test_stale_arguments_are_updated() -> None:
     after = machine.arguments_of(uid)
     assert after is not None
     assert after[0] == record.effective_arguments != record.table
-    submitted = node.core.host.directory[SHARD].pipeline.submitted
+    submitted = directory_of(node.core)[SHARD].pipeline.submitted
     node.wait(40)
-    assert node.core.host.directory[SHARD].pipeline.submitted == submitted
+    assert directory_of(node.core)[SHARD].pipeline.submitted == submitted
 
 
 def test_queue_is_created_with_its_effective_arguments() -> None:

@@ -22,6 +22,7 @@ from tests.links import pair
 from tests.links.amqp10.ends import PUSH
 from tests.links.managed import Site
 from tests.links.mqtt.sites import Sites
+from tests.node.parts import memory_guard_of
 
 MIB = 1 << 20
 LINKS = 8
@@ -129,7 +130,7 @@ def test_without_room_only_as_many_links_start_as_the_reserve_covers():
 
 def test_links_wait_while_the_guard_holds_back():
     site = Site()
-    guard = site.here.core.frontend.context.memory
+    guard = memory_guard_of(site.here.core)
     guard.is_recovering_from_oom = True
     site.here.queue("in", b"1")
     site.shovel()

@@ -17,6 +17,7 @@ from node.session.access.login_tickets import VALID_MS
 from node.session.access.token_scopes import Identity
 from tests.leftovers import no_cycles
 from tests.links.managed import LOCAL, NAMES, Site, numbered
+from tests.node.parts import context_of
 
 TAP = {"src_uri": "amqp://there", "src_queue": None, "src_exchange": "amq.topic", "src_exchange_key": "a"}
 
@@ -305,7 +306,7 @@ def test_only_the_link_of_an_administrator_dials_as_a_local_client(site, monkeyp
 
 
 def test_a_ticket_is_for_one_prompt_login(site):
-    tickets, ann = site.here.core.frontend.context.tickets, Identity("ann")
+    tickets, ann = context_of(site.here.core).tickets, Identity("ann")
     first, second = tickets.issue(ann), tickets.issue(ann)
     assert [tickets.redeem(first), tickets.redeem(first)] == [ann, None]
     site.wait(VALID_MS / 1000)

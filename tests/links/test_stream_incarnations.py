@@ -18,6 +18,7 @@ from tests.links.federation.sites import Sites
 from tests.links.federation.workers import Worker, work
 from tests.links.managed import NAMES, Site
 from tests.links.streams import STREAM, crash, restart, shovel, snapshot, write
+from tests.node.parts import replica_at
 from tests.node.single_node import SHARD
 
 FIRST = {"x-stream-offset": "first"}
@@ -211,7 +212,7 @@ def old_site(monkeypatch):
 
 def upgrade(broker, groups=(METADATA_GROUP, SHARD)):
     for group in groups:
-        assert broker.core.host.groups[group].propose_version(NEWEST)
+        assert replica_at(broker.core, group).propose_version(NEWEST)
     broker.turn()
 
 

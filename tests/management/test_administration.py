@@ -17,6 +17,7 @@ from node.management.interfaces import Caller, UnansweredError
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.access.token_scopes import Identity
+from tests.node.parts import context_of, directory_of, groups_of, host_of
 from tests.node.single_node import SHARD, SingleNode
 
 TIMEOUT_MS = 10_000
@@ -92,7 +93,7 @@ def test_change_without_a_quorum_times_out() -> None:
 
     def pass_the_deadline() -> None:
         alone.now_ms += TIMEOUT_MS + 1
-        alone.core.host.tick(alone.now_ms)
+        host_of(alone.core).tick(alone.now_ms)
         alone.core.frontend.tick()
 
     administration = Administration(alone.core, pass_the_deadline)
@@ -121,7 +122,7 @@ def test_request_waits_for_the_behaviour_version_of_a_new_cluster() -> None:
     alone = SingleNode(NEWEST)
     alone.declare("jobs")
     alone.wait(40)
-    groups = alone.core.host.groups.values()
+    groups = groups_of(alone.core).values()
     for group in groups:
         group.machine.version = FIRST
 
@@ -217,9 +218,9 @@ def test_reconciler_syncs_a_policy_to_the_shard() -> None:
         followed = machine.arguments_of(record.uid)
         assert followed is not None
         assert followed[0] == record.effective_arguments != record.table
-    submitted = alone.core.host.directory[SHARD].pipeline.submitted
+    submitted = directory_of(alone.core)[SHARD].pipeline.submitted
     alone.wait(40)
-    assert alone.core.host.directory[SHARD].pipeline.submitted == submitted
+    assert directory_of(alone.core)[SHARD].pipeline.submitted == submitted
 
 
 def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -228,6 +229,6 @@ def test_request_waits_for_the_metadata_but_not_for_ever(monkeypatch: pytest.Mon
     alone = SingleNode()
     cut_off = Administration(alone.core, lambda: None)
     asyncio.run(cut_off.await_metadata())
-    assert not alone.core.frontend.context.metadata_sync.need()
+    assert not context_of(alone.core).metadata_sync.need()
     asyncio.run(Administration(alone.core, alone.turn).await_metadata())
-    assert alone.core.frontend.context.metadata_sync.need()
+    assert context_of(alone.core).metadata_sync.need()

@@ -4,6 +4,7 @@ from typing import Any
 
 from tests.management.api.simulated import SimulatedApi, apis_of
 from tests.management.watched import Watched
+from tests.node.parts import known_leader
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, declare, started, submit_job, wait
 
@@ -66,7 +67,7 @@ def test_a_move_counts_each_duplicate_once_if_the_forwarding_node_dies() -> None
     cluster, api = with_jobs("ab" * 600, old={}, q=UNIQUE)
     core = cluster.cores[2]
     source, target = (core.metadata.topology.queue("/", name) for name in ("old", "q"))
-    forwarder = core.host.handles[source.group].leader
+    forwarder = known_leader(core, source.group)
 
     def crash_at_first_arrival() -> None:
         if core.shards[target.group].counts(target.uid)[0]:

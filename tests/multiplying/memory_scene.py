@@ -24,6 +24,7 @@ from node.session.flow_control.charges import Charge
 from node.session.flow_control.memory_guard import MemoryGuard
 from tests.contract.driver import Dialect, Done, Login, Refused
 from tests.links.pair import Network, Wire
+from tests.node.parts import tracer_of
 from tests.sim.checks.memory import check_memory
 
 WARM_UP = 3
@@ -122,7 +123,7 @@ class Scene(Network):
     def forget_losses(self) -> None:
         """Some things come with unroutable messages. Their notes have a bound of their own."""
         for broker in self.brokers.values():
-            broker.core.frontend.context.tracer.losses.by_source.clear()
+            tracer_of(broker.core).losses.by_source.clear()
 
 
 Create = Callable[[int], object]

@@ -28,6 +28,7 @@ from node.storage.standby_copy import DiskCopy
 from tests.counting import counted
 from tests.multiplying.work import SLACK, SLACK_LINES
 from tests.multiplying.work_table import BLOCKS, NONE, Growth
+from tests.node.parts import backups_of, groups_of, replica_at
 from tests.protocols.mqtt import client as mqtt
 from tests.sim.cluster import SimMqttClient
 from tests.sim.steps import client_of, declare, publish, started, step, wait
@@ -67,7 +68,7 @@ class Primary:
     def checkpoint(self) -> None:
         """What has changed since the last one is the work of a checkpoint, whoever causes it."""
         wait(self.cluster, 500)
-        for group in self.core.host.groups.values():
+        for group in groups_of(self.core).values():
             group.compactor.request_checkpoint()
         wait(self.cluster, 100)
 
@@ -139,7 +140,7 @@ def stream_round(primary: Primary, follower: Follower, path: Path, meter: Callab
     The simulated disk sorts all rows for each page, so they are paged beforehand.
     """
     manager, disk, collect = (
-        primary.core.host.backups,
+        backups_of(primary.core),
         primary.cluster.world.nodes[1].disk,
         BackupManager.collect,
     )
@@ -248,7 +249,7 @@ def test_an_absent_standby_costs_no_more_memory_than_the_bound_of_a_cut(
     with closing(DiskCopy(tmp_path, cluster="c", node="n", map_bytes=1 << 30)) as copy:
         primary.checkpoint()
         stream_round(primary, Follower(copy, NEWEST), tmp_path / "round", counted)
-    shard = primary.core.host.groups[1].compactor
+    shard = replica_at(primary.core, 1).compactor
     for number in range(10 * FEW):
         primary.add_queue(number, "quorum")
         shard.request_checkpoint()

@@ -6,6 +6,7 @@ from node.broker.effects import QueueState, Rejection
 from node.broker.queues import commands
 from node.broker.version import NEWEST
 from node.session.pending_requests import Script, Task
+from tests.node.parts import replica_at, requests_of
 from tests.node.single_node import FIRST_UID, SHARD, SingleNode
 
 
@@ -17,7 +18,7 @@ def test_queue_query_writes_no_log_entry() -> None:
         core.submit(group, commands.create_queue(0, FIRST_UID, config))
         core.submit(group, commands.enqueue(0, commands.pack_targets([FIRST_UID]), 3, [bytes(24)]))
     node.turn()
-    applied = core.host.groups[SHARD].applied
+    applied = replica_at(core, SHARD).applied
     replies = []
 
     def query(task: Task, group: int, uid: int) -> Script:
@@ -26,10 +27,10 @@ def test_queue_query_writes_no_log_entry() -> None:
 
     for group in (SHARD, transient):
         for uid in (FIRST_UID, FIRST_UID + 1):
-            core.frontend.context.requests.run(query, group, uid)
+            requests_of(core).run(query, group, uid)
     core.flush(node.now_ms)
     assert sorted(replies, key=str) == sorted([QueueState(3, 0), Rejection.NO_QUEUE] * 2, key=str)
-    assert core.host.groups[SHARD].applied == applied
+    assert replica_at(core, SHARD).applied == applied
     assert not core._queue_queries
 
 

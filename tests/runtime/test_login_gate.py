@@ -9,6 +9,7 @@ from node.config.settings import load
 from node.runtime.login_gate import STORED_USERS_OFF_TEXT, LoginGate
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
+from tests.node.parts import host_of
 from tests.node.single_node import SingleNode
 
 
@@ -27,7 +28,7 @@ def test_http_and_the_ports_for_clients_get_the_same_answer(
 ) -> None:
     async def run() -> None:
         core = SingleNode().core
-        gate = LoginGate(load(None, settings), core.host, Authenticator(lambda: core.metadata))
+        gate = LoginGate(load(None, settings), host_of(core), Authenticator(lambda: core.metadata))
         answers = [await gate.identify("guest", "guest", address)]
         for mechanism in ("PLAIN", "EXTERNAL"):
             gate.answer(

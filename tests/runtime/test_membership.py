@@ -26,6 +26,7 @@ from node.session.access.token_scopes import Identity
 from node.session.interfaces import NOT_LOOPBACK, CheckLogin
 from node.storage.data_directory import claim
 from node.storage.roster_file import ROSTER_FILE, read_roster
+from tests.node.parts import host_of, replica_at
 from tests.node.single_node import SingleNode
 from tests.rosters import roster_of
 
@@ -91,7 +92,7 @@ def test_store_of_a_node_that_may_have_been_lost_is_not_left_in_quarantine(
 
 
 def test_cluster_below_the_version_of_rosters_admits_no_new_node() -> None:
-    host = SingleNode().core.host
+    host = host_of(SingleNode().core)
     with pytest.raises(ChangeRefused, match="has not reached version 16"):
         asyncio.run(admit(host.membership, host.health, host.groups[0], PROFILE))
 
@@ -99,9 +100,9 @@ def test_cluster_below_the_version_of_rosters_admits_no_new_node() -> None:
 def test_nobody_logs_in_before_the_metadata_has_caught_up(monkeypatch: pytest.MonkeyPatch) -> None:
     async def run() -> None:
         core, stop = SingleNode().core, asyncio.Event()
-        gate = LoginGate(load(None, {}), core.host, Authenticator(lambda: core.metadata))
+        gate = LoginGate(load(None, {}), host_of(core), Authenticator(lambda: core.metadata))
         assert await gate.identify("guest", "guest", "127.0.0.1") == Identity("guest")
-        monkeypatch.setattr(type(core.host.groups[METADATA_GROUP].raft), "recovering", True)
+        monkeypatch.setattr(type(replica_at(core, METADATA_GROUP).raft), "recovering", True)
         assert await gate.identify("guest", "guest", "127.0.0.1") == CATCHING_UP
         stop.set()
         assert not await gate.wait_for_users(stop)
@@ -117,7 +118,7 @@ def test_grown_node_closes_to_guest_unless_the_operator_has_opened_it(is_chosen:
         core = SingleNode().core
         authenticator = Authenticator(lambda: core.metadata)
         gate = LoginGate(
-            config if is_chosen else config.with_guest_open_while_alone(), core.host, authenticator
+            config if is_chosen else config.with_guest_open_while_alone(), host_of(core), authenticator
         )
         assert await gate.identify("guest", "guest", REMOTE) == Identity("guest")
         core.adopt_roster(GROWN)

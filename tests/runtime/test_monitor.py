@@ -7,6 +7,7 @@ import pytest
 from node.broker.version import NEWEST
 from node.management.interfaces import AlarmStatus
 from node.runtime.monitor import ClusterMonitor
+from tests.node.parts import groups_of
 from tests.sim.cluster import SimCluster
 
 
@@ -14,7 +15,7 @@ def test_leaders_and_alarms_are_logged_when_they_change(caplog: pytest.LogCaptur
     """All groups that a node leads from now on are one line; an alarm is logged when it begins and when it ends."""
     cluster = SimCluster(1, shards=3)
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
-    groups = cluster.cores[1].host.groups
+    groups = groups_of(cluster.cores[1])
     alarms = [AlarmStatus("disk", "little space", 1)]
     watch = ClusterMonitor(groups, {1: "a", 2: "b", 3: "c"})
     with caplog.at_level(logging.INFO):
@@ -46,7 +47,7 @@ def test_sessions_of_a_lost_node_end_in_one_line(caplog: pytest.LogCaptureFixtur
 
 def test_a_new_version_is_logged_when_all_groups_have_reached_it(caplog: pytest.LogCaptureFixture) -> None:
     """From then on an operator cannot go back to the old program."""
-    groups = SimCluster(1, shards=1).cores[1].host.groups
+    groups = groups_of(SimCluster(1, shards=1).cores[1])
     watch = ClusterMonitor(groups, {})
     with caplog.at_level(logging.INFO):
         for group in groups.values():

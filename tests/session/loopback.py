@@ -42,6 +42,7 @@ from node.session.interfaces import (
     ResumeReading,
     Write,
 )
+from tests.node.parts import context_of
 from tests.session.client import Client
 
 NODE = 1
@@ -84,7 +85,7 @@ class Loopback:
         no_store: Any = None
         self.block_indexes = BlockIndexes(no_store)
         self.frontend = Frontend(SessionOptions(**bounds), self)
-        context = self.frontend.context
+        context = context_of(self.frontend)
         no_directory: Any = None
         self.dead_letter_jobs = Jobs(dead_letter_jobs(context), context.requests, no_directory)
         self.clients: dict[int, Client] = {}

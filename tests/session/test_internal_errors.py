@@ -4,6 +4,7 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from node.session.interfaces import Fault
+from tests.node.parts import context_of
 from tests.session.loopback import Loopback
 from tests.session.ready import ready
 
@@ -46,5 +47,5 @@ def test_unexpected_exception_ends_only_the_connection_that_it_concerns(
     (fault,) = broker.faults
     assert fault.place.startswith("ZeroDivisionError in ")
     assert "user 'guest'" in _logged_text(fault)
-    assert broker.frontend.context.faults.counts["connection"] == 1
+    assert context_of(broker).faults.counts["connection"] == 1
     other.call(m.BasicGet(queue="q"), m.BasicGetEmpty)

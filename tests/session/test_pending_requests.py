@@ -2,6 +2,7 @@
 
 from cluster.cluster_time import TICK_MS
 from node.session.pending_requests import NoReply, Script, Signal, Task
+from tests.node.parts import host_of, requests_of, session_options_of
 from tests.node.single_node import SHARD, SingleNode
 from tests.session.loopback import Loopback
 from tests.session.ready import watched
@@ -20,7 +21,7 @@ class Asker:
         self.frontend = self.node.core.frontend
         self.ids: list[int] = []
         self.seen: list[object] = []
-        self.frontend.context.requests.run(self._ask, (METADATA, SHARD))
+        requests_of(self.frontend).run(self._ask, (METADATA, SHARD))
 
     def _ask(self, task: Task, groups: tuple[int, ...]) -> Script:
         self.ids = [task.request(group, has_deadline=group == METADATA) for group in groups]
@@ -32,7 +33,7 @@ class Asker:
             raise
 
     def answer(self, position: int, value: object) -> None:
-        self.frontend.context.requests.answer(self.ids[position], value)
+        requests_of(self.frontend).answer(self.ids[position], value)
 
 
 def test_script_gets_each_reply_once_in_the_order_of_arrival() -> None:
@@ -52,7 +53,7 @@ def test_reset_of_a_group_ends_the_script_and_later_outcomes_are_dropped() -> No
 
 def test_script_learns_of_its_deadline() -> None:
     asker = Asker()
-    asker.node.core.flush(asker.node.now_ms + asker.frontend.context.options.request_timeout_ms)
+    asker.node.core.flush(asker.node.now_ms + session_options_of(asker.frontend).request_timeout_ms)
     asker.frontend.tick()
     assert asker.seen == ["expired"]
 
@@ -64,7 +65,7 @@ def _wait_for(task: Task, signal: Signal, seen: list[object], name: str, times: 
 
 
 def test_signal_resumes_those_who_wait_when_it_fires_oldest_first() -> None:
-    requests, signal, seen = Loopback().frontend.context.requests, Signal(), list[object]()
+    requests, signal, seen = requests_of(Loopback()), Signal(), list[object]()
     for name in "abc":
         requests.run(_wait_for, signal, seen, name, 2)
     signal.fire_first()
@@ -73,7 +74,7 @@ def test_signal_resumes_those_who_wait_when_it_fires_oldest_first() -> None:
 
 
 def test_script_that_an_earlier_one_closes_is_not_resumed() -> None:
-    requests, signal, seen = Loopback().frontend.context.requests, Signal(), list[object]()
+    requests, signal, seen = requests_of(Loopback()), Signal(), list[object]()
 
     def close_the_next(task: Task) -> Script:
         yield from task.wait(signal)
@@ -94,7 +95,7 @@ def test_signal_and_timer_resume_a_script_once() -> None:
         seen.append(broker.now_ms())
 
     start_ms = broker.now_ms()
-    broker.frontend.context.requests.run(wait_and_sleep)
+    requests_of(broker).run(wait_and_sleep)
     signal.fire()
     for _ in range(20):
         broker.tick(100)
@@ -127,7 +128,7 @@ def test_wait_with_a_deadline_expires_like_a_request() -> None:
     (session,) = broker.frontend.sessions()
     (channel,) = session.channels.values()
     channel.run(channel.wait(signal, has_deadline=True))
-    broker.tick(broker.frontend.context.options.request_timeout_ms)
+    broker.tick(session_options_of(broker).request_timeout_ms)
     assert ([method.reply_code for method in client.take_methods()], list(signal.waits)) == ([404], [])
 
 
@@ -141,8 +142,8 @@ def test_node_rests_while_a_script_sleeps_and_still_wakes_it() -> None:
 
     wait(cluster, 1_000)
     start_ms = core.now_ms()
-    core.frontend.context.requests.run(sleep)
+    requests_of(core).run(sleep)
     wait(cluster, 7_000)
-    assert core.host.idle_mode.is_possible()
+    assert host_of(core).idle_mode.is_possible()
     wait(cluster, 2_000)
     assert 8_000 <= woken_ms[0] <= 8_000 + TICK_MS

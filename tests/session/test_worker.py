@@ -18,6 +18,7 @@ from node.session.worker import RETRY_MS_MAX, Worker
 from tests.control.lone_leader import LoneLeader
 from tests.management.api.resources.primary import report
 from tests.management.api.simulated import apis_of
+from tests.node.parts import context_of, requests_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.session.loopback import Loopback
@@ -71,7 +72,7 @@ def pass_ticks(broker: Loopback, count: int = 10) -> None:
 
 def test_worker_backs_off_while_its_script_fails_and_starts_no_second_one() -> None:
     broker, starts_ms = Loopback(), list[int]()
-    worker = Worker(broker.frontend.context.requests)
+    worker = Worker(requests_of(broker))
 
     def fail(_task: Task) -> Script:
         starts_ms.append(broker.now_ms())
@@ -119,9 +120,7 @@ def test_events_go_on_and_a_lost_answer_counts_as_a_drop(monkeypatch: pytest.Mon
     hold_shards(audit.broker)
     audit.change(changes.delete_vhost(0, "v"))
     pass_ticks(audit.broker)
-    assert not audit.broker.frontend.context.timers.due_ms <= audit.broker.now_ms() + 50, (
-        "it waits for no tick"
-    )
+    assert not context_of(audit.broker).timers.due_ms <= audit.broker.now_ms() + 50, "it waits for no tick"
     audit.broker.held = {}
     pass_ticks(audit.broker, 20)
     assert {"EventPublisher._catch_up", "BoundedSender._enqueue"} <= hit
@@ -187,7 +186,7 @@ def test_peer_gets_all_pages_of_the_filters(monkeypatch: pytest.MonkeyPatch) -> 
     fleet.world.start(3)
     fleet.wait(2_000)
     assert "Interest._send_pages" in hit
-    assert len(list(fleet.cores[3].frontend.context.topics.remote[1]["/"].filters())) == 5
+    assert len(list(context_of(fleet.cores[3]).topics.remote[1]["/"].filters())) == 5
 
 
 def test_queue_of_a_share_ends_with_its_last_member(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -25,6 +25,7 @@ from node.broker.queues.state.queue import Queue
 from node.message.field_types import Table
 from node.runtime.restore import MetadataRowsEdit, new_cluster_rows
 from tests.amqp_client import Received
+from tests.node.parts import backups_of, groups_of, roster_at
 from tests.sim.checks.history import Message, Violation, require
 from tests.sim.checks.hollow import serves
 from tests.sim.checks.queues import state_of
@@ -202,7 +203,7 @@ class BackupClient:
             return
         if running := run.cluster.running():
             self._sim = run.world.nodes[self.rng.choice(running)]
-            self._manager = run.cluster.cores[self._sim.id].host.backups
+            self._manager = backups_of(run.cluster.cores[self._sim.id])
             self._boot, base = self._sim.boot, self._base
             try:
                 backup = self._manager.begin(cluster_id="c", cluster_name="c", base=base and base.as_base())
@@ -343,11 +344,11 @@ class Backups(Part):
 
 
 def begin(cluster: SimCluster, node: int) -> Backup:
-    return cluster.cores[node].host.backups.begin(cluster_id="c", cluster_name="c")
+    return backups_of(cluster.cores[node]).begin(cluster_id="c", cluster_name="c")
 
 
 def finish(cluster: SimCluster, node: int, backup: Backup, taken: Taken | None = None) -> Taken:
-    taken, backups_ = taken or Taken(), cluster.cores[node].host.backups
+    taken, backups_ = taken or Taken(), backups_of(cluster.cores[node])
     try:
         while (record := backups_.read(backup)) is not None:
             cluster.world.wake(cluster.world.nodes[node])
@@ -361,7 +362,7 @@ def finish(cluster: SimCluster, node: int, backup: Backup, taken: Taken | None =
 
 
 def holds_nothing(cluster: SimCluster) -> bool:
-    compactors = [group.compactor for core in cluster.cores.values() for group in core.host.groups.values()]
+    compactors = [group.compactor for core in cluster.cores.values() for group in groups_of(core).values()]
     return not any(each.checkpoint_pins or each._pinned_indexes or each._pinned_trims for each in compactors)
 
 
@@ -377,7 +378,7 @@ def machine_of(group: int, position: Position, rows: StoredRows) -> QueueMachine
 
 def check_restored(cluster: RestoredCluster, taken: Taken, parts: Sequence[Part]) -> None:
     core = cluster.cores[FOUNDER_NODE_ID]
-    require(core.host.roster == cluster.first_roster, "restore keeps old members", f"{core.host.roster}")
+    require(roster_at(core) == cluster.first_roster, "restore keeps old members", f"{roster_at(core)}")
     wait(cluster, 1_500)
     deadline_ms = cluster.world.now_ms + STALL_TIMEOUT_MS
     while core.metadata.moves.plans or core.metadata.moves.active:

@@ -9,6 +9,7 @@ from node.broker.metadata.records import MoveReason
 from node.broker.queues.commands import sync_point
 from node.broker.queues.moves import commands as moving
 from node.session.topology.moving_queues import MovingQueues
+from tests.node.parts import known_leader
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import until
 
@@ -45,4 +46,4 @@ def cutover(cluster: SimCluster, uid: int, halt: str) -> Iterator[None]:
 def counts_of(cluster: SimCluster, uid: int) -> tuple[int, int, int]:
     """Ready messages, unacknowledged ones, and consumers."""
     group = cluster.cores[1].metadata.topology.queue_by_uid(uid).group
-    return cluster.cores[cluster.cores[1].host.handles[group].leader].shards[group].counts(uid)
+    return cluster.cores[known_leader(cluster.cores[1], group)].shards[group].counts(uid)

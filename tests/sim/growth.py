@@ -13,6 +13,7 @@ from cluster.replication.envelope import Envelope
 from cluster.replication.turn import Turn
 from cluster.transport import codec
 from tests.amqp_client import ClientEvent, Received
+from tests.node.parts import groups_of, handles_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode
@@ -47,7 +48,7 @@ class Meter:
             roster = cluster.roster
             if roster.revision == revision and cluster.is_placed():
                 placements = enumerate(roster.placements)
-                if all(cluster.cores[each.leader].host.handles[gid].leads for gid, each in placements):
+                if all(handles_of(cluster.cores[each.leader])[gid].leads for gid, each in placements):
                     return
             revision = roster.revision
         raise AssertionError("the cluster has not come to rest")
@@ -65,7 +66,7 @@ class Meter:
 
     def _applied(self) -> int:
         return sum(
-            group.applied for core in self.cluster.cores.values() for group in core.host.groups.values()
+            group.applied for core in self.cluster.cores.values() for group in groups_of(core).values()
         )
 
     def measure(self, ms: int) -> Counter[str]:

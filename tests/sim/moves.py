@@ -17,6 +17,7 @@ from node.core import NodeCore
 from node.message.field_types import Table
 from node.session.interfaces import QueueMoved
 from tests.broker.queues.copying import seal_queue
+from tests.node.parts import backups_of, groups_of, handles_of, health_of, roster_at
 from tests.sim.checks.history import Violation, require
 from tests.sim.clients.actors import Consumer
 from tests.sim.part import Part
@@ -115,17 +116,17 @@ class Moves(Part):
         core.mover.begin(record.uid, source=record.group, target=target, reason=reason)
 
     def _target(self, core: NodeCore, record: QueueRecord) -> int:
-        shards = range(1, core.host.roster.shard_count + 1)
+        shards = range(1, roster_at(core).shard_count + 1)
         return self._chance.choice([gid for gid in shards if gid != record.group])
 
     def _move_as_old_leader(self, core: NodeCore) -> None:
         """Up to release 1.0, a leader begins a cutover without a plan, and seals the queue once it is empty."""
-        if not all(core.has_version(gid, Behaviour.RELEASE_0_4) for gid in core.host.handles):
+        if not all(core.has_version(gid, Behaviour.RELEASE_0_4) for gid in handles_of(core)):
             return
         for uid, move in core.metadata.moves.active.items():
             if move.phase is MovePhase.DRAINING and move.source in core.shards:
                 state = core.shards[move.source].state_of(MoveStates).get(uid)
-                if state[:2] == (move.id, Stage.STOPPING) and core.host.roster.members.keys() <= set(
+                if state[:2] == (move.id, Stage.STOPPING) and roster_at(core).members.keys() <= set(
                     state.nodes
                 ):
                     core.submit(move.source, seal_queue(0, uid, move.id, move.target))
@@ -156,7 +157,7 @@ class Moves(Part):
     def _counts_for(self, queue: Queue) -> list[str]:
         """Each kind of its contents, alone and with each circumstance."""
         cores = [self.run.cluster.cores[node] for node in self.run.cluster.running()]
-        requests = [backup.request for core in cores for backup in core.host.backups.running]
+        requests = [backup.request for core in cores for backup in backups_of(core).running]
         circumstances = {
             "": True,
             " during a backup": None in requests,
@@ -212,7 +213,7 @@ class Moves(Part):
         if not self._names:
             return
         core = self.run.cluster.cores[sim.id]
-        for gid, group in core.host.groups.items():
+        for gid, group in groups_of(core).items():
             if group.applied <= self._foremost.get(gid, 0) or group.installing or group.is_mid_apply:
                 continue
             self._foremost[gid] = group.applied
@@ -256,7 +257,7 @@ class Moves(Part):
 
     def _has_just_left(self, uid: int, gid: int) -> bool:
         """Whether a replica has sealed the queue in an entry that is not observed yet, because it has paused."""
-        groups = [core.host.groups.get(gid) for core in self.run.cluster.cores.values()]
+        groups = [groups_of(core).get(gid) for core in self.run.cluster.cores.values()]
         return any(
             group.applied >= self._foremost[gid] and group.is_mid_apply and not group.machine.has_queue(uid)
             for group in groups
@@ -300,7 +301,7 @@ class Moves(Part):
         """Whether a node waits for no move, and the shards know its consumers as it does."""
         if (
             core.node_id not in self.run.cluster.running()
-            or core.host.health.availability.readiness.is_cut_off
+            or health_of(core).availability.readiness.is_cut_off
         ):
             return True
         if core.frontend.moves.has_work or core.metadata.moves.active or core.metadata.moves.plans:

@@ -13,6 +13,7 @@ from node.broker.version import NEWEST
 from node.control import hollower
 from node.core import NodeCore
 from node.session.pending_requests import Script, Task
+from tests.node.parts import handles_of, requests_of
 from tests.sim.part import Part
 from tests.sim.world import SimNode
 
@@ -87,8 +88,8 @@ class Policies(Part):
         definition = dict(rng.sample(sorted(HARMLESS.items()), rng.randint(1, 3)))
         if running := run.cluster.running():
             core, version = run.cluster.cores[rng.choice(running)], version_of_definition(definition)
-            if all(core.has_version(gid, version) for gid in core.host.handles):
-                core.frontend.context.requests.run(self._set, core, definition)
+            if all(core.has_version(gid, version) for gid in handles_of(core)):
+                requests_of(core).run(self._set, core, definition)
                 run.world.wake(run.world.nodes[core.node_id])
 
     def _set(self, task: Task, core: NodeCore, definition: dict[str, Any]) -> Script:

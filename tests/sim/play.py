@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from cluster.roster import State
+from tests.node.parts import health_of
 from tests.sim.checks.history import Violation
 from tests.sim.clients.actors import BURST_MAX, Probe, Publisher
 from tests.sim.cluster import SimClient
@@ -97,7 +98,7 @@ class Play(Part):
         probe.stop()
         # It may have resynced meanwhile. The cluster does not wait for a node that joins, leaves or is evacuated.
         is_needed = was_needed and self._has_shards(topology.node)
-        is_low = is_needed and run.cluster.cores[topology.node].host.health.shortage
+        is_low = is_needed and health_of(run.cluster.cores[topology.node]).shortage
         if is_low and probe.confirms > BURST_MAX * probe.connections:
             raise Violation(
                 "not blocked", f"n{node} confirmed {probe.confirms} while n{topology.node} was low"

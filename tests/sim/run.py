@@ -18,6 +18,7 @@ from node.broker.queues.moves.states import MoveStates
 from node.broker.version import NEWEST, Behaviour
 from node.message.field_types import Table
 from tests.amqp_client import Received
+from tests.node.parts import groups_of, handles_of, host_of, replica_at
 from tests.sim.checks import calm, relay
 from tests.sim.checks.books import check_books
 from tests.sim.checks.history import History, Message, Violation
@@ -315,7 +316,7 @@ class Run:
         if sim.process is None:
             return
         core = self.cluster.cores[sim.id]
-        for group in core.host.groups.values():
+        for group in groups_of(core).values():
             if group.is_quiescent and not (group.is_settled() or sim.disk.is_full or group.raft.log.damaged):
                 raise Violation("work without ticks", f"group {group.id} is quiescent on n{sim.id}")
             if self.raft_checks.check(sim, group):
@@ -335,7 +336,7 @@ class Run:
         """Whether the group has not declared the client's node gone."""
         if group == 0:
             return True
-        epoch = self.cluster.cores[client.node].host.handles[group].pipeline.epoch
+        epoch = handles_of(self.cluster.cores[client.node])[group].pipeline.epoch
         return self.model.is_current(group, client.node, epoch)
 
     def new_number(self) -> int:
@@ -353,7 +354,7 @@ class Run:
 
         def has_leaders() -> bool:
             return all(
-                any(core.host.handles[group].leads for core in self.cluster.cores.values())
+                any(handles_of(core)[group].leads for core in self.cluster.cores.values())
                 for group in range(self.shards + 1)
             )
 
@@ -364,7 +365,7 @@ class Run:
         self.until(lambda: all(creator.is_done for creator in creators), "the queues are declared")
         cores = self.cluster.cores
         known = self.model.groups[0]
-        self.until(lambda: all(c.host.groups[0].applied == known.commit for c in cores.values()), "all know")
+        self.until(lambda: all(replica_at(c, 0).applied == known.commit for c in cores.values()), "all know")
         for name in queues:
             record = cores[1].metadata.topology.queue("/", name)
             assert record is not None
@@ -472,7 +473,7 @@ class Run:
     def _submit_newer(self) -> None:
         """A command of a kind that this version does not know stops whoever would have to apply it."""
         core = next(iter(self.cluster.cores.values()))
-        core.host.submit(1, (b"\xfa\0\0\0\0",))
+        host_of(core).submit(1, (b"\xfa\0\0\0\0",))
         self.world.wake(self.world.nodes[core.node_id])
         try:
             self.world.run(until_ms=self.world.now_ms + 5_000)
@@ -517,11 +518,11 @@ class Run:
         """All replicas have applied the same, and hold nothing for clients that are gone."""
         cores = list(self.cluster.cores.values())
         for group in self.model.groups:
-            handles = [core.host.handles.get(group) for core in cores]
+            handles = [handles_of(core).get(group) for core in cores]
             if not all(handles) or len({each.applied for each in self.cluster.replicas(group).values()}) != 1:
                 return False
             known = min(sim.version for sim in self.world.nodes.values())
-            if any(core.host.handles[group].version != known for core in cores):
+            if any(handles_of(core)[group].version != known for core in cores):
                 return False
         for core in cores:
             if core.frontend.open_requests or core.frontend.connection_count or core.frontend.pending_bytes:

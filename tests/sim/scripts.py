@@ -11,6 +11,7 @@ from node.broker.version import Behaviour
 from node.protocols.amqp091.wire.methods import QueueBindOk
 from node.session.delivery import client_credit
 from tests.amqp_client import ClientEvent, Replied
+from tests.node.parts import host_of, known_leader, membership_of, replica_at
 from tests.sim.checks.history import require
 from tests.sim.clients.actors import CHANNEL, Actor, Consumer, Probe, Publisher
 from tests.sim.cluster import SimClient
@@ -64,7 +65,7 @@ class StaleNode(Story):
 
     def cast(self) -> list[Actor]:
         cores = self.run.cluster.cores
-        leader = cores[1].host.handles[self.run.groups[QUEUE]].leader
+        leader = known_leader(cores[1], self.run.groups[QUEUE])
         self._stale = next(node for node in cores if node != leader)
         return [
             Publisher(self.run, "publisher", [("", QUEUE, (QUEUE,))], (leader,)),
@@ -95,7 +96,7 @@ class Restart(Story):
         run, world = self.run, self.run.world
         run.faults.stop()
         run.wait(GRACE_MS)
-        leader = run.cluster.cores[1].host.groups[METADATA_GROUP].leader
+        leader = replica_at(run.cluster.cores[1], METADATA_GROUP).leader
         node = leader % 3 + 1
         world.crash(node)
         binder = Binder(run, leader)
@@ -214,7 +215,7 @@ class StalledDisk(Story):
 
     def play(self) -> None:
         self.run.wait(500)
-        leader = self.run.cluster.cores[1].host.handles[self.run.groups[QUEUE]].leader
+        leader = known_leader(self.run.cluster.cores[1], self.run.groups[QUEUE])
         with self.run.step_of_its_own():
             client = SimClient(self.run.cluster, leader)
         self.run.wait(100)
@@ -238,7 +239,7 @@ class IdleCluster(Story):
 
     def play(self) -> None:
         self.run.faults.stop()
-        hosts = {node: core.host for node, core in self.run.cluster.cores.items()}
+        hosts = {node: host_of(core) for node, core in self.run.cluster.cores.items()}
         groups = [group for host in hosts.values() for group in host.groups.values()]
         self.run.until(lambda: all(group.is_quiescent for group in groups), "the groups are quiescent")
         shard = self.run.groups[QUEUE]
@@ -279,7 +280,7 @@ class CalmDrain(Story):
     def play(self) -> None:
         self.run.faults.stop()
         self.run.wait(500)
-        self.run.cluster.request(1, partial(self.run.cluster.cores[1].host.membership.drain, names=["n4"]))
+        self.run.cluster.request(1, partial(membership_of(self.run.cluster.cores[1]).drain, names=["n4"]))
         self.run.until(lambda: self.run.model.roster.has_removed(4), "the drain ends")
 
 
@@ -424,7 +425,7 @@ class Successions(MqttStory):
         run.faults.stop()
         run.wait(GRACE_MS)
         (queue,) = [each for each in core.metadata.topology.queues() if each.name.startswith("mqtt-")]
-        leader = core.host.handles[queue.group].leader
+        leader = known_leader(core, queue.group)
         left = leader % 3 + 1
         publishers = [MqttPublisher(run.parts[0], f"p{each}", expiry_s=0, nodes=(left,)) for each in range(6)]
         for publisher in publishers:

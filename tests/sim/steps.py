@@ -6,6 +6,7 @@ from node.broker.metadata.records import QueueRecord
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Confirmed, ConnectionGone, Received
+from tests.node.parts import groups_of
 from tests.sim.cluster import SimClient, SimCluster
 
 FULL = {"x-max-length": 1, "x-overflow": "reject-publish"}
@@ -59,7 +60,7 @@ def declare(cluster: SimCluster, client: SimClient, queue: str, arguments=None, 
 
 
 def leaders(cluster: SimCluster) -> set[int]:
-    return {n for n, core in cluster.cores.items() if any(g.leads for g in core.host.groups.values())}
+    return {n for n, core in cluster.cores.items() if any(g.leads for g in groups_of(core).values())}
 
 
 def close_reason(client: SimClient) -> list[tuple[int, str]]:

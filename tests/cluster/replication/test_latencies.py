@@ -3,6 +3,7 @@
 from cluster.replication.histogram import Histogram
 from cluster.replication.latencies import Stopwatch
 from cluster.types import GroupId
+from tests.node.parts import replica_at
 from tests.sim.cluster import SimCluster
 
 
@@ -18,7 +19,7 @@ def test_latencies_are_those_of_a_cluster() -> None:
     """The leader measures commits, and the node of a client answers. A follower commits nothing."""
     cluster = SimCluster(3, shards=1)
     cluster.world.run(until_ms=cluster.world.now_ms + 5_000)
-    groups = {node: core.host.groups[GroupId(1)] for node, core in cluster.cores.items()}
+    groups = {node: replica_at(core, GroupId(1)) for node, core in cluster.cores.items()}
     leaders = [node for node, group in groups.items() if group.leads]
     assert [
         node for node, group in groups.items() if sum(group.latencies.commits.histogram.counts)

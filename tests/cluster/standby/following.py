@@ -13,6 +13,7 @@ from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import NEWEST
 from tests.cluster.standby.memory_copy import MemoryCopy
+from tests.node.parts import backups_of, groups_of
 from tests.sim.checks.queues import state_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, publish, step, wait
@@ -24,14 +25,14 @@ def standby() -> tuple[Follower, MemoryCopy]:
 
 
 def begin_round(cluster: SimCluster, request: RoundRequest, node: int = 1, cluster_id: str = "c") -> Backup:
-    return cluster.cores[node].host.backups.begin_round(
+    return backups_of(cluster.cores[node]).begin_round(
         cluster_id=cluster_id, cluster_name="c", request=request
     )
 
 
 def frames(cluster: SimCluster, backup: Backup, node: int = 1, **header: Any) -> Iterator[bytes]:
     """`header`: fields that replace those of the header."""
-    manager = cluster.cores[node].host.backups
+    manager = backups_of(cluster.cores[node])
     try:
         while (record := manager.read(backup)) is not None:
             cluster.world.wake(cluster.world.nodes[node])
@@ -73,6 +74,6 @@ def replace_messages(cluster: SimCluster) -> None:
     client.amqp.purge(1, "q")
     step(cluster, client, 100)
     assert publish(cluster, client, "q", 2) == [True] * 2
-    for group in cluster.cores[1].host.groups.values():
+    for group in groups_of(cluster.cores[1]).values():
         group.compactor.request_checkpoint()
     wait(cluster, 100)

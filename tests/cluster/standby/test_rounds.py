@@ -11,6 +11,7 @@ from cluster.replication import cut_changes, hollow
 from cluster.standby.follower import Follower
 from node.control import hollower
 from tests.cluster.standby.following import answer, begin_round, check_equal, follow, frames, standby
+from tests.node.parts import backups_of, groups_of, replica_at
 from tests.sim.backups import begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut
@@ -30,7 +31,7 @@ def whole_groups(cluster: SimCluster, follower: Follower, node: int = 1) -> list
 
 
 def checkpoints(cluster: SimCluster) -> list[int]:
-    return [group.compactor.checkpoint.index for group in cluster.cores[1].host.groups.values()]
+    return [group.compactor.checkpoint.index for group in groups_of(cluster.cores[1]).values()]
 
 
 def round_bytes(entries: int, queues: int) -> int:
@@ -96,7 +97,7 @@ def test_rounds_under_load_have_all_that_was_confirmed_and_force_no_checkpoint()
         assert sum(entry.data.count(b"load2") for entry in copy.entries[shard].values()) >= confirmed > 0
         wait(cluster, 50)
     assert checkpoints(cluster)[shard] == before
-    assert len(cluster.cores[1].host.groups[shard].compactor.cut_changes) == 2
+    assert len(replica_at(cluster.cores[1], shard).compactor.cut_changes) == 2
 
 
 def test_rounds_through_other_nodes_ask_the_replicas_that_know_the_cut_ids() -> None:
@@ -117,7 +118,7 @@ def test_two_standbys_and_a_backup_share_a_node() -> None:
     for _ in range(2):
         rounds = [begin_round(cluster, follower.begin()) for follower, _ in standbys]
         backup = begin(cluster, 1)
-        run_until(cluster, lambda: all(each.records for each in cluster.cores[1].host.backups.running))
+        run_until(cluster, lambda: all(each.records for each in backups_of(cluster.cores[1]).running))
         for each, (follower, copy) in zip(rounds, standbys, strict=True):
             assert follower.feed(b"".join(frames(cluster, each)))
             check_equal(cluster, copy)
@@ -134,7 +135,7 @@ def test_stuck_standby_pins_no_checkpoint_and_is_dropped(monkeypatch: pytest.Mon
     follow(cluster, follower)
     stuck = begin_round(cluster, follower.begin())
     run_until(cluster, lambda: stuck.records)
-    compactors = [group.compactor for group in cluster.cores[1].host.groups.values()]
+    compactors = [group.compactor for group in groups_of(cluster.cores[1]).values()]
     assert not any(each.checkpoint_pins for each in compactors)
     wait(cluster, 1_100)
     assert "read nothing" in stuck.failure and holds_nothing(cluster, 1)
@@ -174,7 +175,7 @@ def test_lost_entry_is_reported_once_and_holds_up_no_round() -> None:
     cluster, (follower, copy) = with_messages(1, nodes=1), standby()
     ((gid, index),) = finish(cluster, 1, begin(cluster, 1)).entries
     for _ in range(2):
-        cluster.cores[1].host.groups[gid].compact_soon()
+        replica_at(cluster.cores[1], gid).compact_soon()
         wait(cluster, 200)
     cluster.world.nodes[1].disk.damage(gid, index)
     assert [follow(cluster, follower).lost for _ in range(2)] == [((gid, index),), ()]

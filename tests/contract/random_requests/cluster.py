@@ -21,6 +21,7 @@ from node.session.context import SessionOptions
 from node.session.control_loop import Service
 from node.session.interfaces import BAD_CREDENTIALS, Abort, CheckAccess, CheckLogin, Fault
 from node.session.topology import request_batcher
+from tests.node.parts import groups_of, handles_of, health_of
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.world import SimNode
@@ -102,7 +103,7 @@ class LateCluster(SimCluster):
         super().__init__(
             seed, nodes, SHARDS, limits, is_upgraded=True, old_version=version, replicas=replicas
         )
-        while not all(handle.leader for core in self.cores.values() for handle in core.host.handles.values()):
+        while not all(handle.leader for core in self.cores.values() for handle in handles_of(core).values()):
             self.world.run(steps=10)
         self.furnish()
         while not all(map(_is_ready, self.cores.values())):
@@ -156,7 +157,7 @@ class LateCluster(SimCluster):
 
     def hold(self, node: int, gid: int, time_ms: int) -> None:
         """The node's replica of a group, if it has one, does nothing for a time."""
-        group = self.cores[node].host.groups.get(gid)
+        group = groups_of(self.cores[node]).get(gid)
         if group is not None and group not in self._held:
             group.__class__ = _HeldGroup
             self._held.add(group)
@@ -165,7 +166,7 @@ class LateCluster(SimCluster):
     def _release(self, node: int, group: Group) -> None:
         self._held.remove(group)
         group.__class__ = Group
-        if self.wake(node).host.groups.get(group.id) is group:  # the replica may have left the node
+        if groups_of(self.wake(node)).get(group.id) is group:  # the replica may have left the node
             group.touch()
 
     @property
@@ -217,7 +218,7 @@ class LateCluster(SimCluster):
 
 
 def _is_ready(core: NodeCore) -> bool:
-    is_cut_off = core.host.health.availability.readiness.is_cut_off
+    is_cut_off = health_of(core).availability.readiness.is_cut_off
     return not is_cut_off and core.metadata.topology.queue(VHOST, FORBIDDEN) is not None
 
 

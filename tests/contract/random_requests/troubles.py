@@ -19,6 +19,7 @@ from tests.contract.random_requests.cluster import (
     WRITER,
     LateCluster,
 )
+from tests.node.parts import health_of
 
 LIMITS = {
     Scope.VHOST: {"max-connections": 2, "max-queues": 6, "max-publish-rate": 20},
@@ -112,8 +113,8 @@ class Operator:
     def raise_alarm(self) -> None:
         cluster, node = self._cluster, self._node()
         cluster.has_refused_all = True
-        cluster.wake(node).host.health.set_shortage(Health.LOW_ON_MEMORY)
-        self._repairs.append(lambda: cluster.wake(node).host.health.set_shortage(Health(0)))
+        health_of(cluster.wake(node)).set_shortage(Health.LOW_ON_MEMORY)
+        self._repairs.append(lambda: health_of(cluster.wake(node)).set_shortage(Health(0)))
 
     def shrink_room(self) -> None:
         """Requests then wait for the next measurement of memory."""

@@ -9,6 +9,7 @@ from node.broker.metadata.records import Scope
 from node.links.federation.exchange import RENEW_MS
 from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods
+from tests.node.parts import health_of
 
 SET_UP_STEPS = 24
 """More than the round trips of a new connection."""
@@ -203,7 +204,7 @@ def test_outdated_copies_stay_only_while_the_upstream_has_no_room_for_the_lock(n
 def test_the_buffer_is_emptied_while_the_upstream_has_a_memory_alarm(net, pair, is_owner_new):
     """The upstream ends each connection that declares or binds anything new."""
     up, down = pair
-    left, health, publisher = up.left_by_links(), up.broker.core.host.health, up.client()
+    left, health, publisher = up.left_by_links(), health_of(up.broker.core), up.client()
     if is_owner_new:
         net.kill_links(down.broker)
     health.set_shortage(Health.LOW_ON_MEMORY)

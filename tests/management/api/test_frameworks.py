@@ -6,6 +6,7 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
+from tests.node.parts import replica_at
 from tests.node.single_node import SHARD
 from tests.session.client import Client
 
@@ -226,7 +227,7 @@ def test_health_check_names_queues_without_a_leader() -> None:
     api, check = ApiDriver(), "health/checks/quorum-queues-without-elected-leaders"
     api.alone.declare("jobs")
     assert api("GET", f"{check}/all-vhosts").status == 200
-    api.core.host.groups[SHARD].raft.leader = 0
+    replica_at(api.core, SHARD).raft.leader = 0
     assert api("GET", f"{check}/vhost/%2F").json["queues"] == [{"name": "jobs", "virtual_host": "/"}]
     assert api("GET", f"{check}/all-vhosts/pattern/other").status == 200
 

@@ -11,6 +11,7 @@ from node.control.queue_moves.copy_sender import CopySender
 from node.session.pending_requests import Script
 from tests.management.api.resources.topology.moves import COUNT, QUEUE, Site
 from tests.management.api.simulated import SimulatedApi, apis_of
+from tests.node.parts import pressure_of
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.moving import begin, is_at_rest, with_queue
 from tests.sim.steps import record_of, step, until, wait
@@ -121,4 +122,4 @@ def test_move_neither_fills_a_vhost_nor_frees_it(quota: int) -> None:
         for _ in range(30):
             wait(site.cluster, 50)
             for core in site.cluster.cores.values():
-                assert bool(core.frontend.context.pressure.full_vhosts) == (quota < 1000 * COUNT)
+                assert bool(pressure_of(core).full_vhosts) == (quota < 1000 * COUNT)

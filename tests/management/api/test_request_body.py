@@ -14,6 +14,7 @@ from node.net.sockets import listen
 from node.session.flow_control.memory_guard import Room
 from tests.management.api.client import ApiDriver
 from tests.management.api.sockets import Client
+from tests.node.parts import memory_guard_of
 
 BUDGET_BYTES = 400_000
 BEGUN_BYTES = 40_000
@@ -83,6 +84,6 @@ def test_body_that_does_not_go_on_gives_way(api: ApiDriver, monkeypatch: pytest.
     ("first", "status"), [("x", 200), ("é", 200), ("\N{RABBIT}", 503), (r"\ud83d\udc07", 503)]
 )
 def test_body_is_refused_if_its_text_does_not_fit(api: ApiDriver, first: str, status: int) -> None:
-    api.core.frontend.context.memory.set_headroom(Room(1_000_000, 0), [])
+    memory_guard_of(api.core).set_headroom(Room(1_000_000, 0), [])
     body = f'{START}{first}{"x" * 200_000}"}}'.encode()
     assert api("POST", PATH, body, user="ann").status == status

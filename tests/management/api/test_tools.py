@@ -12,6 +12,7 @@ from node.management.api.responses.pagination import column_value
 from node.management.stats.process import threads_max
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
+from tests.node.parts import replica_at
 from tests.node.single_node import SHARD
 
 MESSAGES = ("messages", "messages_ready", "messages_unacknowledged")
@@ -94,7 +95,7 @@ def test_detailed_list_of_queues_is_the_usual_one(api: ApiDriver) -> None:
 
 def test_queue_without_a_leader_names_no_node(api: ApiDriver) -> None:
     """Clients in Rust take a node that is missing. If it is null, they cannot read the list."""
-    raft = api.core.host.groups[SHARD].raft
+    raft = replica_at(api.core, SHARD).raft
     leader, raft.leader = raft.leader, 0
     queue = api("GET", "queues").json[0]
     raft.leader = leader

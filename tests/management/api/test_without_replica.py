@@ -16,6 +16,7 @@ from node.management.stats import queue_reader
 from node.system import cooperative
 from tests.management.api.simulated import SimulatedApi
 from tests.management.api.without_replica import LARGE, LENIENT, Cluster
+from tests.node.parts import known_leader
 
 QUEUE = "queues/%2F/q"
 
@@ -144,7 +145,7 @@ def test_rates_and_samples_come_from_the_replicas(monkeypatch: pytest.MonkeyPatc
 
 def test_the_last_replica_answers_and_then_the_queue_is_down(cluster: Cluster) -> None:
     far, world = cluster.far, cluster.sim.world
-    leader = far.core.host.handles[cluster.shard].leader
+    leader = known_leader(far.core, cluster.shard)
     *first, last = sorted(cluster.holders, key=lambda node: node != leader)
     for node in first:
         world.crash(node)
@@ -242,7 +243,7 @@ def test_three_nodes_ask_nobody_for_their_queues() -> None:
 
 
 def test_a_node_that_lags_shows_what_another_has_confirmed(cluster: Cluster) -> None:
-    world, leader = cluster.sim.world, cluster.sim.cores[1].host.handles[0].leader
+    world, leader = cluster.sim.world, known_leader(cluster.sim.cores[1], 0)
     slow = next(node for node in cluster.apis if node != leader)
     assert cluster.apis[slow]("GET", "vhosts").status == 200
     for node in cluster.apis.keys() - {slow}:

@@ -6,6 +6,7 @@ from node.runtime.protocols import session_factory_of
 from node.runtime.protocols.stomp import STOMP
 from tests.contract.broker import LOCAL, PASSWORD, USER, VHOST, Broker
 from tests.contract.link import Link
+from tests.node.parts import transaction_budget_of
 from tests.protocols.stomp.frames import Decoder, Frame, encode
 
 
@@ -53,7 +54,7 @@ def assert_nothing_is_held(broker: Broker) -> None:
     """All clients have gone."""
     frontend = broker.cores[1].frontend
     assert (frontend.connection_count, frontend.consumer_count, frontend.channel_count) == (0, 0, 0)
-    assert (frontend.pending_bytes, frontend.partial_bytes, frontend.context.transactions.size_bytes) == (
+    assert (frontend.pending_bytes, frontend.partial_bytes, transaction_budget_of(frontend).size_bytes) == (
         0,
         0,
         0,

@@ -6,6 +6,7 @@ from node.broker.metadata import changes
 from node.control.reconciler import Reconciler
 from node.protocols.stomp.session import subscribing
 from tests.contract.broker import NONE, PASSWORD, USER, VHOST, Broker
+from tests.node.parts import known_leader
 from tests.protocols.stomp.client import Client, assert_nothing_is_held
 
 DURABLE = "SUBSCRIBE id:d destination:/topic/t durable:true auto-delete:false ack:client"
@@ -14,7 +15,7 @@ DURABLE = "SUBSCRIBE id:d destination:/topic/t durable:true auto-delete:false ac
 @pytest.mark.parametrize("line", ["SEND destination:q", "ACK id:{}", "COMMIT transaction:t", "DISCONNECT"])
 def test_receipt_waits_for_a_majority(start, line: str) -> None:
     broker = start(3)
-    leader = broker.cores[1].host.handles[1].leader
+    leader = known_leader(broker.cores[1], 1)
     client = Client(broker, leader).log_in()
     client.say("SUBSCRIBE id:1 destination:q ack:client prefetch-count:1")
     (message,) = client.say("SEND destination:q", "BEGIN transaction:t", "SEND destination:q transaction:t")
@@ -29,7 +30,7 @@ def test_receipt_waits_for_a_majority(start, line: str) -> None:
 
 def test_durable_subscription_and_commit_outlive_the_leader(start) -> None:
     broker = start(3)
-    leader = broker.cores[1].host.handles[1].leader
+    leader = known_leader(broker.cores[1], 1)
     client = Client(broker, leader).log_in()
     client.say(DURABLE)
     (first,) = client.say("SEND destination:/topic/t | acked")

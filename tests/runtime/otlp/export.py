@@ -9,6 +9,7 @@ from node.management.metrics.core import SpanCounts
 from node.message.ids import MessageIds
 from node.runtime.otlp import exporter
 from node.session.tracing.notes import Span, TraceNote
+from tests.node.parts import tracer_of
 from tests.runtime.otlp.receiver import Answer
 from tests.session.loopback import Loopback
 
@@ -34,7 +35,7 @@ class Export:
             **otlp,
         }
         variables = {f"OTEL_EXPORTER_OTLP_{name}": str(text) for name, text in given.items()}
-        self.tracer, self.counts = Loopback().frontend.context.tracer, SpanCounts()
+        self.tracer, self.counts = tracer_of(Loopback()), SpanCounts()
         self.exporter = exporter.start_export(variables, self.tracer, self.counts, "n1")
 
     async def finish(self, *notes: TraceNote, count: int = 0) -> tuple[int, int]:

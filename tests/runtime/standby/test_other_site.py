@@ -24,6 +24,7 @@ from node.runtime.standby.primary_client import PrimaryClient, PrimaryError
 from node.storage.data_directory import claim, has_data
 from node.storage.site_record import SiteRecord, begin_leaving, finish_leaving, is_leaving, read_record
 from tests.management.api.client import ApiDriver
+from tests.node.parts import replica_at
 from tests.rosters import roster_of
 from tests.runtime.standby.sites import Primary, in_loop
 
@@ -87,7 +88,7 @@ async def test_node_that_joins_a_promoted_cluster_does_not_warn_of_the_setting(
 ) -> None:
     api = ApiDriver()
     watch = watching(tmp_path, Answering({"role": "retired"}), api)
-    monkeypatch.setattr(type(api.core.host.groups[0].raft), "recovering", True)
+    monkeypatch.setattr(type(replica_at(api.core, 0).raft), "recovering", True)
     assert (await watch.check(), watch.warnings()) == (False, [])
 
 

@@ -10,6 +10,7 @@ from node.broker.metadata.state.accounts import CHANGES_KEPT
 from node.protocols.amqp091.wire import methods as m
 from node.session.access import revocation
 from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
+from tests.node.parts import context_of
 from tests.session.access.brokers import NEXT, TOKEN, broker_for, identity, refusal
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -163,7 +164,7 @@ def test_many_consumers_stop_at_once_and_are_told_in_turns(monkeypatch: pytest.M
     assert ready_count(watched(broker)) == 2
     for client in clients:
         broker.lose(client)
-    assert broker.frontend.context.readers.by_user == {}
+    assert context_of(broker).readers.by_user == {}
 
 
 def test_renewal_with_fewer_scopes_ends_the_consumer() -> None:

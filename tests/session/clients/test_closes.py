@@ -5,6 +5,7 @@ import pytest
 from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.clients import closes
+from tests.node.parts import context_of
 from tests.session.client import Client
 from tests.session.internals import damaged
 from tests.session.loopback import Loopback
@@ -55,7 +56,7 @@ def test_reset_lets_no_request_that_waits_for_a_signal_go_on_in_the_next_epoch()
     client.publish("q", b"x")
     group = damaged(broker, client)
     client.send(1, m.BasicGet(queue="q", no_ack=True))
-    broker.frontend.context.closes.work = closes.TURN_WORK_MAX
+    context_of(broker).closes.work = closes.TURN_WORK_MAX
     broker.frontend.on_group_reset(group)
     del broker.damaged[group]
     broker.frontend.on_records_fetched()

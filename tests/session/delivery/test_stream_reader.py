@@ -13,6 +13,7 @@ from node.broker.queues.streams import overtaking
 from node.message.field_types import Timestamp
 from node.protocols.amqp091.wire import methods as m
 from node.session.topology.queue_creation import arguments_command
+from tests.node.parts import consumers_of
 from tests.session.client import Client, content
 from tests.session.delivery.stream_clients import offsets, reader, writer
 from tests.session.loopback import Loopback
@@ -205,7 +206,7 @@ def test_filter_tests_a_bounded_number_of_bytes_in_a_turn() -> None:
     reader(broker, offset="first", filter="a")
     broker.damaged.clear()
     broker.frontend.tick()
-    (consumer,) = broker.frontend.context.consumers.by_id.values()
+    (consumer,) = consumers_of(broker).by_id.values()
     assert consumer.read_ahead.count == 36
     broker.run()
     assert (consumer.read_ahead.count, consumer.unacked) == (0, 1)

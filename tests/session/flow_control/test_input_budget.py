@@ -8,6 +8,7 @@ from node.protocols.amqp091.wire import methods as m
 from node.protocols.amqp091.wire.methods import method_frame
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
+from tests.node.parts import input_budget_of, memory_guard_of
 from tests.session.access.brokers import limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -65,7 +66,7 @@ def test_publisher_waits_for_budget_until_another_has_finished() -> None:
 
 def test_large_messages_arrive_one_by_one_while_the_memory_is_less_than_the_budget() -> None:
     broker = Loopback(budget_bytes_max=3 * LARGE + ROOM // 2)
-    budget, clients = broker.frontend.context.input_budget, [ready(broker) for _ in range(3)]
+    budget, clients = input_budget_of(broker), [ready(broker) for _ in range(3)]
     budget.set_headroom(0)
     for client in clients:
         _begin(client)
@@ -85,7 +86,7 @@ def test_clients_with_two_messages_under_way_are_not_closed_when_the_memory_shri
         client.write(method_frame(2, m.ChannelOpen()))
         _begin(client, size=4 * LARGE)
         _finish(client, size=4 * LARGE - PIECE)
-    broker.frontend.context.input_budget.set_headroom(0)
+    input_budget_of(broker).set_headroom(0)
     for client in clients:
         _begin(client, channel=2)
     assert all(client.paused for client in clients)
@@ -211,11 +212,11 @@ def test_beginnings_of_messages_that_wait_are_charged() -> None:
     """Each has been read as far as one read goes, so thousands of them would fill the node."""
     broker = Loopback(budget_bytes_max=ROOM)
     clients = [ready(broker) for _ in range(4)]
-    broker.frontend.context.memory.set_headroom(Room(5 * PIECE // 2, 0), [])
+    memory_guard_of(broker).set_headroom(Room(5 * PIECE // 2, 0), [])
     for client in clients:
         _begin(client)
     assert [[close.reply_code for close in _closes(client)] for client in clients] == [[], [], [], [506]]
-    broker.frontend.context.memory.set_headroom(UNMEASURED_ROOM, [])
+    memory_guard_of(broker).set_headroom(UNMEASURED_ROOM, [])
     for client in clients[:3]:
         _finish(client)
     assert ready_count(watched(broker)) == 3
@@ -227,10 +228,10 @@ def test_publishers_wait_as_long_as_their_beginnings_fit() -> None:
     clients = [ready(broker) for _ in range(20)]
     for number, client in enumerate(clients):
         free_bytes = (len(clients) - number + 1) * FRAME
-        broker.frontend.context.memory.set_headroom(Room(free_bytes, 0), [])
+        memory_guard_of(broker).set_headroom(Room(free_bytes, 0), [])
         _begin(client)
     assert broker.frontend.waiting_count == len(clients) - 1
-    broker.frontend.context.memory.set_headroom(UNMEASURED_ROOM, [])
+    memory_guard_of(broker).set_headroom(UNMEASURED_ROOM, [])
     for client in clients:
         _finish(client)
     assert ready_count(watched(broker)) == len(clients)
@@ -240,7 +241,7 @@ def test_no_message_begins_to_wait_just_below_the_alarm() -> None:
     """The alarm would block it, and only its end frees its memory."""
     broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker)
-    broker.frontend.context.memory.set_headroom(Room(40 << 20, 10 << 20), [])
+    memory_guard_of(broker).set_headroom(Room(40 << 20, 10 << 20), [])
     _begin(first)
     _begin(second)
     assert (_closes(first), [close.reply_code for close in _closes(second)]) == ([], [506])
@@ -250,7 +251,7 @@ def test_nothing_is_kept_of_a_client_that_is_refused_within_a_message() -> None:
     """It sends on, and a frame of each of thousands would fill the node."""
     broker = Loopback(budget_bytes_max=ROOM)
     first, second = ready(broker), ready(broker)
-    broker.frontend.context.memory.set_headroom(Room(0, 0), [])
+    memory_guard_of(broker).set_headroom(Room(0, 0), [])
     _begin(first)
     _begin(second)
     second.write(_frame(3, 1, bytes(FRAME))[:-1])
@@ -259,9 +260,9 @@ def test_nothing_is_kept_of_a_client_that_is_refused_within_a_message() -> None:
 
 def test_user_with_most_waiting_messages_gives_a_place_to_another() -> None:
     broker = limited(Scope.USER, "u")
-    broker.frontend.context.input_budget.budget.bytes_max = ROOM
+    input_budget_of(broker).budget.bytes_max = ROOM
     clients, other = [ready(broker) for _ in range(3)], broker.connect().login(user="u").open()
-    broker.frontend.context.memory.set_headroom(Room(5 * PIECE // 2, 0), [])
+    memory_guard_of(broker).set_headroom(Room(5 * PIECE // 2, 0), [])
     for client in (*clients, other):
         _begin(client)
     assert [len(_closes(client)) for client in (*clients, other)] == [0, 0, 1, 0]

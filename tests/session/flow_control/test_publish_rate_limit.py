@@ -3,6 +3,7 @@
 from node.broker.metadata.records import Scope
 from node.protocols.amqp091.wire import methods as m
 from node.session.flow_control import publish_rate_limit
+from tests.node.parts import input_budget_of
 from tests.session.access.brokers import limit, limited
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -126,7 +127,7 @@ def test_bytes_that_wait_are_bounded() -> None:
     _flood(broker, broker.connect().login(user="u").open())
     large = [bytes(100_000)] * 40
     taken = []
-    broker.frontend.context.input_budget.budget.bytes_max = 4 * 10_000_000
+    input_budget_of(broker).budget.bytes_max = 4 * 10_000_000
     for _ in range(3):
         before = ready_count(looking)
         client = broker.connect().login(user="u").open()

@@ -16,6 +16,7 @@ from node.session.access.token_scopes import Identity, read_scopes
 from node.session.interfaces import HTTP_API
 from node.session.monitoring import events, sender
 from node.session.pending_requests import Script, Task
+from tests.node.parts import context_of
 from tests.session.client import content
 from tests.session.loopback import OTHER_NODE, Loopback
 from tests.session.monitoring.listeners import Audit, Headers, Parts, declare, hold_shards, refusal
@@ -168,7 +169,7 @@ def test_event_names_the_user_for_whom_the_node_asks() -> None:
         yield
 
     audit = Audit("vhost.*")
-    context = audit.broker.frontend.context
+    context = context_of(audit.broker)
     context.requests.run(add_vhost, user="anna")
     audit.broker.run()
     assert [headers[ACTOR_HEADER] for _, headers in audit.take()] == ["anna"]

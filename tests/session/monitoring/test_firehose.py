@@ -13,6 +13,7 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring import firehose
 from node.session.topology import direct_reply
+from tests.node.parts import context_of, pressure_of
 from tests.session.client import Received, content
 from tests.session.loopback import SHARDS
 from tests.session.monitoring.listeners import Audit, Traced, refusal
@@ -59,8 +60,8 @@ def test_each_message_of_a_cached_or_unroutable_run_is_copied_while_it_is_on() -
             traced.user.publish(key, b"1", b"2")
     copies = [(each.body, headers_of(each)["routed_queues"]) for each in traced.copies()]
     assert copies == [(body, queues) for queues in (["q"], ["q"], []) for body in (b"1", b"2")]
-    traced.broker.frontend.context.router.flush_counts()
-    assert traced.broker.frontend.context.counters.exchanges["/", ""].publish == 18
+    context_of(traced.broker).router.flush_counts()
+    assert context_of(traced.broker).counters.exchanges["/", ""].publish == 18
 
 
 def test_direct_reply_is_copied_both_ways() -> None:
@@ -179,9 +180,9 @@ def test_no_copies_are_stored_in_a_virtual_host_that_is_at_its_quota() -> None:
     traced.user.publish("q", b"first")
     traced.user.publish("q", b"second")
     frontend = traced.broker.frontend
-    frontend.context.pressure.set_full_vhosts({"/": 1})
+    pressure_of(frontend).set_full_vhosts({"/": 1})
     traced.user.send(1, m.BasicGet(queue="q"))
-    assert (traced.copies(), frontend.context.firehose.sender.dropped) == ([], 1)
-    frontend.context.pressure.set_full_vhosts({})
+    assert (traced.copies(), context_of(frontend).firehose.sender.dropped) == ([], 1)
+    pressure_of(frontend).set_full_vhosts({})
     traced.user.send(1, m.BasicGet(queue="q"))
     assert [each.body for each in traced.copies()] == [b"second"]

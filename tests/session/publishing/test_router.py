@@ -10,6 +10,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.records import MoveReason
 from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import Received
+from tests.node.parts import context_of
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.session.client import Client
 from tests.session.loopback import Loopback
@@ -68,7 +69,7 @@ def test_sender_waits_for_a_subscription_that_a_peer_has_announced(
     send, core, worker, barriers = senders(fleet)[sender], fleet.cores[1], fleet.amqp(), []
     worker.amqp.consume(1, "all", no_ack=True)
     fleet.finish(worker)
-    core.frontend.context.topics.expect(core.metadata.revision + 1)
+    context_of(core).topics.expect(core.metadata.revision + 1)
     with monkeypatch.context() as patch:
         patch.setattr(core, "barrier", barriers.append)
         send()

@@ -19,6 +19,7 @@ from node.session.publishing import audiences, route_cache, router
 from node.session.publishing.route_cache import WIDE_PLAN_QUEUES_MIN, RoutePlan, new_plan
 from node.session.publishing.router import QueuesNotReady, TopicPlans
 from tests.counting import counted
+from tests.node.parts import context_of
 from tests.session.loopback import SHARDS, Loopback
 from tests.session.ready import publisher
 
@@ -28,7 +29,7 @@ COUNT = 2 * WIDE_PLAN_QUEUES_MIN
 class Scene:
     def __init__(self, count: int = COUNT) -> None:
         self.broker = Loopback()
-        self.router = self.broker.frontend.context.router
+        self.router = context_of(self.broker).router
         for device in range(count):
             self.subscribe(device)
 

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.cluster_time import TICK_MS
 from node.session.topology import request_batcher
+from tests.node.parts import context_of, groups_of
 from tests.protocols.mqtt.session.fleet import Fleet
 from tests.sim.cluster import SimClient
 from tests.sim.scenarios.latency import ROUND_MS, answer_ms, took_ms
@@ -25,7 +26,7 @@ def costs(count: int) -> tuple[int, int, int]:
     """The entries, envelopes and milliseconds for so many clients, which begin one after the other."""
     fleet, done, envelopes = Fleet(), list[str](), []
     clients = [fleet.amqp(1 + number % 3) for number in range(count)]
-    groups, began_ms = fleet.cores[1].host.groups.values(), fleet.world.now_ms
+    groups, began_ms = groups_of(fleet.cores[1]).values(), fleet.world.now_ms
     before = sum([group.applied for group in groups])
     fleet.world.on_send.append(lambda _, envelope: envelopes.append(envelope))
     for number, client in enumerate(clients):
@@ -57,4 +58,4 @@ def test_request_waits_at_most_once_for_clients_that_do_not_return() -> None:
     for number, ms_max in enumerate((TICK_MS + ROUND_MS, ROUND_MS, ROUND_MS)):
         other.amqp.declare(1, f"other{number}", durable=True)
         assert answer_ms(fleet, other) <= ms_max
-    assert not fleet.cores[1].frontend.context.batcher.is_batching
+    assert not context_of(fleet.cores[1]).batcher.is_batching

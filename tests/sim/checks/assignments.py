@@ -21,6 +21,7 @@ from node.broker.queues.ordering import selection
 from node.broker.queues.state import runs
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
+from tests.node.parts import groups_of
 from tests.sim.checks.delivery_limits import READING_AGE_MS_MAX, Contents, LimitChecks, Rules, Stamp
 from tests.sim.checks.history import Message
 from tests.sim.checks.queues import ready_runs
@@ -72,7 +73,7 @@ class Assignments:
     def _group_with(self, node: int, part: object) -> int:
         """Of a machine or a Raft core. 0: it is of no shard, or of another cluster."""
         core = self._run.cluster.cores.get(node) if hasattr(self._run, "cluster") else None
-        groups = core.host.groups.values() if core else ()
+        groups = groups_of(core).values() if core else ()
         return next((each.id for each in groups if each.machine is part or each.raft is part), 0)
 
     def _append(self, original: Any, raft: Any, *values: Any) -> int:

@@ -7,6 +7,7 @@ from cluster.replication.turn import Turn
 from cluster.roster import State
 from node.message.field_types import Table
 from tests.amqp_client import Received
+from tests.node.parts import health_of
 from tests.sim.checks.history import Message, Violation
 from tests.sim.clients.actors import Actor, Consumer, Publisher
 from tests.sim.part import Part
@@ -45,7 +46,7 @@ class CalmChecks(Part):
         return node in self._serving and not any(each and each.state is State.LEAVING for each in members)
 
     def _check_turn(self, sim: SimNode, turn: Turn) -> None:
-        readiness = self.run.cluster.cores[sim.id].host.health.availability.readiness
+        readiness = health_of(self.run.cluster.cores[sim.id]).availability.readiness
         if readiness is Readiness.SERVING:
             self._serving.add(sim.id)
         if (turn.reset_groups or readiness.is_cut_off) and self._stays(sim.id):

@@ -12,6 +12,7 @@ from cluster.replication.group import Group
 from cluster.replication.turn import Turn
 from cluster.roster import LeaveReason, Roster, State
 from cluster.types import METADATA_GROUP, Configuration, Entry, EntryKind
+from tests.node.parts import groups_of, handles_of, membership_of, roster_at
 from tests.sim.checks.history import Violation
 from tests.sim.checks.log_model import roster_in
 from tests.sim.world import SimNode
@@ -57,7 +58,7 @@ class MemberChecks:
         elif entry.kind == EntryKind.ROSTER and gid == METADATA_GROUP:
             before, self._roster = self._roster, self._model.roster
             self._roster_ms[self._roster.revision] = self._world.now_ms
-            usages = [core.host.membership.lifecycle.usage for core in self._run.cluster.cores.values()]
+            usages = [membership_of(core).lifecycle.usage for core in self._run.cluster.cores.values()]
             self._evacuated[self._roster.revision] = {node for each in usages for node in each.evacuating}
             for added in range(len(self._placed), len(self._model.groups)):
                 self._placed[added] = (self._model.groups[added].configuration.voters, self._roster.revision)
@@ -265,22 +266,22 @@ class MemberChecks:
             states = {node: str(member.departure or member.state) for node, member in roster.members.items()}
             return f"the members are {states}, the machines {sorted(self._world.nodes)}, {len(cluster.joining)} wait"
         for node, core in cluster.cores.items():
-            if core.host.roster != roster or roster.members[node].profile != cluster.profiles[node]:
+            if roster_at(core) != roster or roster.members[node].profile != cluster.profiles[node]:
                 return f"n{node} and revision {roster.revision} do not know each other"
-            if any(group.raft.recovering for group in core.host.groups.values()):
+            if any(group.raft.recovering for group in groups_of(core).values()):
                 return f"n{node} still recovers, and may get votes afterwards"
         # A member that has given its votes away for lack of disk gets none for a minute, which is longer than a run.
-        recently_low_members = cluster.cores[
-            roster.placements[0].leader
-        ].host.membership.lifecycle.usage.recently_low_members
+        recently_low_members = membership_of(
+            cluster.cores[roster.placements[0].leader]
+        ).lifecycle.usage.recently_low_members
         for gid, (voters, leader) in enumerate(roster.placements):
             learners = () if gid else tuple(node for node in roster.members if node not in voters)
             wanted = Configuration(voters, learners)
-            if any(core.host.handles[gid].configuration != wanted for core in cluster.cores.values()):
+            if any(handles_of(core)[gid].configuration != wanted for core in cluster.cores.values()):
                 return f"g{gid} is not everywhere {wanted}"
             if len(voters) < roster.voter_count or (gid and len(voters) > roster.replicas):
                 return f"g{gid} has {len(voters)} voters for {roster.replicas} replicas"
-            if not cluster.cores[leader].host.handles[gid].leads:
+            if not handles_of(cluster.cores[leader])[gid].leads:
                 return f"n{leader} does not lead g{gid}"
             for old in voters:
                 for new in roster.members.keys() - voters - recently_low_members:
@@ -297,7 +298,7 @@ class MemberChecks:
                 if node in voters and gid in core.relayed:
                     return f"n{node} votes in g{gid}, and still uses the relay"
                 image = self._world.nodes[node].disk.durable[gid]
-                if node not in voters and (gid in core.host.groups or image.log or image.live or image.rows):
+                if node not in voters and (gid in groups_of(core) or image.log or image.live or image.rows):
                     return f"n{node} keeps a surplus copy of g{gid}"
         return ""
 

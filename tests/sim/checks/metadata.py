@@ -8,6 +8,7 @@ from cluster.replication import version
 from cluster.types import METADATA_GROUP
 from node.broker.effects import Reply
 from node.core import NodeCore
+from tests.node.parts import replica_at
 from tests.sim.checks.history import Violation
 from tests.sim.world import SimNode
 
@@ -55,7 +56,7 @@ class MetadataChecks:
         if sim.process is None or not self.are_leases_binding:
             return
         core, cluster = self._cluster.cores[sim.id], self._cluster
-        applied = core.host.groups[METADATA_GROUP].applied
+        applied = replica_at(core, METADATA_GROUP).applied
         if applied >= self.answered or not core.lease.is_valid or cluster.roster.has_removed(sim.id):
             return
         if cluster.world.now_ms + sim.clock_ms < core.lease.ends_ms:

@@ -30,6 +30,7 @@ from node.broker.queues.streams import readers
 from node.broker.queues.streams.kind import stream_of
 from node.core import NodeCore
 from tests.broker.queues.whole_state import state_bytes, unbalanced
+from tests.node.parts import groups_of, replica_at
 from tests.sim.checks.history import Violation
 from tests.sim.checks.hollow import serves
 from tests.sim.checks.log_model import LogModel
@@ -67,10 +68,10 @@ class QueueChecks:
                 self._check_hollow(sim, write)
             if write.install is not None:
                 self._saved.pop(key, None)
-            if write.group not in core.host.groups:
+            if write.group not in groups_of(core):
                 continue
             if write.checkpoint is not None:
-                self._saved[key] = set(core.host.groups[write.group].machine.live())
+                self._saved[key] = set(replica_at(core, write.group).machine.live())
             elif early := self._saved.get(key, set()).intersection(write.trims):
                 raise Violation("trimmed too early", f"n{sim.id} g{write.group} entries {sorted(early)[:5]}")
 

@@ -11,6 +11,7 @@ from cluster.raft.rpc import RequestVote, VoteReply
 from cluster.replication.envelope import Envelope
 from cluster.replication.group import Group
 from cluster.types import Entry, EntryKind
+from tests.node.parts import groups_of, replica_at
 from tests.sim.checks.history import Violation
 from tests.sim.checks.log_model import LogModel
 from tests.sim.world import SimNode, World
@@ -81,9 +82,9 @@ class RaftChecks:
     def _advertised(self, sim: SimNode, group: int, message: RequestVote) -> None:
         image, index = sim.disk.durable[group], message.last_log_index
         core: Any = sim.process
-        if group not in core.host.groups:
+        if group not in groups_of(core):
             return
-        raft = core.host.groups[group].raft
+        raft = replica_at(core, group).raft
         is_stale = raft.role is not (Role.PRE_CANDIDATE if message.pre else Role.CANDIDATE)
         # A log does not change during a campaign: what names another one is of an earlier campaign, sent late.
         is_stale = is_stale or (index, message.last_log_term) != (raft.last_index, raft.log.last_term)

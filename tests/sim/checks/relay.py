@@ -28,6 +28,7 @@ from cluster.types import METADATA_GROUP, Entry, EntryKind
 from node.broker.effects import Recall, TracedDelivery
 from node.broker.queues.machine import QueueMachine
 from node.relay import record_cache
+from tests.node.parts import groups_of, handles_of, replica_set_of
 from tests.sim.checks.history import Violation
 from tests.sim.disk import is_deletion
 from tests.sim.world import SimNode
@@ -113,7 +114,7 @@ def watching(run: "Run") -> Iterator[None]:
 
     def is_own(replicas: ReplicaSet) -> bool:
         """A part may have another cluster."""
-        return any(core.host.replicas is replicas for core in run.cluster.cores.values())
+        return any(replica_set_of(core) is replicas for core in run.cluster.cores.values())
 
     def dispatch(runner: GroupRunner, gid: int, output: GroupOutput) -> None:
         if run.relay_checks is not None and output.effects and is_own(runner._replicas):
@@ -178,7 +179,7 @@ class RelayChecks:
         """Which node lacks effects of its present epoch; empty if none does."""
         for node, core in self._run.cluster.cores.items():
             for gid, reference in self._references.items():
-                epoch = (node, core.host.handles[gid].pipeline.epoch)
+                epoch = (node, handles_of(core)[gid].pipeline.epoch)
                 if lacking := reference.expected[epoch].effects[self._received[gid, epoch] :]:
                     return f"n{node} g{gid} lacks {lacking[:3]}"
         return ""
@@ -222,7 +223,7 @@ class RelayChecks:
         for node, core in self._run.cluster.cores.items():
             if core.relay.cache.size_bytes or core.relay.cache._runs:
                 return f"n{node} caches messages"
-            for gid, group in core.host.groups.items():
+            for gid, group in groups_of(core).items():
                 if any(box.items for box in group.outboxes.values()):
                     return f"n{node} g{gid} keeps effects"
         return ""

@@ -12,6 +12,7 @@ from node.message.field_types import Table
 from node.message.properties import BasicProperties, decode_header
 from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, ConnectionReady, Received, Replied
+from tests.node.parts import transients_of
 from tests.sim.checks.history import Violation
 from tests.sim.checks.queues import audit
 from tests.sim.cluster import SimClient, SimCluster
@@ -271,8 +272,8 @@ def play(seed: int, *, nodes: int = 1, acts: int = 150) -> None:
             audit(f"n{node}", machine)
         left: dict[str, Any] = {
             "consumers": [key for machine in machines for key in machine._engine.consumers.by_key],
-            "exclusive queues": list(core.queues[core.host.transients.own.id].queue_uids()),
-            "their entries": list(core.host.transients.own.entries),
+            "exclusive queues": list(core.queues[transients_of(core).own.id].queue_uids()),
+            "their entries": list(transients_of(core).own.entries),
             "open requests": core.frontend.open_requests,
             "bytes": core.frontend.pending_bytes,
         }

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from cluster.membership import bootstrap
 from cluster.membership.bootstrap import BootstrapRecord, DiscoveryReply
 from cluster.raft import catch_up_throttle
+from tests.node.parts import groups_of, replica_set_of
 from tests.sim.checks.history import Violation
 from tests.sim.disk import Disk
 from tests.sim.world import SimNode
@@ -75,7 +76,7 @@ class DiskFaults:
         if any(sim.disk.is_full for sim in sims):
             for sim in sims:
                 if sim.process is not None:
-                    for group in self._run.cluster.cores[sim.id].host.groups.values():
+                    for group in groups_of(self._run.cluster.cores[sim.id]).values():
                         group.compact_soon()
                     self._world.wake(sim)
         self._plan(self._fill_disks)
@@ -149,7 +150,7 @@ class DiskFaults:
         if not self._quarantined:
             return
         for node in self._quarantined:
-            recovering = self._run.cluster.cores[node].host.replicas.count_unrecovered()
+            recovering = replica_set_of(self._run.cluster.cores[node]).count_unrecovered()
             if bootstrap.may_delete_quarantined(CLUSTER, self._bootstrap_record, recovering):
                 raise Violation("quarantined store deleted", f"n{node} has not got its data back")
         self._crash_all()

@@ -16,6 +16,7 @@ from cluster.membership.roster_requests import Change, Outcome
 from cluster.replication.version import RELEASE_0_4
 from cluster.roster import LeaveReason, Member, State, member_name, node_name_of
 from cluster.types import Entry, EntryKind
+from tests.node.parts import groups_of, membership_of
 from tests.sim.faults.budget import VOTERS_MIN
 from tests.sim.world import SimNode
 
@@ -99,7 +100,7 @@ class MemberFaults:
         if self._is_stopped:
             return
         faults, cores = self._faults, self._cluster.cores
-        leaders = [node for node, core in cores.items() for group in core.host.groups.values() if group.leads]
+        leaders = [node for node, core in cores.items() for group in groups_of(core).values() if group.leads]
         self._counts["faults right after a step"] += 1
         fault = self._chance.choice((faults.crash, faults.crash_all, faults.cut_off, faults.pause))
         fault(self._chance.choice([*leaders, *cores]))
@@ -172,7 +173,7 @@ class MemberFaults:
 
     def _drain(self, names: list[str]) -> None:
         cores = self._cluster.cores
-        self._request("drain", lambda node: partial(cores[node].host.membership.drain, names=names))
+        self._request("drain", lambda node: partial(membership_of(cores[node]).drain, names=names))
 
     def replace_founders(self) -> None:
         """Add nodes until the cluster can do without its founders, and then drain them all at once."""
@@ -311,7 +312,7 @@ class MemberFaults:
         missing = [member for member in self._members if member.id not in self._world.nodes]
         staying = [m for m in self._members if m not in missing and m.state is not State.LEAVING]
         asking = [profile.name for profile in cluster.joining]
-        if not any(core.host.membership.requests.is_enabled for core in cluster.cores.values()):
+        if not any(membership_of(core).requests.is_enabled for core in cluster.cores.values()):
             for member in missing:  # the upgrade waits for it
                 if member.name not in asking:
                     self._join_as(member.name)

@@ -2,6 +2,7 @@
 
 from cluster.replication.envelope import Health
 from node.control.usage_reports import DiskGauges
+from tests.node.parts import health_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import wait
 
@@ -32,7 +33,7 @@ def set_free(cluster: SimCluster, node: int, free_bytes: int) -> None:
     """0: its alarm is on."""
     core = cluster.cores[node]
     core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
-    core.host.health.set_shortage(Health(0) if free_bytes else Health.LOW_ON_DISK)
+    health_of(core).set_shortage(Health(0) if free_bytes else Health.LOW_ON_DISK)
 
 
 def lose(cluster: SimCluster, *nodes: int) -> None:

@@ -23,6 +23,7 @@ from node.message.properties import BasicProperties
 from node.session.delivery import block_indexes
 from node.session.topology.queue_creation import arguments_command
 from tests.amqp_client import Received
+from tests.node.parts import handles_of
 from tests.sim.backups import Taken
 from tests.sim.checks.assignments import Assignments, rules_of
 from tests.sim.checks.delivery_limits import BURST_MS, LimitChecks, Rules
@@ -158,14 +159,14 @@ class DeliveryLimits(Plain):
         core = run.cluster.cores[self.rng.choice(running)]
         record = core.metadata.topology.queue("/", self.name)
         if record is None or not all(
-            core.has_version(gid, Behaviour.RELEASE_1_1) for gid in core.host.handles
+            core.has_version(gid, Behaviour.RELEASE_1_1) for gid in handles_of(core)
         ):
             return
         if rules_of(record.effective_arguments) != Rules.of(self._wanted):
             group, command = METADATA_GROUP, changes.change_queue(0, "/", self.name, NO_LIMITS | self._wanted)
         else:
             group, command = record.group, arguments_command(core.metadata, record.uid, 0)
-        if core.has_group(group) and not core.host.handles[group].pipeline.is_busy:
+        if core.has_group(group) and not handles_of(core)[group].pipeline.is_busy:
             run.world.note(f"n{core.node_id}", "limits", f"g{group}", self._wanted)
             core.submit(group, command)
             run.world.wake(run.world.nodes[core.node_id])

@@ -12,6 +12,7 @@ from node.core import NodeCore
 from node.message.records import read_record
 from node.session.pending_requests import Script, Task
 from tests.amqp_client import Received
+from tests.node.parts import directory_of, host_of, requests_of
 from tests.sim.checks.history import Message
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
@@ -81,7 +82,7 @@ class Operator(Actor):
         )
         value = {
             MessageAction.MOVE: target.uid,
-            MessageAction.DELAY: core.host.directory.log_time(group) + self.rng.choice(DELAYS_MS),
+            MessageAction.DELAY: directory_of(core).log_time(group) + self.rng.choice(DELAYS_MS),
         }
         deleted = self._read(core, group, message_range) if action == MessageAction.DELETE else []
         if deleted is None:
@@ -102,14 +103,14 @@ class Operator(Actor):
             if done == len(deleted):
                 self.run.history.settled.update({(self.feature.name, message): None for message in deleted})
 
-        core.frontend.context.requests.run(operate)
+        requests_of(core).run(operate)
         self.run.world.wake(self.run.world.nodes[core.node_id])
 
     @staticmethod
     def _read(core: NodeCore, group: GroupId, message_range: MessageRange) -> list[Message] | None:
         """Which messages these are. None: this node cannot read them now."""
         try:
-            data = core.host.repair.entry(group, message_range.index).data
+            data = host_of(core).repair.entry(group, message_range.index).data
         except Exception:  # the row is damaged, or the last message has gone
             return None
         kept = commands.find(

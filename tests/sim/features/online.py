@@ -17,6 +17,7 @@ from node.core import NodeCore
 from node.errors import AmqpError
 from node.session.pending_requests import Script, Task
 from node.session.topology.queue_creation import arguments_command
+from tests.node.parts import host_of, requests_of
 from tests.sim.clients.actors import Actor, Consumer
 from tests.sim.features.base import FeaturePublisher, Plain
 
@@ -76,7 +77,7 @@ class Administrator(Actor):
             value = self.rng.choice(VALUES[argument])
             is_policy = self.rng.random() < 0.5
             self.run.world.note(f"n{core.node_id}", "changes", argument, value, "by policy" * is_policy)
-            core.frontend.context.requests.run(
+            requests_of(core).run(
                 self._change,
                 core,
                 METADATA_GROUP,
@@ -111,7 +112,7 @@ class Administrator(Actor):
             if run[:3] in acked:  # a policy retains it, and so it has no time to live
                 continue
             try:
-                entry = core.host.repair.entry(record.group, run[0])
+                entry = host_of(core).repair.entry(record.group, run[0])
             except Exception:  # its row is damaged, and comes from another node
                 continue
             # Behind a retirement, a message arrives at the stopped time, while a review reads that of its entry.

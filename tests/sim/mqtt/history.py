@@ -13,6 +13,7 @@ from node.broker.topics.names import matches, split_share
 from node.broker.version import Behaviour
 from node.protocols.mqtt.session.routing_barrier import WAIT_MS_MAX
 from node.session.clients.timers import BUCKET_MS
+from tests.node.parts import host_of
 from tests.sim.checks.history import Violation, require
 
 if TYPE_CHECKING:
@@ -127,7 +128,7 @@ class MqttHistory:
 
     def epochs(self, node: int) -> dict[int, int]:
         """Of the node's streams, by group."""
-        host = self._cluster.cores[node].host
+        host = host_of(self._cluster.cores[node])
         return {gid: host.directory[gid].pipeline.epoch for gid in (*host.handles, *host.transients.proxies)}
 
     def note_reach(self, node: int) -> None:

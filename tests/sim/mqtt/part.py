@@ -16,6 +16,7 @@ from node.protocols.mqtt.session.delivery import fan_out, outbound, session_cons
 from node.protocols.mqtt.session.publishing import publisher, wills
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import interest
+from tests.node.parts import consumers_of, context_of, handles_of
 from tests.sim.checks.history import Violation, require
 from tests.sim.clients.actors import Actor
 from tests.sim.faults.injector import BadTopology
@@ -154,7 +155,7 @@ class Mqtt(Part):
 
     def has_joined(self, node: int) -> bool:
         """Whether the metadata has not declared a node gone."""
-        epoch = self.run.cluster.cores[node].host.handles[METADATA_GROUP].pipeline.epoch
+        epoch = handles_of(self.run.cluster.cores[node])[METADATA_GROUP].pipeline.epoch
         return self.run.model.is_current(METADATA_GROUP, node, epoch)
 
     def has_failed(self, socket: SimSocket, epochs: dict[int, int]) -> bool:
@@ -294,7 +295,7 @@ class Mqtt(Part):
 
 def _left(core: NodeCore) -> Iterator[str]:
     """What a node still has of MQTT's clients. `Run` looks for requests, charged bytes and consumers in the shards."""
-    service, topics, metadata = core.service(MqttService), core.frontend.context.topics, core.metadata
+    service, topics, metadata = core.service(MqttService), context_of(core).topics, core.metadata
     remains = {
         "connections": service.sessions or service.lines,
         "subscriptions": service.subscription_count or topics.local,
@@ -303,9 +304,7 @@ def _left(core: NodeCore) -> Iterator[str]:
         "backlog": service.counters.backlog_bytes
         or service.fan_out.pending
         or service.fan_out._budget.size_bytes,
-        "consumers": [
-            each for each in core.frontend.context.consumers.by_id.values() if hasattr(each, "is_held")
-        ],
+        "consumers": [each for each in consumers_of(core).by_id.values() if hasattr(each, "is_held")],
         "filters": metadata.subscribers.subscription_count,
         "queues": [record.name for record in metadata.topology.queues() if record.name.startswith("mqtt-")],
         "sessions": [

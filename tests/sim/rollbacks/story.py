@@ -13,6 +13,7 @@ from functools import partial
 from cluster.replication.envelope import Envelope
 from node.broker.version import Behaviour
 from tests.cluster.standby.following import follow, standby
+from tests.node.parts import groups_of
 from tests.sim import recovery
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.checks.history import Violation, require
@@ -144,7 +145,7 @@ class Story:
     def _restart(self) -> None:
         """What the rollback has changed must be in the log or in the checkpoint."""
         node = self._rng.choice(self.cluster.running())
-        for group in self.cluster.cores[node].host.groups.values() if self._rng.random() < 0.7 else ():
+        for group in groups_of(self.cluster.cores[node]).values() if self._rng.random() < 0.7 else ():
             group.compact_soon()
         self._step(is_calm=False)
         self.cluster.crash(node)

@@ -3,6 +3,7 @@
 from itertools import pairwise
 
 from tests.amqp_client import Confirmed
+from tests.node.parts import backups_of, groups_of, replica_set_of
 from tests.sim.backups import Taken
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, declare, publish, run_until, started
@@ -33,7 +34,7 @@ class Load:
 
 
 def holds_nothing(cluster: SimCluster, node: int) -> bool:
-    compactors = [group.compactor for group in cluster.cores[node].host.groups.values()]
+    compactors = [group.compactor for group in groups_of(cluster.cores[node]).values()]
     return not any(each.checkpoint_pins or each._pinned_indexes for each in compactors)
 
 
@@ -53,7 +54,7 @@ def fill(cluster: SimCluster, prefix: str = "q") -> int:
 def spread() -> tuple[SimCluster, int]:
     cluster = started(5)
     run_until(cluster, cluster.is_placed)
-    assert all(core.host.replicas.gateways for core in cluster.cores.values())
+    assert all(replica_set_of(core).gateways for core in cluster.cores.values())
     return cluster, fill(cluster)
 
 
@@ -64,6 +65,6 @@ def messages_in(taken: Taken) -> int:
 
 def is_released(cluster: SimCluster) -> bool:
     return all(
-        holds_nothing(cluster, node) and not cluster.cores[node].host.backups.served
+        holds_nothing(cluster, node) and not backups_of(cluster.cores[node]).served
         for node in cluster.running()
     )

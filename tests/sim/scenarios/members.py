@@ -4,6 +4,7 @@ from functools import partial
 
 from cluster.membership.reconfiguration import is_placed
 from cluster.roster import State
+from tests.node.parts import groups_of, membership_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import wait
 
@@ -18,7 +19,7 @@ def settle(cluster: SimCluster, *names: str) -> None:
             group
             for node in roster.members
             if node in cluster.cores
-            for group in cluster.cores[node].host.groups.values()
+            for group in groups_of(cluster.cores[node]).values()
         ]
         is_planned = all(len(each.voters) >= min(roster.replicas, len(names)) for each in roster.placements)
         if (
@@ -31,4 +32,4 @@ def settle(cluster: SimCluster, *names: str) -> None:
 
 
 def drain(cluster: SimCluster, node: int, *names: str) -> None:
-    cluster.request(node, partial(cluster.cores[node].host.membership.drain, names=list(names)))
+    cluster.request(node, partial(membership_of(cluster.cores[node]).drain, names=list(names)))

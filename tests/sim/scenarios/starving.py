@@ -1,6 +1,7 @@
 """A watched cluster in which some nodes get almost no processor time."""
 
 from tests.management.watched import Watched
+from tests.node.parts import known_leader
 from tests.sim.cluster import SimClient
 from tests.sim.limits import Limits
 from tests.sim.steps import client_of, declare
@@ -20,7 +21,7 @@ def with_queue(watched: Watched) -> tuple[dict[int, SimClient], int]:
     declare(cluster, clients[1], "q", durable=True)
     record = cluster.cores[1].metadata.topology.queue("/", "q")
     assert record is not None
-    return clients, cluster.cores[1].host.handles[record.group].leader
+    return clients, known_leader(cluster.cores[1], record.group)
 
 
 def starve(watched: Watched, nodes: list[int], *, stop_ms: int, run_ms: int = 60) -> list[bool]:

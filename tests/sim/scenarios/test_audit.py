@@ -19,6 +19,7 @@ from node.core import NodeCore
 from node.protocols.amqp091.wire import methods
 from node.session.audited_change import AuditedChange
 from tests.management.api.simulated import apis_of
+from tests.node.parts import requests_of, roster_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.steps import client_of, declare, publish, started, wait
 
@@ -111,7 +112,7 @@ def test_change_that_is_applied_after_its_request_has_timed_out_has_its_record(
     monkeypatch: pytest.MonkeyPatch, action: str
 ) -> None:
     cluster, client = with_orders(action)
-    cluster.cores[1].frontend.context.requests.timeout_ms = 200
+    requests_of(cluster.cores[1]).timeout_ms = 200
     if action == "deleted":
         stall_disks(cluster)
     else:
@@ -126,7 +127,7 @@ def test_change_that_is_applied_after_its_request_has_timed_out_has_its_record(
 @pytest.mark.parametrize("action", ["purged", "truncated"])
 def test_change_whose_intent_times_out_is_not_made_later(action: str) -> None:
     cluster, client = with_orders(action)
-    cluster.cores[1].frontend.context.requests.timeout_ms = 200
+    requests_of(cluster.cores[1]).timeout_ms = 200
     stall_disks(cluster)
     request_change(cluster, client, action)
     stall_disks(cluster, is_stalled=False)
@@ -262,7 +263,7 @@ def test_drain_and_removal_of_a_node_are_recorded() -> None:
     cluster = started(nodes=4, shards=1)
     assert apis_of(cluster)[1]("PUT", "cluster/members/n4/drain").status == 204
     deadline_ms = cluster.world.now_ms + 60_000
-    while cluster.cores[1].host.roster.named("n4") is not None:
+    while roster_at(cluster.cores[1]).named("n4") is not None:
         assert cluster.world.now_ms < deadline_ms
         wait(cluster, 500)
     wait(cluster, 2_000)

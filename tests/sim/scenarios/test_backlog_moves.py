@@ -8,6 +8,7 @@ from node.broker.metadata.records import MoveReason
 from node.broker.queues.moves.states import MoveStates
 from node.control.queue_moves import copy_sender, transfers
 from tests.amqp_client import Received
+from tests.node.parts import known_leader, replica_at, snapshot_senders_of
 from tests.sim.cluster import SimCluster
 from tests.sim.cutovers import counts_of, cutover
 from tests.sim.faults.scripted import cut
@@ -77,8 +78,8 @@ def test_long_queues_switch_one_after_the_other(monkeypatch, bytes_max, at_once)
     source = record_of(cluster, "twin").group
     if record_of(cluster).group != source:
         arrive(cluster, begin(cluster)[1])
-    core = cluster.cores[cluster.cores[1].host.handles[source].leader]
-    core.host.senders.limit.per_s = 1 << 30
+    core = cluster.cores[known_leader(cluster.cores[1], source)]
+    snapshot_senders_of(core).limit.per_s = 1 << 30
     for name in TWINS:
         core.mover.begin(
             record_of(cluster, name).uid, source=source, target=3 - source, reason=MoveReason.OPERATOR
@@ -96,7 +97,7 @@ def test_new_leader_copies_only_what_the_target_lacks():
     cluster = filled({})
     source, target = begin(cluster)
     until(cluster, lambda: copied_bytes(cluster, target) > 15_000)
-    cluster.world.crash(cluster.cores[1].host.handles[source].leader)
+    cluster.world.crash(known_leader(cluster.cores[1], source))
     before = copied_bytes(cluster, target)
     wait(cluster, 5_000)
     added = copied_bytes(cluster, target) - before
@@ -122,7 +123,7 @@ def test_copy_on_a_busy_node_leaves_most_of_each_cycle_to_the_clients(monkeypatc
     monkeypatch.setattr(transfers, "BUSY_MESSAGES_PER_S", 0)
     cluster, phases_ms = filled({}), []
     source, target = begin(cluster)
-    core = cluster.cores[cluster.cores[1].host.handles[source].leader]
+    core = cluster.cores[known_leader(cluster.cores[1], source)]
     while (sent_bytes := core.transfers.sent_bytes) < 35_000:
         until(cluster, lambda: core.transfers.sent_bytes > sent_bytes)
         phases_ms.append(core.now_ms() % transfers.DUTY_CYCLE_MS)
@@ -133,8 +134,8 @@ def test_copy_on_a_busy_node_leaves_most_of_each_cycle_to_the_clients(monkeypatc
 def test_urgent_compaction_waits_a_while_for_a_member_that_lags():
     cluster = filled({})
     gid = record_of(cluster).group
-    leader = cluster.cores[1].host.handles[gid].leader
-    group, client = cluster.cores[leader].host.groups[gid], client_of(cluster, leader)
+    leader = known_leader(cluster.cores[1], gid)
+    group, client = replica_at(cluster.cores[leader], gid), client_of(cluster, leader)
     had = group.applied
     cut(cluster, (leader, leader % 3 + 1))
     client.amqp.publish(1, "", "q", b"1")

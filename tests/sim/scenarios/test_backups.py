@@ -8,6 +8,7 @@ from cluster.backup.export import Pause
 from cluster.backup.stream import BackupFailed
 from cluster.replication.envelope import Health
 from tests.amqp_client import Received
+from tests.node.parts import backups_of, groups_of, health_of, replica_at
 from tests.sim import workloads
 from tests.sim.backups import RestoredCluster, Taken, begin, finish
 from tests.sim.cluster import SimCluster
@@ -46,13 +47,13 @@ def test_freeze_ends_by_itself_when_its_requester_is_cut_off() -> None:
     cluster = started()
     load = Load(cluster, 1)
     record = cluster.cores[1].metadata.topology.queue("/", "load1")
-    group = cluster.cores[1].host.groups[record.group]
+    group = replica_at(cluster.cores[1], record.group)
     assert group.leads
     while group.intake.frozen is None:  # a cut may succeed without a freeze
         backup = begin(cluster, 2)
         run_until(cluster, lambda backup=backup: backup.records or group.intake.frozen is not None)
         if backup.records:
-            cluster.cores[2].host.backups.end(backup)
+            backups_of(cluster.cores[2]).end(backup)
     cut(cluster, (2, 1), (2, 3))
     wait(cluster, 600)
     assert 200 <= load.gap_ms_max < 300
@@ -75,10 +76,10 @@ def test_node_without_a_majority_freezes_nobody_and_says_why() -> None:
     cluster.crash(3)
     backup = begin(cluster, 1)
     wait(cluster, SEARCH_MS_MAX - 100)
-    assert all(group.intake.frozen is None for group in cluster.cores[1].host.groups.values())
+    assert all(group.intake.frozen is None for group in groups_of(cluster.cores[1]).values())
     with pytest.raises(BackupFailed, match="reaches no leader of, or lags behind in, groups 0, 1, 2, 3"):
         finish(cluster, 1, backup)
-    assert not cluster.cores[1].host.backups.running
+    assert not backups_of(cluster.cores[1]).running
 
 
 def test_cluster_in_an_upgrade_refuses() -> None:
@@ -95,7 +96,7 @@ def test_backup_that_would_hold_the_disk_is_ended(reason: str, monkeypatch: pyte
     run_until(cluster, lambda: backup.records)
     assert not holds_nothing(cluster, 1)
     if reason == "low on disk":
-        cluster.cores[1].host.health.set_shortage(Health.LOW_ON_DISK)
+        health_of(cluster.cores[1]).set_shortage(Health.LOW_ON_DISK)
     elif reason == "logs grew":
         monkeypatch.setattr(pin_set, "PINNED_BYTES_MAX", 100)
         publish(cluster, client_of(cluster, 1), "q", 20)
@@ -116,7 +117,7 @@ def test_damaged_entry_comes_from_another_node_or_is_reported_as_lost() -> None:
     assert finish(cluster, 1, begin(cluster, 1)).entries == whole.entries
     for _ in range(2):  # out of Raft's log, which could not do without the entry
         for core in cluster.cores.values():
-            core.host.groups[key[0]].compact_soon()
+            replica_at(core, key[0]).compact_soon()
         wait(cluster, 200)
     for sim in cluster.world.nodes.values():
         sim.disk.damage(*key)
@@ -151,14 +152,14 @@ def test_entries_that_are_consumed_during_a_backup_go_once_it_ends() -> None:
     cluster = with_messages(1, nodes=1)
     client = client_of(cluster, 1)
     backup = begin(cluster, 1)
-    manager_, taken = cluster.cores[1].host.backups, Taken()
+    manager_, taken = backups_of(cluster.cores[1]), Taken()
     while not (taken.live and len(taken.rows) == cluster.shards + 1):
         record = manager_.read(backup)
         wait(cluster, 1)
         if record is not None and not isinstance(record, Pause):
             taken.add(record)
     ((gid, (index,)),) = taken.live.items()
-    group, image = cluster.cores[1].host.groups[gid], cluster.world.nodes[1].disk.images[gid]
+    group, image = replica_at(cluster.cores[1], gid), cluster.world.nodes[1].disk.images[gid]
     client.amqp.consume(1, "q", no_ack=True)
     step(cluster, client, 200)
     for _ in range(3):

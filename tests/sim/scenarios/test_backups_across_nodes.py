@@ -10,6 +10,7 @@ from cluster.backup.remote import SILENT_MS_MAX
 from cluster.backup.stream import BackupFailed
 from cluster.membership.roster_changes import set_replicas
 from cluster.replication.envelope import BackupReply, BackupRequest, Envelope, Health
+from tests.node.parts import backups_of, groups_of, health_of, replica_set_of
 from tests.sim.backups import RestoredCluster, Taken, begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut
@@ -21,7 +22,7 @@ from tests.sim.world import SimNode
 
 
 def holders(cluster: SimCluster) -> list[int]:
-    return [node for node, core in cluster.cores.items() if core.host.backups.served]
+    return [node for node, core in cluster.cores.items() if backups_of(core).served]
 
 
 def cut_at(cluster: SimCluster, node: int) -> tuple[Backup, int]:
@@ -86,7 +87,7 @@ def test_increment_follows_moves_and_added_shards_and_is_restored_into_a_larger_
     run_until(cluster, lambda: cluster.roster.added_shards)
     wait(cluster, 3_000)
     count += fill(cluster, "new")
-    backup = cluster.cores[5].host.backups.begin(cluster_id="c", cluster_name="c", base=first.as_base())
+    backup = backups_of(cluster.cores[5]).begin(cluster_id="c", cluster_name="c", base=first.as_base())
     second = finish(cluster, 5, backup, Taken(dict(first.entries)))
     assert second.header.is_incremental
     assert len(second.header.groups) == cluster.roster.shard_count + 1 > len(first.header.groups)
@@ -102,8 +103,7 @@ def test_increment_follows_moves_and_added_shards_and_is_restored_into_a_larger_
     wait(restored, 3_000)
     for gid, placement in enumerate(restored.roster.placements[1:], start=1):
         assert (
-            tuple(node for node, core in restored.cores.items() if gid in core.host.groups)
-            == placement.voters
+            tuple(node for node, core in restored.cores.items() if gid in groups_of(core)) == placement.voters
         )
     restored.crash(1)
     wait(restored, 3_000)
@@ -122,7 +122,7 @@ def test_search_goes_on_without_a_holder_that_dies() -> None:
 def test_node_that_is_low_on_disk_holds_nothing_for_another() -> None:
     cluster, count = spread()
     backup, holder = cut_at(cluster, 1)
-    cluster.cores[holder].host.health.set_shortage(Health.LOW_ON_DISK)
+    health_of(cluster.cores[holder]).set_shortage(Health.LOW_ON_DISK)
     wait(cluster, 1_000)
     assert is_released(cluster)
     with pytest.raises(BackupFailed, match=f"node n{holder} is low on disk"):
@@ -156,7 +156,7 @@ def test_replica_that_is_deleted_ends_the_backup_and_stays_deleted() -> None:
     assert failures
     assert all("has moved away from" in failure for failure in failures)
     for node, backup in running.items():
-        cluster.cores[node].host.backups.end(backup)
+        backups_of(cluster.cores[node]).end(backup)
     assert messages_in(finish(cluster, 2, begin(cluster, 2))) == count
     assert sum(len(core.shards) for core in cluster.cores.values()) == cluster.roster.shard_count
 
@@ -164,7 +164,7 @@ def test_replica_that_is_deleted_ends_the_backup_and_stays_deleted() -> None:
 @pytest.mark.long
 def test_shard_without_a_majority_fails_the_backup() -> None:
     cluster, _ = spread()
-    gid = next(iter(cluster.cores[1].host.replicas.gateways))
+    gid = next(iter(replica_set_of(cluster.cores[1]).gateways))
     for node in cluster.roster.placements[gid].voters[:2]:
         cluster.crash(node)
     with pytest.raises(BackupFailed, match=f"reaches no leader of, or lags behind in, groups.* {gid}[,;]"):

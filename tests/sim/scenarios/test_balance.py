@@ -9,6 +9,7 @@ from cluster.membership.moves import Moves
 from node.broker.metadata import changes
 from node.control.processes import with_process_count
 from node.control.usage_reports import DiskGauges
+from tests.node.parts import host_of, known_leader
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.steps import placed, step
 
@@ -45,7 +46,7 @@ def test_busy_shards_move_apart_and_then_rest() -> None:
 
     publish_for(16)
     balanced = cluster.roster
-    assert len({cluster.cores[2].host.handles[gid].leader for gid in busy}) == len(busy) == 2
+    assert len({known_leader(cluster.cores[2], gid) for gid in busy}) == len(busy) == 2
     publish_for(8)
     step(cluster, client, 5_000)
     assert cluster.roster == balanced and cluster.is_placed()
@@ -57,7 +58,7 @@ def test_drain_waits_for_room_and_says_so() -> None:
     set_disks(cluster, GIB // 2)
     cluster.request(1, partial(roster_changes.drain, names=["n4"], unfit={}))
     cluster.world.run(until_ms=cluster.world.now_ms + 4_000)
-    host = cluster.cores[2].host
+    host = host_of(cluster.cores[2])
     (move,) = Moves(host.membership, host.health.detector, host.handles).in_flight()
     assert move.waits_for.startswith("n1 has too little disk space for a replica, n2 ")
     set_disks(cluster, 2 * GIB)

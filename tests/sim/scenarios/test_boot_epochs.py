@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.replication.envelope import Envelope
+from tests.node.parts import replica_at
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.steady_load import connected
 from tests.sim.steps import placed, step
@@ -23,7 +24,7 @@ def test_node_serves_after_a_process_with_a_higher_boot_epoch(
     """The others have restarted, so only the groups remember it: all, or a shard of which the node has no replica."""
     cluster = placed(nodes, 1)
     world = cluster.world
-    metadata = cluster.cores[1].host.groups[0]
+    metadata = replica_at(cluster.cores[1], 0)
     node = max({*cluster.gateways(1)} - {metadata.leader}) if only_in_shard else 3
     sim = world.nodes[node]
     low = sim.boot

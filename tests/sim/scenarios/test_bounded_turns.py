@@ -13,6 +13,7 @@ from cluster.types import METADATA_GROUP, transient_group_of
 from node.broker.queues.checkpoint.machine_rows import STEP_QUEUES_MAX
 from node.broker.queues.engine import Engine
 from tests.amqp_client import Confirmed, Received
+from tests.node.parts import host_of, replica_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
 from tests.sim.steps import step
@@ -112,7 +113,7 @@ def test_end_of_a_node_pauses_between_queues() -> None:
 def test_checkpoint_pauses_and_is_whole() -> None:
     scene = Scene()
     changes = scene.changes(1, lambda engine: len(engine.dirty.touched))
-    scene.cluster.cores[1].host.groups[SHARD].compactor.request()
+    replica_at(scene.cluster.cores[1], SHARD).compactor.request()
     scene.run(500)
     assert max(changes) <= STEP_QUEUES_MAX < QUEUES <= sum(changes)
     scene.cluster.crash(1)
@@ -127,10 +128,10 @@ def test_snapshot_loads_in_many_turns_and_shows_at_once() -> None:
         scene.publish(scene.client)
         scene.run(1_500)
         for node in (1, 2):
-            scene.cluster.cores[node].host.groups[SHARD].compactor.request()
+            replica_at(scene.cluster.cores[node], SHARD).compactor.request()
     scene.run(500)
     scene.world.start(3)
-    host, loading = scene.cluster.cores[3].host, []
+    host, loading = host_of(scene.cluster.cores[3]), []
     changes = scene.changes(3, ready_count)
     scene.world.on_flush.append(lambda sim, _: loading.append(sim.id == 3 and bool(host.receivers._loads)))
     scene.run(2_000)
@@ -179,7 +180,7 @@ def test_node_that_still_replays_gets_no_leadership_back(monkeypatch: pytest.Mon
     cluster.crash(preferred)
     world.run(until_ms=world.now_ms + 1_500)
     world.start(preferred)
-    group, ends_ms = cluster.cores[preferred].host.groups[SHARD], world.now_ms + 1_500
+    group, ends_ms = replica_at(cluster.cores[preferred], SHARD), world.now_ms + 1_500
     apply = group.machine.apply_in_steps
 
     def slowly(*arguments: Any) -> Steps[list[Any]]:
@@ -200,6 +201,6 @@ def test_node_that_still_replays_gets_no_leadership_back(monkeypatch: pytest.Mon
 def test_half_applied_change_of_the_metadata_is_not_settled() -> None:
     cluster = SimCluster(1, nodes=1, shards=1)
     cluster.world.run(until_ms=cluster.world.now_ms + 1_500)
-    host = cluster.cores[1].host
+    host = host_of(cluster.cores[1])
     assert host.invalidations.is_settled(applied := host.groups[METADATA_GROUP].applied)
     assert not host.invalidations.is_settled(applied + 1)

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.types import METADATA_GROUP, GroupId
 from tests.amqp_client import Confirmed, ConnectionReady, Received, Replied
+from tests.node.parts import replica_at
 from tests.sim.cluster import SimClient
 from tests.sim.steps import ready_cluster, step
 from tests.sim.world import SimNode
@@ -48,7 +49,7 @@ def test_publish_on_one_node_consume_on_another(producer: int, consumer: int) ->
 def test_node_without_clients_knows_a_new_queue_when_the_first_one_comes() -> None:
     """It learns of the declaration with a heartbeat; who opens a connection there before that waits for it."""
     cluster = ready_cluster()
-    leader = next(n for n, core in cluster.cores.items() if core.host.groups[METADATA_GROUP].leads)
+    leader = next(n for n, core in cluster.cores.items() if replica_at(core, METADATA_GROUP).leads)
     others = [node for node in cluster.cores if node != leader]
     one = SimClient(cluster, leader)
     step(cluster, one)

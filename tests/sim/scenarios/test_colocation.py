@@ -8,6 +8,7 @@ from node.control.queue_moves import copy_sender, explanation, gathering, transf
 from node.control.usage_reports import DiskGauges
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import Received, Replied
+from tests.node.parts import known_leader, replica_at, roster_at, snapshot_senders_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.scenarios.moving import begin, is_at_rest
 from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
@@ -82,7 +83,7 @@ def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
         client = client_of(cluster, node)
         declare(cluster, client, f"q{node}", durable=True)
         fill(cluster, client, f"q{node}", 30, 2_000)
-        cluster.cores[node].host.senders.limit.per_s = 20_000
+        snapshot_senders_of(cluster.cores[node]).limit.per_s = 20_000
         cluster.cores[node].submit(METADATA_GROUP, changes.change_queue(0, "/", f"q{node}", SHOP))
     until(cluster, lambda: not is_at_rest(cluster))
     cluster.cores[3].usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
@@ -105,7 +106,7 @@ def test_group_that_fits_none_of_its_shards_gathers_in_another():
     for node in (1, 2):
         declare(cluster, client_of(cluster, node), f"q{node}", durable=True)
     homes, core = shards_of(cluster), cluster.cores[1]
-    first, second = [set(core.host.roster.placements[shard].voters) for shard in homes]
+    first, second = [set(roster_at(core).placements[shard].voters) for shard in homes]
     cluster.cores[min(first & second)].usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
     wait(cluster, 2_000)
     core.submit(
@@ -122,7 +123,7 @@ def test_group_follows_its_smallest_queue_which_waits_for_the_largest(monkeypatc
     cluster, client = with_group("q", *[f"q{n}" for n in range(transfers.RUNNING_MAX)], "large")
     fill(cluster, client, "large", 100, 2_000)
     for core in cluster.cores.values():
-        core.host.senders.limit.per_s = 100_000
+        snapshot_senders_of(core).limit.per_s = 100_000
     _, target = begin(cluster)
     declare(cluster, client, "late", SHOP, durable=True)
     arrive_together(cluster, target)
@@ -136,7 +137,7 @@ def test_group_stays_together_when_the_leader_of_its_source_dies(moment):
     for name in ("q", "out"):
         fill(cluster, client, name, 10)
     source, target = begin(cluster)
-    leader, uid = cluster.cores[cluster.cores[1].host.handles[source].leader], record_of(cluster).uid
+    leader, uid = cluster.cores[known_leader(cluster.cores[1], source)], record_of(cluster).uid
     until(
         cluster,
         lambda: leader.metadata.moves.active if moment == "begun" else leader.shards[source].is_sealed(uid),
@@ -163,7 +164,7 @@ def test_each_commit_is_in_one_log_entry_while_its_group_moves():
 
     def check_sum(sim, _turn) -> None:
         for gid, machine in sim.process.shards.items():
-            if all(map(machine.has_queue, uids)) and not sim.process.host.groups[gid].is_mid_apply:
+            if all(map(machine.has_queue, uids)) and not replica_at(sim.process, gid).is_mid_apply:
                 assert sum(sum(machine.counts(uid)[:2]) for uid in uids) == total
 
     worker.on_event = forward

@@ -10,6 +10,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import refcounts
 from tests.amqp_client import Received
 from tests.broker.queues.tiny_blocks import use_tiny_blocks
+from tests.node.parts import replica_at
 from tests.sim.backups import begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.page_cache import ColdDisks
@@ -43,7 +44,7 @@ def filled(nodes: int = 1) -> SimCluster:
 
 
 def shard(cluster: SimCluster) -> Group:
-    return cluster.cores[1].host.groups[1]
+    return replica_at(cluster.cores[1], 1)
 
 
 def compact(cluster: SimCluster) -> None:

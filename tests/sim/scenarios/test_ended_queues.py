@@ -15,6 +15,7 @@ from node.control.reconciler import Reconciler
 from node.protocols.amqp091.wire import methods as m
 from node.session.forwarding.dead_lettering import DeadLetterForwarder
 from tests.amqp_client import Received
+from tests.node.parts import known_leader
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
 from tests.sim.steps import client_of, record_of, started, step, until, wait
@@ -100,7 +101,7 @@ def test_new_leader_sends_the_outbox_of_a_deleted_queue_again_and_nothing_comes_
         until(cluster, lambda: is_gone(cluster))
         wait(cluster, 3_000)
         assert cluster.cores[1].shards[target.group].counts(target.uid)[0] == len(BODIES)
-        cluster.crash(cluster.cores[1].host.handles[group].leader)
+        cluster.crash(known_leader(cluster.cores[1], group))
     shard = cluster.cores[cluster.running()[0]].shards[target.group]
     until(cluster, lambda: not shard.source_uids())
     reader = read_dead(cluster)

@@ -4,6 +4,7 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from tests.amqp_client import ConnectionGone, Received, Replied
+from tests.node.parts import transients_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.steps import step
 
@@ -42,4 +43,4 @@ def test_exclusive_queue_ends_in_order_when_its_client_leaves_with_messages_in_f
     assert not [event for event in client.events if isinstance(event, ConnectionGone)]
     assert [event.body for event in client.events if isinstance(event, Received)] == [b"0", b"1", b"2"]
     assert Replied(1, answer) in client.events
-    assert not cluster.cores[1].host.transients.own.entries, "an entry is kept that nobody needs"
+    assert not transients_of(cluster.cores[1]).own.entries, "an entry is kept that nobody needs"

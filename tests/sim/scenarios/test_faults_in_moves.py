@@ -14,6 +14,7 @@ from node.broker.metadata.records import MoveReason
 from node.control.queue_moves import copy_sender, transfers
 from node.protocols.amqp091.wire import methods
 from tests.amqp_client import ClientEvent, Confirmed, Received, Replied
+from tests.node.parts import known_leader
 from tests.sim.checks.queues import audit
 from tests.sim.faults.scripted import GIB, cut, set_free
 from tests.sim.scenarios.move_steps import STEPS, keepers, steps_of
@@ -42,7 +43,7 @@ class Scene:
         self.uid, self.source = record_of(cluster).uid, record_of(cluster).group
         self.target = self.source % 2 + 1
         groups = {"source": self.source, "target": self.target, "metadata": METADATA_GROUP}
-        self.leaders = {name: cluster.cores[1].host.handles[gid].leader for name, gid in groups.items()}
+        self.leaders = {name: known_leader(cluster.cores[1], gid) for name, gid in groups.items()}
         self.victim = self.leaders[role]
         others = [node for node in cluster.running() if node != self.victim]
         node = min(others, key=lambda each: each in (self.leaders["source"], self.leaders["target"]))

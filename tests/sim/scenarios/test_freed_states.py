@@ -12,6 +12,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.queues.engine import Engine
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.mqtt.state import MqttState
+from tests.node.parts import host_of, replica_at
 from tests.sim.cluster import SimCluster
 
 SHARD = 1
@@ -46,7 +47,7 @@ def test_state_that_a_snapshot_replaces_is_freed() -> None:
 
 def test_deleted_replica_is_freed() -> None:
     cluster = started()
-    host = next(core.host for core in cluster.cores.values() if not core.leads(SHARD))
+    host = next(host_of(core) for core in cluster.cores.values() if not core.leads(SHARD))
     parts = large_parts(cluster.cores[host.node].shards[SHARD])
     host._delete_replica(host.groups[SHARD])
     cluster.world.run(until_ms=cluster.world.now_ms + 3_000)
@@ -55,7 +56,7 @@ def test_deleted_replica_is_freed() -> None:
 
 def test_snapshot_that_comes_too_late_is_freed() -> None:
     core = next(core for core in started().cores.values() if not core.leads(METADATA_GROUP))
-    group, machine = core.host.groups[METADATA_GROUP], core.metadata.blank()
+    group, machine = replica_at(core, METADATA_GROUP), core.metadata.blank()
     meta, context = group.compactor.checkpoint, weakref.ref(machine._context)
     group.stage(
         InstallSnapshot(group.leader, group.node, group.term, meta), [], StagedCheckpoint(meta, machine)

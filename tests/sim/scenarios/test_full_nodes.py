@@ -10,6 +10,7 @@ from node.broker.queues.moves import weights
 from node.control import usage_reports
 from node.control.queue_moves import copy_sender, disk_policy, explanation, policy, transfers
 from node.control.usage_reports import DiskGauges
+from tests.node.parts import health_of, host_of, snapshot_senders_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
 
@@ -46,7 +47,7 @@ def limit_disk(cluster: SimCluster, node: int, capacity_bytes: int) -> None:
         return capacity_bytes - sum(map(size_bytes, core.shards))
 
     core.usage_reports._disk = DiskGauges(size_bytes, free_bytes, lambda: free_bytes() + capacity_bytes)
-    core.host.health.set_shortage(Health.LOW_ON_DISK if free_bytes() <= 0 else Health(0))
+    health_of(core).set_shortage(Health.LOW_ON_DISK if free_bytes() <= 0 else Health(0))
 
 
 def grown(joining: str = "abc", *, shared: int = 0, together: int = 0, is_enabled: bool = True) -> SimCluster:
@@ -151,8 +152,8 @@ def test_plans_are_cancelled_when_their_target_fills_up(monkeypatch: pytest.Monk
     moves = cluster.cores[1].metadata.moves
     until(cluster, lambda: moves.plans, limit_ms=30_000)
     for core in cluster.cores.values():
-        core.host.senders.limit.per_s = len(BODY)
-        core.host.senders.limit.take(1 << 30, core.host.clock.now_ms)
+        snapshot_senders_of(core).limit.per_s = len(BODY)
+        snapshot_senders_of(core).limit.take(1 << 30, host_of(core).clock.now_ms)
     limit_disk(cluster, 4, 0)
     until(cluster, lambda: not moves.plans)
     assert not moved(cluster)

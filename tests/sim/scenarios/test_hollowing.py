@@ -7,6 +7,7 @@ from cluster.replication import version
 from cluster.types import EntryKind
 from node.control import hollower
 from tests.amqp_client import Received
+from tests.node.parts import host_of
 from tests.sim import swarm
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimClient, SimCluster
@@ -145,7 +146,7 @@ def test_a_snapshot_brings_hollow_entries():
     purge(cluster, fill(cluster))
     cluster.world.start(3)
     wait(cluster, 2_000)
-    assert 0 < cluster.cores[3].host.receivers.received_bytes < 5_000
+    assert 0 < host_of(cluster.cores[3]).receivers.received_bytes < 5_000
     assert consume(cluster, 3) == SLOW
 
 

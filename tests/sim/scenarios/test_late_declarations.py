@@ -6,6 +6,7 @@ import pytest
 
 from node.protocols.amqp091.wire.methods import QueueDeclareOk
 from tests.amqp_client import ChannelGone, Replied
+from tests.node.parts import context_of
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import slow_down
 from tests.sim.scenarios.gateway import until
@@ -34,7 +35,7 @@ def test_declaration_succeeds_only_if_its_queue_lives(end: str, *, is_passive: b
     late.events.clear()
     late.amqp.declare(1, "q", durable=True, passive=is_passive, **ENDS[end])
     late.flush()
-    until(cluster, lambda: first.uid in cluster.cores[node].frontend.context.queue_creator.created)
+    until(cluster, lambda: first.uid in context_of(cluster.cores[node]).queue_creator.created)
     owner.amqp.cancel(1, "c")
     owner.flush()
     until(cluster, lambda: late.events)

@@ -8,6 +8,7 @@ from node.control.queue_moves.transfers import Activity, Transfer
 from node.session.topology.queue_creation import QueueCreator
 from tests.amqp_client import Received
 from tests.management.api.simulated import SimulatedApi
+from tests.node.parts import host_of, known_leader
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import lose
 from tests.sim.recovery import await_service, carry_out, plan_at, shown_at
@@ -103,7 +104,7 @@ def test_sealed_queue_arrives_and_skips_what_is_damaged_on_all_replicas(
         _, target = begin(cluster)
         entry = send_damaged(cluster)
         arrive(cluster, target)
-    assert any(entry in core.host.repair.lost for core in cluster.cores.values()), "it raises the alarm"
+    assert any(entry in host_of(core).repair.lost for core in cluster.cores.values()), "it raises the alarm"
     arrive(cluster, begin(cluster)[1])
 
     send(cluster, 1, "q", b"new")
@@ -128,7 +129,7 @@ def test_queue_whose_damage_shows_before_the_seal_serves_and_moves_once_that_is_
     cluster = with_kind("quorum", 3, monkeypatch)
     send_damaged(cluster)
     source, target = begin(cluster)
-    running = cluster.cores[cluster.cores[1].host.handles[source].leader].transfers.running
+    running = cluster.cores[known_leader(cluster.cores[1], source)].transfers.running
     until(cluster, lambda: [each.activity for each in running.values()] == [Activity.AWAITS_REPAIR])
     client = client_of(cluster, 1)
     client.amqp.consume(1, "q", no_ack=True)

@@ -5,6 +5,7 @@ import pytest
 from cluster.membership import lifecycle, low_disks
 from cluster.replication.envelope import Envelope, Health
 from node.control.alarms import blocking_shortages
+from tests.node.parts import groups_of, host_of, replica_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import GIB, set_free
 from tests.sim.scenarios.steady_load import connected
@@ -47,13 +48,13 @@ def is_confirmed(cluster: SimCluster, client: SimClient) -> bool:
 
 
 def shards_of(cluster: SimCluster, node: int) -> int:
-    return len(cluster.cores[node].host.groups) - 1
+    return len(groups_of(cluster.cores[node])) - 1
 
 
 @pytest.mark.parametrize("is_full", [False, True])
 def test_replicas_leave_and_publishers_go_on_at_every_node(*, is_full: bool) -> None:
     cluster = four_nodes()
-    low = cluster.cores[1].host.groups[0].leader
+    low = replica_at(cluster.cores[1], 0).leader
     clients = [publisher(cluster, node) for node in cluster.cores]
     set_free(cluster, low, 0)
     cluster.world.nodes[low].disk.is_full = is_full
@@ -104,7 +105,7 @@ def test_publishers_wait_while_a_shard_has_no_majority_without_the_low_node() ->
     cluster.world.on_receive.append(lose_copy)
     set_free(cluster, low, 0)
     run(cluster, 4_000)
-    host = cluster.cores[other].host
+    host = host_of(cluster.cores[other])
     assert low not in host.roster.placements[1].voters and not blocking_shortages(
         host.health, host.membership
     )

@@ -11,6 +11,7 @@ from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Expect
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Profile, State
+from tests.node.parts import groups_of, handles_of, host_of, membership_of
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import cut
 from tests.sim.limits import Limits
@@ -91,7 +92,7 @@ def test_all_groups_elect_leaders_after_a_power_cut_at_the_moment_of_a_removal(s
     for node in cluster.roster.members:
         world.start(node)
     wait(cluster, 2_500)
-    assert all(group.raft.leader for group in cluster.cores[4].host.groups.values())
+    assert all(group.raft.leader for group in groups_of(cluster.cores[4]).values())
 
 
 def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
@@ -99,7 +100,7 @@ def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
     wait(cluster, 1_500)
     cut(cluster, (1, 2), (1, 3), (1, 4))
     settle(cluster, "n2", "n3", "n4")
-    assert cluster.cores[1].host.membership.member is not None
+    assert membership_of(cluster.cores[1]).member is not None
     cluster.world.heal()
     cluster.world.break_link(1, 2)
     wait(cluster, 500)
@@ -109,7 +110,7 @@ def test_node_that_was_replaced_behind_a_partition_stops_when_it_is_rejected():
 def test_expect_that_comes_before_the_first_raft_message_is_not_forgotten():
     """So it comes to a node that has just joined. Its first command would wait a second for the resend."""
     cluster = started()
-    host = cluster.cores[2].host
+    host = host_of(cluster.cores[2])
     group = host.groups[0]
     leader = 1 if group.raft.leader == 3 else 3
     group.receive_expect(leader, Expect(0, group.raft.term + 1, 0, 0), host.clock.now_ms, GroupOutput())
@@ -123,12 +124,12 @@ def test_removal_of_a_dead_node_does_not_give_up_the_next_in_the_same_roster():
     wait(cluster, 8_000)
     cluster.crash(1)
     while cluster.roster.members[1].state is State.ACTIVE or any(
-        is_voter(group.configuration, 1) for group in cluster.cores[2].host.handles.values()
+        is_voter(group.configuration, 1) for group in handles_of(cluster.cores[2]).values()
     ):
         wait(cluster, 10)
     cluster.crash(2)
     for node in (3, 4, 5):
-        cluster.cores[node].host.membership.lifecycle.dead_node_ms = 1
+        membership_of(cluster.cores[node]).lifecycle.dead_node_ms = 1
     while 1 in cluster.roster.members:
         cluster.world.run(steps=1)
     assert cluster.roster.members[2].state is State.ACTIVE
@@ -149,7 +150,7 @@ def test_leader_that_outstays_all_other_voters_takes_the_place_of_the_new_one_in
 
     def watch() -> None:
         for core in cluster.cores.values():
-            seen.update(group.raft.configuration.voters for gid, group in core.host.groups.items() if gid)
+            seen.update(group.raft.configuration.voters for gid, group in groups_of(core).items() if gid)
 
     cluster.world.on_step.append(watch)
     drain(cluster, 4, "n1", "n2", "n3")

@@ -14,6 +14,7 @@ from node.broker.metadata import changes
 from node.broker.version import Behaviour
 from node.protocols.amqp091.wire.methods import QueueUnbind
 from tests.amqp_client import ChannelGone, Confirmed, Received
+from tests.node.parts import health_of, replica_at, requests_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet
 from tests.sim.cluster import SimClient
@@ -30,7 +31,7 @@ def change_ms(fleet: Fleet, node: int, command: Callable[[int], tuple[bytes, ...
         core.submit(METADATA_GROUP, command(runner.request(METADATA_GROUP)))
         replies.append((yield))
 
-    core.frontend.context.requests.run(script)
+    requests_of(core).run(script)
     fleet.world.wake(fleet.world.nodes[node])
     return took_ms(fleet, lambda: replies)
 
@@ -48,7 +49,7 @@ class Scene:
 
     def __init__(self, nodes: int = 3, upgraded_from: int = 0) -> None:
         self.fleet = fleet = Fleet(nodes, upgraded_from=upgraded_from)
-        self.leader = fleet.cores[1].host.groups[METADATA_GROUP].leader
+        self.leader = replica_at(fleet.cores[1], METADATA_GROUP).leader
         self.node, self.third, *_ = [node for node in fleet.cores if node != self.leader]
         self.writer, self.publisher = fleet.amqp(self.leader), fleet.amqp(self.node)
         for queue in ("old", "new"):
@@ -197,7 +198,7 @@ def test_a_lost_node_delays_changes_once(way: str) -> None:
 
 def test_a_node_that_stops_delays_no_change() -> None:
     scene = Scene()
-    scene.fleet.cores[scene.node].host.health.give_up_lease()
+    health_of(scene.fleet.cores[scene.node]).give_up_lease()
     scene.fleet.world.wake(scene.fleet.world.nodes[scene.node])
     scene.fleet.wait(TICK_MS)
     scene.fleet.cluster.crash(scene.node)
@@ -293,7 +294,7 @@ def test_a_node_that_has_missed_the_upgrade_to_leases_needs_promises_too() -> No
     change_ms(fleet, scene.third, lambda id_: changes.set_permissions(id_, "guest", "/", ".*", "^$", ".*"))
     fleet.world.heal()
     fleet.wait(2 * GRACE_MS)
-    assert len(lagging.host.health.detector.contacts) == 2
+    assert len(health_of(lagging).detector.contacts) == 2
     assert not lagging.lease.is_valid
     took_ms(fleet, lambda: lagging.lease.is_valid, 20 * GRACE_MS)
     assert lagging.metadata.version == writer.metadata.version

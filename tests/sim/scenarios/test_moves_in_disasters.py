@@ -10,6 +10,7 @@ from node.control.queue_moves import copy_sender
 from node.control.queue_moves.coordinator import MoveCoordinator
 from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import Received
+from tests.node.parts import known_leader
 from tests.sim import backups
 from tests.sim.backups import RestoredCluster
 from tests.sim.cluster import SimCluster
@@ -162,7 +163,7 @@ def recover_from_move(
 ) -> tuple[int, bool]:
     """The two other nodes end the move, and then confirm a message. Returns the survivor, and whether it has that."""
     uid, source = record_of(cluster).uid, record_of(cluster).group
-    target, survivor = source % 2 + 1, cluster.cores[1].host.handles[source].leader % 3 + 1
+    target, survivor = source % 2 + 1, known_leader(cluster.cores[1], source) % 3 + 1
     lost = [node for node in cluster.running() if node != survivor]
     steps, starved = steps_of(cluster), set[int]()
     last_steps = {0: steps[in_metadata], source: steps[in_source], target: steps[in_target]}

@@ -8,6 +8,7 @@ from node.broker.queues.commands.forgetting import RememberedState, forget
 from node.broker.queues.moves import incoming, name_rounds
 from node.broker.queues.streams import commands as streams
 from node.broker.queues.streams import names
+from tests.node.parts import known_leader
 from tests.sim.checks.memory import check_memory
 from tests.sim.scenarios.move_steps import steps_of
 from tests.sim.scenarios.moving import arrive, begin
@@ -24,7 +25,7 @@ def test_names_arrive_as_they_were_sealed(monkeypatch, forgets_all):
     monkeypatch.setattr(names, "SMALL_TABLE_NAMES_MAX", 10)
     cluster, chance = filled(KINDS["stream"]), random.Random(1)
     record, steps = record_of(cluster), steps_of(cluster)
-    uid, core = record.uid, cluster.cores[cluster.cores[1].host.handles[record.group].leader]
+    uid, core = record.uid, cluster.cores[known_leader(cluster.cores[1], record.group)]
 
     def submit(*commands) -> None:
         for command in commands:

@@ -10,6 +10,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.effects import PeerAnnouncement
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing.interest import Announcement
+from tests.node.parts import context_of, peers_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Fleet
 from tests.sim import workloads
@@ -37,7 +38,7 @@ def test_nothing_is_violated(seed: int, mode: str) -> None:
 def test_a_node_that_was_just_removed_is_not_in_reach() -> None:
     fleet = Fleet()
     core = fleet.cores[1]
-    del core.host.peers[3]  # as a new roster does, between two ticks
+    del peers_of(core)[3]  # as a new roster does, between two ticks
     assert list(core.reachable_peers()) == [2]
 
 
@@ -51,7 +52,7 @@ def test_the_end_of_a_filter_that_a_peer_never_had_leaves_nothing_there() -> Non
         Announcement(join_uid, [("/", "t", False)]),
     ):
         interest.receive(PeerAnnouncement(2, json.dumps(announcement).encode()))
-    assert core.frontend.context.topics.remote[2] == {}
+    assert context_of(core).topics.remote[2] == {}
 
 
 def test_an_old_value_in_the_queue_does_not_hide_the_retained_one() -> None:

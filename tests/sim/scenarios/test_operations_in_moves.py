@@ -3,6 +3,7 @@
 from node.control.queue_moves import copy_sender
 from node.message.properties import BasicProperties
 from tests.management.api.resources.topology.moves import COUNT, MOVE, Site
+from tests.node.parts import roster_at
 from tests.sim.cutovers import counts_of
 from tests.sim.scenarios.moving import arrive, begin, filled
 from tests.sim.steps import client_of, record_of, step, until, wait
@@ -37,7 +38,7 @@ def test_consumer_goes_on_when_all_nodes_of_the_source_are_drained_during_the_co
         site.apis[staying]("POST", "cluster/drain", {"names": [f"n{node}" for node in leaving]}).status == 200
     )
     assert core.metadata.moves.plans
-    until(cluster, lambda: len(core.host.roster.members) == 3 and not core.metadata.moves.plans, 90_000)
+    until(cluster, lambda: len(roster_at(core).members) == 3 and not core.metadata.moves.plans, 90_000)
     client.amqp.ack(1, 10, multiple=True)
     step(cluster, client, 500)
     assert core.shards[site.target].counts(uid) == (COUNT - 20, 10, 1)

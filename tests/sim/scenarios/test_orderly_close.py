@@ -8,6 +8,7 @@ from node.limits import REQUEUE_TIMEOUT_MS, SHUTDOWN_REQUEUE_TIMEOUT_MS
 from node.protocols.amqp091.wire.methods import BasicAck
 from node.session.delivery.succession import Successions
 from tests.amqp_client import ChannelGone, ClientEvent, ConnectionGone, Received
+from tests.node.parts import known_leader, replica_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import SLOW_MS, slow_down
 from tests.sim.scenarios.gateway import until
@@ -53,7 +54,7 @@ class Scene:
         declare(cluster, client_of(cluster, 1), "q", durable=True)
         self.gid = record_of(cluster).group
         (self.node,) = cluster.gateways(self.gid)
-        self.leader = cluster.cores[self.node].host.handles[self.gid].leader
+        self.leader = known_leader(cluster.cores[self.node], self.gid)
         self.consumer, self.spare = client_of(cluster, self.node), client_of(cluster, self.leader)
         self.consumer.amqp.qos(1, 3)
         self.consumer.amqp.consume(1, "q")
@@ -189,7 +190,7 @@ def test_successor_keeps_an_auto_delete_queue_alive() -> None:
 
 def test_exclusive_queue_can_be_declared_again_at_once() -> None:
     cluster = started()
-    leader = cluster.cores[1].host.groups[0].leader
+    leader = replica_at(cluster.cores[1], 0).leader
     owner, spare = client_of(cluster, leader % 3 + 1), client_of(cluster, leader)
     declare(cluster, owner, "mine", exclusive=True)
 

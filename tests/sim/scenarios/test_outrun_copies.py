@@ -11,6 +11,7 @@ from node.protocols.amqp091.wire import methods
 from node.session.flow_control.copy_limits import CopyLimits
 from node.session.interfaces import CopyOutrun
 from tests.amqp_client import Confirmed, Received, Replied
+from tests.node.parts import context_of, replica_at, snapshot_senders_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.moving import begin, is_at_rest
@@ -75,12 +76,12 @@ def with_queue(arguments=None, nodes: int = 3) -> SimCluster:
     declare(cluster, client_of(cluster, LEADER), "q", arguments, durable=True)
     assert cluster.cores[LEADER].leads(record_of(cluster).group)
     for core in cluster.cores.values():
-        core.host.senders.limit.per_s = COPY_BYTES_PER_S
+        snapshot_senders_of(core).limit.per_s = COPY_BYTES_PER_S
     return cluster
 
 
 def is_limited(cluster: SimCluster) -> bool:
-    return any(cluster.cores[node].frontend.context.throttles.copies.active for node in cluster.running())
+    return any(context_of(cluster.cores[node]).throttles.copies.active for node in cluster.running())
 
 
 def sent_bytes(cluster: SimCluster) -> int:
@@ -104,7 +105,7 @@ def test_only_the_publishers_of_a_moving_queue_are_slowed_and_only_until_it_has_
     _, target = begin(cluster)
     until(cluster, lambda: is_limited(cluster))
     assert flood.is_slowed() and not neighbour.is_slowed()
-    (limit,) = cluster.cores[1].frontend.context.throttles.copies.active.values()
+    (limit,) = context_of(cluster.cores[1]).throttles.copies.active.values()
     assert limit.bucket.per_s > COPY_BYTES_PER_S // 3, "its only publisher gets the whole limit"
     assert [each.activity for each in cluster.cores[LEADER].transfers.running.values()] == [
         Activity.THROTTLING
@@ -158,7 +159,7 @@ def test_group_moves_although_each_of_its_queues_outruns_the_copy():
 
 def test_copy_that_gains_slows_nobody():
     cluster = with_queue()
-    cluster.cores[LEADER].host.senders.limit.per_s = 4 * COPY_BYTES_PER_S
+    snapshot_senders_of(cluster.cores[LEADER]).limit.per_s = 4 * COPY_BYTES_PER_S
     Flood(cluster, 1)
     wait(cluster, 2_500)
     _, target = begin(cluster)
@@ -194,7 +195,7 @@ def test_queue_moves_while_retries_alone_change_its_rows(monkeypatch, bottleneck
         for pair in cluster.world.rules:
             cluster.world.rules[pair].delay_ms = (60, 60)
     else:
-        cluster.cores[LEADER].host.senders.limit.per_s = 20_000
+        snapshot_senders_of(cluster.cores[LEADER]).limit.per_s = 20_000
     _, target = begin(cluster)
     until(cluster, lambda: record_of(cluster).group == target)
 
@@ -226,7 +227,7 @@ def outrun_replica(monkeypatch):
         for pair in ((LEADER, 3), (3, LEADER)):
             cluster.world.rules[pair].delay_ms = (50, 50)
         cluster.world.start(3)
-        until(cluster, lambda: cluster.cores[LEADER].host.senders.transfers)
+        until(cluster, lambda: snapshot_senders_of(cluster.cores[LEADER]).transfers)
         yield cluster, flood
 
 
@@ -234,7 +235,7 @@ def outrun_replica(monkeypatch):
 def test_replica_catches_up_over_a_slow_link(outrun_replica, monkeypatch, pinned):
     monkeypatch.setattr(snapshot_senders, "SKIPPED_CHECKPOINTS_MAX", pinned)
     cluster, flood = outrun_replica
-    raft = cluster.cores[LEADER].host.groups[record_of(cluster).group].raft
+    raft = replica_at(cluster.cores[LEADER], record_of(cluster).group).raft
     until(cluster, lambda: raft.is_peer_caught_up(3), 40_000)
     assert is_limited(cluster)
     for pair in ((LEADER, 3), (3, LEADER)):

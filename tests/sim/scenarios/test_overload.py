@@ -11,6 +11,7 @@ from cluster.replication.envelope import Health
 from cluster.timeouts import SESSION_GRACE_MS
 from node.session.interfaces import Write
 from tests.amqp_client import Confirmed
+from tests.node.parts import health_of, host_of
 from tests.sim.faults.slowness import Slowness
 from tests.sim.scenarios.starving import starve, watch, with_queue
 from tests.sim.steps import close_reason, flags, publish, step
@@ -87,7 +88,7 @@ def test_node_that_is_cut_off_from_slow_nodes_still_sends_its_clients_away() -> 
 
 def test_only_a_slow_majority_gains_time_and_only_while_it_is_slow() -> None:
     watched = watch(3)
-    overloads = [core.host.health.overload for core in watched.cluster.cores.values()]
+    overloads = [health_of(core).overload for core in watched.cluster.cores.values()]
     one = starve(watched, [1], stop_ms=700)
     watched.run(3_000)
     assert not any(each.extra_grace_ms or each.is_busy for each in overloads)
@@ -108,7 +109,7 @@ def test_starved_node_yields_only_to_nodes_that_get_more(
     """The peers are punctual either way."""
     watched = watch(3)
     world, begun_ms = watched.cluster.world, watched.cluster.world.now_ms
-    stalls = {node: core.host.health.stalls for node, core in watched.cluster.cores.items()}
+    stalls = {node: health_of(core).stalls for node, core in watched.cluster.cores.items()}
     for node, percent in {1: 10, 2: peers_percent, 3: peers_percent}.items():
         stalls[node]._processor_ms = lambda used=percent: tuple(
             (world.now_ms - begun_ms) * each // 100 for each in (used, 100 - used)
@@ -117,7 +118,7 @@ def test_starved_node_yields_only_to_nodes_that_get_more(
     if way == "pauses":
         starve(watched, [1], stop_ms=1_500)
     else:
-        world.on_step.append(lambda: setattr(watched.cluster.cores[1].host.budget, "is_behind", True))
+        world.on_step.append(lambda: setattr(host_of(watched.cluster.cores[1]).budget, "is_behind", True))
     watched.run(8_000)
     assert (Health.STALLED in stalls[1].health) is is_stalled
 

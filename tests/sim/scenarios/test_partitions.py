@@ -9,6 +9,7 @@ from cluster.replication.envelope import Health, HealthReport
 from node.session.frontend import CUT_OFF_TEXT
 from tests.amqp_client import ConnectionReady
 from tests.management.simulated_status import status_of
+from tests.node.parts import handles_of, health_of, host_of, replica_at, transients_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import cut
 from tests.sim.steps import (
@@ -61,7 +62,7 @@ def test_cold_start_works_however_long_the_first_node_is_alone():
     cluster.crash(2)
     cluster.crash(3)
     wait(cluster, 8_000)
-    assert cluster.cores[1].host.health.availability.readiness is Readiness.NO_MAJORITY
+    assert health_of(cluster.cores[1]).availability.readiness is Readiness.NO_MAJORITY
     cluster.world.start(3)
     wait(cluster, 2_000)
     client = SimClient(cluster, 1)
@@ -126,7 +127,7 @@ def test_end_of_a_broken_link_that_leads_for_a_moment_ends_no_session_of_the_oth
         step(cluster, client, 50)
     cut(cluster, (1, 2))
     wait(cluster, 12_000)
-    cluster.cores[3].host.balancer.transfer_leadership()
+    host_of(cluster.cores[3]).balancer.transfer_leadership()
     wait(cluster, 6_000)
     assert leaders(cluster) == {3}
     assert [close_reason(client) for client in clients] == [[], []]
@@ -137,34 +138,34 @@ def test_node_that_dies_in_silence_is_no_partition():
     cluster.world.pause(2)
     for _ in range(60):
         wait(cluster, 100)
-        assert not cluster.cores[1].host.health.detector.broken
-        assert not cluster.cores[3].host.health.detector.broken
+        assert not health_of(cluster.cores[1]).detector.broken
+        assert not health_of(cluster.cores[3]).detector.broken
 
 
 def test_node_that_reaches_a_majority_but_no_voter_of_a_shard_sends_its_clients_away():
     cluster = started(nodes=7, shards=1)
     wait(cluster, 8_000)  # until the added shards are placed
-    metadata, *shards = (handle.configuration.voters for handle in cluster.cores[1].host.handles.values())
+    metadata, *shards = (handle.configuration.voters for handle in handles_of(cluster.cores[1]).values())
     # Node 1 keeps a majority of the metadata's voters.
     shard = next(each for each in shards if 1 not in each and len(set(metadata) - set(each)) >= 3)
     client = client_of(cluster, 1)
     cut(cluster, *[(1, voter) for voter in shard])
     wait(cluster, 12_000)
     assert [code for code, _ in close_reason(client)] == [320]
-    cut_off = [n for n, core in cluster.cores.items() if core.host.health.availability.readiness.is_cut_off]
+    cut_off = [n for n, core in cluster.cores.items() if health_of(core).availability.readiness.is_cut_off]
     assert cut_off == [1]
 
 
 def test_five_nodes_with_three_replicas_survive_one_failure_and_serve_the_rest_after_two():
     cluster = started(nodes=5, shards=5)
-    availability = cluster.cores[1].host.health.availability
+    availability = health_of(cluster.cores[1]).availability
     assert availability.failures_tolerated() == 1
     cluster.crash(4)
     wait(cluster, 1_000)
     assert availability.failures_tolerated() == 0
     cluster.crash(5)
     wait(cluster, 15_000)
-    assert [cluster.cores[n].host.health.availability.readiness for n in (1, 2, 3)] == [Readiness.SERVING] * 3
+    assert [health_of(cluster.cores[n]).availability.readiness for n in (1, 2, 3)] == [Readiness.SERVING] * 3
 
 
 def test_node_may_stop_only_while_the_others_have_a_majority_without_it():
@@ -200,7 +201,7 @@ def test_node_that_is_too_full_to_catch_up_counts_for_no_majority():
     cluster.world.start(3)
     wait(cluster, 7_000)
     assert status_of(cluster, 2, {}).unstoppable_reason().endswith("n3 recovers its data")
-    assert cluster.cores[3].host.health.availability.readiness.is_cut_off
+    assert health_of(cluster.cores[3]).availability.readiness.is_cut_off
     cluster.world.nodes[3].disk.is_full = False
     wait(cluster, 3_000)
     assert status_of(cluster, 2, {}).unstoppable_reason() is None
@@ -221,13 +222,13 @@ def test_shortage_of_one_node_blocks_the_publishers_of_all(shortage, reason, ala
     if is_link_broken:
         cut(cluster, (1, 2))
         wait(cluster, 6_000)
-    cluster.cores[2].host.health.set_shortage(shortage)
+    health_of(cluster.cores[2]).set_shortage(shortage)
     wait(cluster, 200)
     publish(cluster, client, "q")
     assert cluster.cores[1].frontend._context.pressure.shortage == f"{reason} on node n2"
     assert alarm in alarms(cluster, 1)
     assert publish(cluster, client, "q") == []
-    cluster.cores[2].host.health.set_shortage(Health(0))
+    health_of(cluster.cores[2]).set_shortage(Health(0))
     assert publish(cluster, client, "q") == [True, True]
 
 
@@ -240,19 +241,19 @@ def test_late_report_does_not_end_a_shortage():
         for node, envelope in received
         if (envelope.sender, node) == (2, 1) and HealthReport in map(type, envelope.peer_messages)
     )
-    cluster.cores[2].host.health.set_shortage(Health.LOW_ON_DISK)
+    health_of(cluster.cores[2]).set_shortage(Health.LOW_ON_DISK)
     wait(cluster, 1_000)
     cluster.cores[1].receive(late)
-    assert cluster.cores[1].host.health.detector.shortages() == {2: Health.LOW_ON_DISK}
+    assert health_of(cluster.cores[1]).detector.shortages() == {2: Health.LOW_ON_DISK}
 
 
 def test_shortage_ends_with_its_node():
     cluster = started()
-    cluster.cores[2].host.health.set_shortage(Health.LOW_ON_DISK)
+    health_of(cluster.cores[2]).set_shortage(Health.LOW_ON_DISK)
     wait(cluster, 200)
     cluster.crash(2)
     wait(cluster, 200)
-    assert cluster.cores[1].host.health.detector.shortages() == {}
+    assert health_of(cluster.cores[1]).detector.shortages() == {}
 
 
 @pytest.mark.parametrize("way", ["direct", "lossy", "relayed"])
@@ -327,7 +328,7 @@ def test_message_for_an_exclusive_queue_out_of_reach_is_refused():
     cluster = started()
     owner, other = client_of(cluster, 1), client_of(cluster, 2)
     declare(cluster, owner, "own", exclusive=True)
-    cluster.cores[3].host.transients.receive_batch = lambda node, batch: None
+    transients_of(cluster.cores[3]).receive_batch = lambda node, batch: None
     cut(cluster, (1, 2))
     assert publish(cluster, other, "own", ms=12_000) == [False]
     assert owner.is_open
@@ -344,7 +345,7 @@ def test_returning_node_does_not_deliver_what_others_have_delivered(away, takes)
     slow.amqp.consume(1, "q") if takes == "consume" else slow.amqp.get(1, "q")
     slow.flush()
     record = cluster.cores[1].metadata.topology.queue("/", "q")
-    raft = cluster.cores[1].host.groups[record.group].raft
+    raft = replica_at(cluster.cores[1], record.group).raft
     before = raft.last_index
     while raft.last_index == before:
         world.run(steps=1)

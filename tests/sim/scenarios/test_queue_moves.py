@@ -13,6 +13,7 @@ from node.control.queue_moves.transfers import Transfer
 from node.protocols.amqp091.wire import methods
 from node.session.topology.moving_queues import MovingQueues
 from tests.amqp_client import ChannelGone, Received
+from tests.node.parts import known_leader, replica_at
 from tests.sim import workloads
 from tests.sim.scenarios.moving import Stream, begin, holders, is_at_rest, with_queue
 from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
@@ -60,7 +61,7 @@ def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
     cluster, _ = with_queue()
     uid, source = record_of(cluster).uid, record_of(cluster).group
     gid = {"source": source, "target": source % 2 + 1, "metadata": 0}[victim]
-    leader = cluster.cores[1].host.handles[gid].leader
+    leader = known_leader(cluster.cores[1], gid)
     publishing, consuming = [node for node in (1, 2, 3) if node != leader]
     stream = Stream(client_of(cluster, publishing), client_of(cluster, consuming), period_ms=20)
     wait(cluster, 100)
@@ -92,7 +93,7 @@ def test_move_ends_by_itself_when_a_leader_crashes(after, victim):
 def test_consumer_whose_node_dies_during_the_move_gets_no_messages(is_restarted):
     cluster, _ = with_queue()
     uid, source = record_of(cluster).uid, record_of(cluster).group
-    leader = cluster.cores[1].host.handles[source].leader
+    leader = known_leader(cluster.cores[1], source)
     doomed = client_of(cluster, leader % 3 + 1)
     doomed.amqp.consume(1, "q", "c", arguments={"x-priority": 9})
     step(cluster, doomed, 100)
@@ -137,8 +138,8 @@ def test_consumer_stays_although_its_node_has_no_epoch_in_the_target_yet(cut_ms)
     cluster, _ = with_queue()
     source = record_of(cluster).group
     target = source % 2 + 1
-    node, leader = (cluster.cores[1].host.handles[gid].leader for gid in (METADATA_GROUP, target))
-    origins = cluster.cores[leader].host.groups[target].origins
+    node, leader = (known_leader(cluster.cores[1], gid) for gid in (METADATA_GROUP, target))
+    origins = replica_at(cluster.cores[leader], target).origins
     cluster.crash(node)
     until(cluster, lambda: node not in dict(origins.alive()))
     cluster.world.start(node)
@@ -159,7 +160,7 @@ def test_consumer_stays_although_its_node_has_no_epoch_in_the_target_yet(cut_ms)
 
 def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     cluster, client = with_queue()
-    leader = cluster.cores[1].host.handles[record_of(cluster).group].leader
+    leader = known_leader(cluster.cores[1], record_of(cluster).group)
     monkeypatch.setattr(cluster.cores[leader].mover, "_advance", lambda *_: None)
     monkeypatch.setattr(Transfer, "_have_all_stopped", lambda *_: False)  # so it sends no seal
     stream = Stream(client, client, period_ms=50)

@@ -19,6 +19,7 @@ from node.control.reconciler import Reconciler
 from node.core import NodeCore
 from node.session.pending_requests import Script, Task
 from tests.amqp_client import Received
+from tests.node.parts import groups_of, health_of, host_of, membership_of, replica_at, requests_of, roster_at
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.steps import client_of, declare, leaders, publish, step, wait
@@ -44,7 +45,7 @@ def until(cluster: SimCluster, holds: Callable[[], object], ms_max: int) -> None
 
 def replicas(cluster: SimCluster, without: int = 0) -> list[Group]:
     running = [node for node, sim in cluster.world.nodes.items() if sim.process and node != without]
-    return [group for node in running for group in cluster.cores[node].host.groups.values()]
+    return [group for node in running for group in groups_of(cluster.cores[node]).values()]
 
 
 def awake(cluster: SimCluster) -> set[int]:
@@ -87,7 +88,7 @@ def count_calls(monkeypatch: pytest.MonkeyPatch, *methods: tuple[type, str]) -> 
 
 def fall_asleep(cluster: SimCluster, node: int) -> None:
     """Until just after a beat."""
-    host = cluster.cores[node].host
+    host = host_of(cluster.cores[node])
     until(cluster, lambda: host.idle_mode.ticks_to_sleep == host.quiescence.period_ticks - 1, 10_000)
 
 
@@ -97,14 +98,14 @@ def test_an_idle_node_has_two_ticks_a_second_and_a_pass_in_five_seconds(
 ) -> None:
     cluster = idle_cluster(nodes)
     client = client_of(cluster, 1)
-    until(cluster, lambda: all(core.host.idle_mode.is_deep for core in cluster.cores.values()), 30_000)
+    until(cluster, lambda: all(host_of(core).idle_mode.is_deep for core in cluster.cores.values()), 30_000)
     calls = count_calls(monkeypatch, (NodeCore, "tick"), (Reconciler, "start_pass"), (Quiescence, "_sweep"))
     ticks = cluster.cores[1].clock.ticks
     wait(cluster, 10_000)
     assert calls.pop("tick") - 20 * nodes in (0, 1), "the client's timer may have one"
     assert calls == {"start_pass": 2 * nodes, "_sweep": 2 * nodes}
     assert cluster.cores[1].clock.ticks - ticks == 10_000 // TICK_MS
-    assert client.is_open and not any(core.host.health.detector.pause_ms for core in cluster.cores.values())
+    assert client.is_open and not any(health_of(core).detector.pause_ms for core in cluster.cores.values())
 
 
 def test_a_tick_of_a_busy_node_asks_only_the_machines_that_have_changed(
@@ -131,7 +132,7 @@ def test_a_timer_that_is_set_during_a_sleep_fires_on_time(time_ms: int) -> None:
 
     def begin() -> None:
         world.rouse(world.nodes[1])
-        core.frontend.context.requests.run(sleep)
+        requests_of(core).run(sleep)
 
     fall_asleep(cluster, 1)
     due_ms = world.now_ms + 210 + time_ms
@@ -142,7 +143,7 @@ def test_a_timer_that_is_set_during_a_sleep_fires_on_time(time_ms: int) -> None:
 
 def test_a_sleeping_node_measures_each_pause_after_the_first_and_reports_a_shortage_at_once() -> None:
     cluster = idle_cluster()
-    hosts = [core.host for core in cluster.cores.values()]
+    hosts = [host_of(core) for core in cluster.cores.values()]
     fall_asleep(cluster, 1)
     for pause_ms in (600, 300):
         cluster.world.pause(1)
@@ -163,19 +164,19 @@ def test_a_node_in_deep_rest_replaces_a_silent_leader_in_time() -> None:
     cluster = idle_cluster()
     until(
         cluster,
-        lambda: all(core.host.idle_mode.skips_group_passes for core in cluster.cores.values()),
+        lambda: all(host_of(core).idle_mode.skips_group_passes for core in cluster.cores.values()),
         30_000,
     )
     cluster.world.isolate(1)
     wait(cluster, FAILOVER_MS_MAX)
     assert all(group.leader != 1 for group in replicas(cluster, without=1))
-    assert len(cluster.cores[1].host.health.leases.lapsed) == SHARDS + 1
+    assert len(health_of(cluster.cores[1]).leases.lapsed) == SHARDS + 1
     assert not cluster.cores[1].lease.is_valid
 
 
 def test_a_lease_lapses_with_the_next_tick_although_all_nodes_are_well() -> None:
     cluster = idle_cluster()
-    host = cluster.cores[1].host
+    host = host_of(cluster.cores[1])
     fall_asleep(cluster, 1)
     group = next(group for group in host.groups.values() if not group.leads)
     group.wake()
@@ -243,7 +244,7 @@ def test_a_restarted_node_learns_the_leaders_and_commit_indexes_without_any_clie
     cluster = idle_cluster()
     cluster.world.crash(3)
     cluster.world.start(3)
-    until(cluster, lambda: not cluster.cores[3].host.health.leases.lapsed, 1_000)
+    until(cluster, lambda: not health_of(cluster.cores[3]).leases.lapsed, 1_000)
     until(cluster, lambda: not awake(cluster), 10_000)
     assert len({(group.id, group.applied) for group in replicas(cluster)}) == SHARDS + 1
 
@@ -263,14 +264,14 @@ def test_a_follower_that_missed_the_last_entry_keeps_its_group_awake() -> None:
     declare(cluster, client, "q", durable=True)
     record = cluster.cores[1].metadata.topology.queue("/", "q")
     assert record is not None
-    leader = cluster.cores[1].host.groups[record.group]
+    leader = replica_at(cluster.cores[1], record.group)
     late = next(node for node in (2, 3) if node != leader.leader)
     until(cluster, lambda: not awake(cluster), 5_000)
     cluster.world.cut(leader.leader, late)
     assert publish(cluster, client, "q", ms=700) == [True]
     assert record.group in awake(cluster)
     cluster.world.heal()
-    until(cluster, lambda: cluster.cores[late].host.groups[record.group].applied == leader.applied, 500)
+    until(cluster, lambda: replica_at(cluster.cores[late], record.group).applied == leader.applied, 500)
 
 
 def test_lost_late_and_doubled_beats_depose_no_leader() -> None:
@@ -315,6 +316,6 @@ def test_a_message_expires_on_time_in_an_idle_cluster(flags: dict[str, bool], tt
 
 def test_quiescent_groups_change_their_members() -> None:
     cluster = idle_cluster()
-    cluster.cores[2].host.membership.requests.submit(lambda roster: set_replicas(roster, 1), lambda _: None)
-    until(cluster, lambda: cluster.cores[2].host.roster.voter_count == 1, 300)
+    membership_of(cluster.cores[2]).requests.submit(lambda roster: set_replicas(roster, 1), lambda _: None)
+    until(cluster, lambda: roster_at(cluster.cores[2]).voter_count == 1, 300)
     until(cluster, lambda: cluster.is_placed() and not awake(cluster), 30_000)

@@ -3,6 +3,7 @@
 import pytest
 
 from cluster.types import METADATA_GROUP
+from tests.node.parts import replica_at, replica_set_of
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.rebuilds import rebuild
 from tests.sim.steps import client_of, declare, publish, wait
@@ -29,7 +30,7 @@ def restart_without(cluster: SimCluster, losses: dict[int, int]) -> None:
 
 
 def contents(cluster: SimCluster) -> list[object]:
-    machines = [core.host.groups[SHARD].machine for core in cluster.cores.values()]
+    machines = [replica_at(core, SHARD).machine for core in cluster.cores.values()]
     return [(set(machine.queue_uids()), sorted(machine.live())) for machine in machines]
 
 
@@ -81,5 +82,5 @@ def test_all_nodes_recover_different_groups_at_once():
     wait(cluster, 1_500)
     declare(cluster, client_of(cluster, 1), "q", durable=True)
     restart_without(cluster, {1: 0, 2: 1, 3: 2})
-    assert not any(core.host.replicas.count_unrecovered() for core in cluster.cores.values())
+    assert not any(replica_set_of(core).count_unrecovered() for core in cluster.cores.values())
     assert publish(cluster, client_of(cluster, 1), "q") == [True]

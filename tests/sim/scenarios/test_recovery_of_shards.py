@@ -9,6 +9,7 @@ from cluster.replication.envelope import Envelope
 from cluster.roster import Placement, Roster
 from node.broker.metadata.changes import declare_queue
 from tests.amqp_client import Received
+from tests.node.parts import groups_of, handles_of, replica_at
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import lose, restart
 from tests.sim.recovery import depths, recover, shown_at
@@ -64,7 +65,7 @@ def test_shard_that_has_lost_all_replicas_goes_on_empty_and_other_clients_notice
 def test_half_copied_replica_is_the_source_if_there_is_no_other() -> None:
     cluster = placed(5, replicas=1)
     uid, gid = queue_at(cluster, 1, "q")
-    copied = cluster.cores[1].host.groups[gid].applied
+    copied = replica_at(cluster.cores[1], gid).applied
     assert publish(cluster, client_of(cluster, 1), "q", 2) == [True] * 2
 
     def cut_short(_sim: SimNode, envelope: Envelope) -> None:
@@ -77,7 +78,7 @@ def test_half_copied_replica_is_the_source_if_there_is_no_other() -> None:
     wait(cluster, 2_000)
     lose(cluster, 1)
     cluster.world.on_send.remove(cut_short)
-    (copier,) = [node for node, core in cluster.cores.items() if gid in core.host.groups]
+    (copier,) = [node for node, core in cluster.cores.items() if gid in groups_of(core)]
     assert gid in cluster.cores[copier].relayed
     (planned,) = [each for each in shown_at(cluster, 3, "n1")["groups"] if each["group"] == gid]
     assert (planned["source"], planned["loss"]) == (f"n{copier}", "unknown")
@@ -94,7 +95,7 @@ def test_restarted_shard_is_copied_only_to_the_nodes_that_should_have_it() -> No
     lose(cluster, *lost)
     having: set[int] = set()
     cluster.world.on_turn.append(
-        lambda sim, _: having.update([sim.id] if gid in cluster.cores[sim.id].host.groups else [])
+        lambda sim, _: having.update([sim.id] if gid in groups_of(cluster.cores[sim.id]) else [])
     )
     recover(cluster, source, *names(tuple(lost)))
     run_until(cluster, cluster.is_placed)
@@ -105,8 +106,8 @@ def test_restarted_shard_is_copied_only_to_the_nodes_that_should_have_it() -> No
 def test_shard_that_the_survivor_has_only_in_its_log_stays() -> None:
     """The log also has a queue of that shard. The survivor does not know that either entry is committed."""
     cluster = placed(3, replicas=3)
-    survivor = cluster.cores[1].host.groups[0].raft.leader % 3 + 1
-    known, gid = cluster.cores[survivor].host.groups[0].raft.commit, cluster.roster.shard_count + 1
+    survivor = replica_at(cluster.cores[1], 0).raft.leader % 3 + 1
+    known, gid = replica_at(cluster.cores[survivor], 0).raft.commit, cluster.roster.shard_count + 1
     lost = tuple(node for node in cluster.running() if node != survivor)
 
     def hide_commits(_sim: SimNode, envelope: Envelope) -> None:
@@ -129,7 +130,7 @@ def test_shard_that_the_survivor_has_only_in_its_log_stays() -> None:
     assert cluster.cores[lost[0]].metadata.topology.queue("/", "q").group == gid
     lose(cluster, *lost)
     cluster.world.on_send.remove(hide_commits)
-    assert gid not in cluster.cores[survivor].host.handles
+    assert gid not in handles_of(cluster.cores[survivor])
 
     at_risk = recover(cluster, survivor, *names(lost))["queues_at_risk"]
     assert at_risk == [{"vhost": "/", "name": "q", "shard": gid, "loses_all": True}]

@@ -5,6 +5,7 @@ import pytest
 from node.broker.effects import Overflowed, Reply
 from node.broker.queues import commands
 from tests.broker.queues.driver import enqueue
+from tests.node.parts import groups_of, host_of, replica_at, replica_set_of, roster_at
 from tests.relay.samples import record
 from tests.sim.cluster import SimCluster, divert_effects
 from tests.sim.scenarios.gateway import Scene, until
@@ -36,7 +37,7 @@ def test_channel_leaves_no_gap_when_an_epoch_ends_between_two_reads() -> None:
     assert publish(cluster, client, "q") == [True]
     client.amqp.publish(1, "", "q", b"ends with the epoch")
     core.frontend.receive(client.conn, client.amqp.data_to_send())
-    core.host.gateways.reset([scene.gid])
+    host_of(core).gateways.reset([scene.gid])
     client.amqp.publish(1, "", "q", b"must not overtake it")
     core.frontend.receive(client.conn, client.amqp.data_to_send())
     wait(cluster, 1_000)
@@ -81,15 +82,15 @@ def test_consumers_keep_their_messages_while_replicas_are_deleted_and_created_ag
 
 def test_added_shard_serves_although_a_founder_loses_its_disk_at_once() -> None:
     cluster = SimCluster(1, nodes=4, shards=1)
-    until(cluster, lambda: any(core.host.roster.added_shards for core in cluster.cores.values()))
+    until(cluster, lambda: any(roster_at(core).added_shards for core in cluster.cores.values()))
     founder = cluster.roster.added_shards[0][0]
     until(cluster, lambda: cluster.world.nodes[founder].disk.durable[2].last)
     cluster.crash(founder)
     cluster.resync(cluster.world.nodes[founder])
     cluster.world.start(founder)
-    until(cluster, lambda: 2 in cluster.cores[founder].host.groups)
-    assert cluster.cores[founder].host.groups[2].raft.recovering, "it may have voted"
-    until(cluster, lambda: cluster.is_placed() and not cluster.cores[founder].host.replicas.is_recovering)
+    until(cluster, lambda: 2 in groups_of(cluster.cores[founder]))
+    assert replica_at(cluster.cores[founder], 2).raft.recovering, "it may have voted"
+    until(cluster, lambda: cluster.is_placed() and not replica_set_of(cluster.cores[founder]).is_recovering)
 
 
 def test_next_leader_reports_an_overflow_that_asked_for_no_reply() -> None:

@@ -4,6 +4,7 @@ import pytest
 
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
+from tests.node.parts import groups_of, replica_at
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import restart_all
@@ -42,7 +43,7 @@ def with_message(cluster: SimCluster) -> list[str]:
 def test_nothing_expires_and_no_leader_spins_even_after_a_restart() -> None:
     cluster = retired()
     restart_all(cluster)
-    groups = cluster.cores[1].host.groups.values()
+    groups = groups_of(cluster.cores[1]).values()
     applied = sum(group.applied for group in groups)
     wait(cluster, 2_000)
     assert with_message(cluster) == list(QUEUES)
@@ -59,7 +60,7 @@ def test_time_goes_on_when_it_serves_again(is_interrupted: bool, monkeypatch: py
     wait(cluster, 500)
     if is_interrupted:
         for core in cluster.cores.values():
-            core.host.groups[METADATA_GROUP].compactor.request_checkpoint()
+            replica_at(core, METADATA_GROUP).compactor.request_checkpoint()
         wait(cluster, 1_000)
         restart_all(cluster)
     assert with_message(cluster) == []

@@ -5,6 +5,7 @@ import copy
 import pytest
 
 from cluster.replication import incarnations
+from tests.node.parts import backups_of
 from tests.sim.backups import Taken, begin, finish
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import restart_all
@@ -12,7 +13,7 @@ from tests.sim.steps import client_of, publish, step, with_messages
 
 
 def increment(cluster: SimCluster, base: Taken) -> Taken:
-    backup = cluster.cores[1].host.backups.begin(cluster_id="c", cluster_name="c", base=base.as_base())
+    backup = backups_of(cluster.cores[1]).begin(cluster_id="c", cluster_name="c", base=base.as_base())
     return finish(cluster, 1, backup, Taken(dict(base.entries)))
 
 

@@ -6,6 +6,7 @@ import pytest
 
 from cluster.membership.roster_changes import set_replicas
 from cluster.roster import State
+from tests.node.parts import host_of
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.members import drain, settle
 from tests.sim.steps import wait
@@ -26,7 +27,7 @@ class Probes:
     def _probe(self) -> None:
         world = self._cluster.world
         for node in self._cluster.roster.ids(State.ACTIVE):
-            host = self._cluster.cores[node].host
+            host = host_of(self._cluster.cores[node])
             for gid, group in host.handles.items():
                 if gid > self._cluster.shards and not group.pipeline.applied:
                     continue  # a new shard gets no queue before its first election

@@ -10,6 +10,7 @@ from cluster.replication.group import Group
 from cluster.replication.turn import GroupOutput
 from cluster.roster import Placement
 from tests.amqp_client import Received
+from tests.node.parts import host_of, known_leader, replica_at, replica_set_of
 from tests.sim.cluster import SimClient, SimCluster
 from tests.sim.faults.scripted import set_delay
 from tests.sim.scenarios.steady_load import Publisher, connected
@@ -84,12 +85,12 @@ def test_lost_message_is_given_up_while_a_new_replica_waits_for_it(monkeypatch: 
     shard = with_lost_message()
     for _ in range(2):
         for node in shard.voters:
-            shard.cluster.cores[node].host.groups[SHARD].compact_soon()
+            replica_at(shard.cluster.cores[node], SHARD).compact_soon()
         shard.run(200)
     staying = next(node for node in shard.voters if node != shard.leader)
     shard.plan((shard.leader, staying, shard.gateways[0]), monkeypatch)
     shard.run(2_000)
-    assert shard.cluster.cores[shard.gateways[0]].host.groups[SHARD].raft.recovering
+    assert replica_at(shard.cluster.cores[shard.gateways[0]], SHARD).raft.recovering
     assert shard.consume(shard.leader, GIVE_UP_MS + 5_000) == [b"intact"]
 
 
@@ -109,10 +110,10 @@ def test_lost_store_has_not_recovered_while_it_may_vote_in_a_shard_without_a_lea
     for node in (leaving, staying[0]):
         cluster.world.start(node)
     shard.run(5_000)
-    host = cluster.cores[leaving].host
+    host = host_of(cluster.cores[leaving])
     assert not any(group.raft.recovering for group in host.groups.values())
     assert host.replicas.count_unrecovered() == 1
-    assert cluster.cores[shard.gateways[1]].host.replicas.count_unrecovered() == 0
+    assert replica_set_of(cluster.cores[shard.gateways[1]]).count_unrecovered() == 0
 
 
 @pytest.mark.long
@@ -122,10 +123,10 @@ def test_gateway_follows_a_shard_whose_voters_have_got_older_stores_back() -> No
     world, gateway = shard.cluster.world, shard.gateways[0]
     copies = {node: world.nodes[node].disk.copy().images[SHARD] for node in shard.voters}
     for _ in range(3):
-        shard.cluster.cores[shard.leader].host.balancer.transfer_leadership()
+        host_of(shard.cluster.cores[shard.leader]).balancer.transfer_leadership()
         shard.cluster.world.wake(world.nodes[shard.leader])
         shard.publish(gateway, b"taken back")
-        shard.leader = shard.cluster.cores[gateway].host.handles[SHARD].leader
+        shard.leader = known_leader(shard.cluster.cores[gateway], SHARD)
     for node, image in copies.items():
         shard.cluster.crash(node)
         disk = world.nodes[node].disk
@@ -139,7 +140,7 @@ def test_gateway_follows_a_shard_whose_voters_have_got_older_stores_back() -> No
 def test_full_node_forms_no_group_for_a_new_replica() -> None:
     shard = Shard()
     node = shard.gateways[0]
-    disk, replicas = shard.cluster.world.nodes[node].disk, shard.cluster.cores[node].host.replicas
+    disk, replicas = shard.cluster.world.nodes[node].disk, replica_set_of(shard.cluster.cores[node])
     del disk.images[SHARD]  # as if the shard had been added
     disk.is_full = True
     assert replicas.create(SHARD) is None and SHARD not in disk.groups()

@@ -8,6 +8,7 @@ from cluster.cluster_time import TICK_MS
 from cluster.membership.availability import Readiness
 from cluster.raft.membership import MembershipChange, Operation
 from cluster.replication.group import Group
+from tests.node.parts import directory_of, groups_of, health_of, host_of, membership_of, replica_at
 from tests.sim.cluster import SimCluster
 from tests.sim.limits import Limits
 from tests.sim.scenarios.gateway import until
@@ -56,7 +57,7 @@ def test_transfer_to_a_node_that_has_yet_to_apply_a_membership_change() -> None:
     assert old is not None
     target = next(node for node in old.configuration.voters if node != old.node)
     (learner,) = cluster.gateways(1)
-    cluster.cores[old.node].host.membership.tick = lambda _: None  # it would take the change back
+    membership_of(cluster.cores[old.node]).tick = lambda _: None  # it would take the change back
     index = old.raft.propose_membership(MembershipChange(((Operation.ADD_LEARNER, learner),)))
     old.touch()
     cluster.world.nodes[old.node].sync_ms = (50, 50)
@@ -76,7 +77,7 @@ def test_clients_stay_while_one_leadership_after_the_other_moves() -> None:
     """The voters lack some lease all the time, but none for long. A node without replicas keeps all of its leases."""
     cluster = placed(4, 20)
     for core in cluster.cores.values():
-        core.host.balancer.rebalance = lambda *_: None
+        host_of(core).balancer.rebalance = lambda *_: None
     idle = 4
     moving = list(cluster.cores[idle].relayed)
     clients = [client_of(cluster, node) for node in (1, 2, 3)]
@@ -87,7 +88,7 @@ def test_clients_stay_while_one_leadership_after_the_other_moves() -> None:
         if (leader := leader_of(cluster, next(gids))) is not None and not leader.raft.transferee:
             transfer(cluster, leader, leader.node % 3 + 1)
         wait(cluster, 250)
-        assert {core.host.health.availability.readiness for core in cluster.cores.values()} == {
+        assert {health_of(core).availability.readiness for core in cluster.cores.values()} == {
             Readiness.SERVING
         }
     assert all(client.is_open for client in clients)
@@ -98,7 +99,7 @@ def test_added_shard_elects_although_all_its_founders_crash_first(moment: str) -
     cluster = SimCluster(1, nodes=4, shards=1)
 
     def replicas() -> list[Group]:
-        return [core.host.groups[2] for core in cluster.cores.values() if 2 in core.host.groups]
+        return [replica_at(core, 2) for core in cluster.cores.values() if 2 in groups_of(core)]
 
     has_come = {
         "planned": lambda: cluster.roster.added_shards,
@@ -113,6 +114,6 @@ def test_added_shard_elects_although_all_its_founders_crash_first(moment: str) -
     for node in founders:
         cluster.world.start(node)
     until(cluster, lambda: cluster.roster.added_shards and cluster.is_placed())
-    streams = [core.host.directory[2].pipeline for core in cluster.cores.values()]
+    streams = [directory_of(core)[2].pipeline for core in cluster.cores.values()]
     until(cluster, lambda: all(stream.applied for stream in streams))
     assert leader_of(cluster, 2) is not None

@@ -9,6 +9,7 @@ from cluster.replication.envelope import Health
 from tests.amqp_client import Received
 from tests.management.advice import command_in
 from tests.management.watched import Watched
+from tests.node.parts import groups_of, handles_of, health_of, host_of, membership_of
 from tests.sim.scenarios.starving import starve, watch, with_queue
 from tests.sim.steps import client_of, close_reason, declare, leaders, publish, step
 from tests.sim.world import LinkRules
@@ -18,14 +19,14 @@ LONG = pytest.mark.long
 
 
 def terms(watched: Watched) -> list[int]:
-    return [handle.term for handle in watched.cluster.cores[1].host.handles.values()]
+    return [handle.term for handle in handles_of(watched.cluster.cores[1]).values()]
 
 
 def share_processor(watched: Watched, *percents: int) -> None:
     """From now on, n1 uses the processor and waits for it for these shares of the time."""
     world = watched.cluster.world
     begun_ms = world.now_ms
-    watched.cluster.cores[1].host.health.stalls._processor_ms = lambda: tuple(
+    health_of(watched.cluster.cores[1]).stalls._processor_ms = lambda: tuple(
         (world.now_ms - begun_ms) * each // 100 for each in percents
     )
 
@@ -63,7 +64,7 @@ def test_leader_that_cannot_transfer_steps_down() -> None:
     watched = watch(4)
     cluster, (clients, sick) = watched.cluster, with_queue(watched)
     cluster.world.stall_disk(sick)
-    for group in cluster.cores[sick].host.groups.values():
+    for group in groups_of(cluster.cores[sick]).values():
         if group.raft.leadership is not None:
             group.raft.leadership.pending_change_index = group.raft.last_index + 1
     assert publish(cluster, clients[sick % 4 + 1], "q", ms=6_000) == [True]
@@ -83,9 +84,9 @@ def test_follower_with_stalled_disk_gives_up_its_messages_and_piles_up_nothing()
     step(cluster, clients[leader], 7_000)
     assert any(isinstance(event, Received) for event in clients[leader].events)
     assert "warren drain" not in watched.alarms(leader)["peer_slow_disk"], "no node could take its replicas"
-    waiting = len(cluster.cores[sick].host.open.waiting)
+    waiting = len(host_of(cluster.cores[sick]).open.waiting)
     watched.run(5_000)
-    assert len(cluster.cores[sick].host.open.waiting) == waiting
+    assert len(host_of(cluster.cores[sick]).open.waiting) == waiting
 
 
 def test_node_with_stalled_disk_is_drained_as_its_alarm_says() -> None:
@@ -95,7 +96,7 @@ def test_node_with_stalled_disk_is_drained_as_its_alarm_says() -> None:
     cluster.world.stall_disk(sick)
     publish(cluster, clients[healthy], "q")
     with watched.advice_of("peer_slow_disk", healthy) as text:
-        membership = cluster.cores[healthy].host.membership
+        membership = membership_of(cluster.cores[healthy])
         cluster.request(healthy, partial(membership.drain, names=command_in(text, "drain")))
     assert cluster.roster.has_removed(sick)
     assert publish(cluster, clients[healthy], "q") == [True]
@@ -133,7 +134,7 @@ def test_slow_disk_costs_its_leaderships_but_no_client() -> None:
 def test_node_that_relapses_stays_aside_for_longer() -> None:
     watched = watch(3)
     cluster, (clients, sick) = watched.cluster, with_queue(watched)
-    world, stalls, recoveries_ms = cluster.world, cluster.cores[sick].host.health.stalls, []
+    world, stalls, recoveries_ms = cluster.world, health_of(cluster.cores[sick]).stalls, []
     for _ in range(2):
         world.stall_disk(sick)
         publish(cluster, clients[sick], "q", ms=3_000)
@@ -149,7 +150,7 @@ def test_node_that_relapses_stays_aside_for_longer() -> None:
 def test_load_that_starves_one_node_after_the_other_leaves_one_in_service() -> None:
     """The clients take their load to the next node. Those that they have left are quick, but stay aside ever longer."""
     watched = watch(3)
-    stalls = {node: core.host.health.stalls for node, core in watched.cluster.cores.items()}
+    stalls = {node: health_of(core).stalls for node, core in watched.cluster.cores.items()}
     most_stalled = 0
     for node in [1, 2, 3] * 3:
         is_on = starve(watched, [node], stop_ms=1_500)
@@ -223,7 +224,7 @@ def test_starved_leader_steps_down_although_its_ticks_are_rare_and_its_envelopes
 ) -> None:
     """Its heartbeats are just frequent enough to keep the others from an election. Its backlog grows with the time."""
     watched = watch(3)
-    cluster, host = watched.cluster, watched.cluster.cores[1].host
+    cluster, host = watched.cluster, host_of(watched.cluster.cores[1])
     assert 1 in leaders(cluster)
     share_processor(watched, 1, 99)
     starve(watched, [1], stop_ms=stop_ms, run_ms=10)
@@ -253,7 +254,7 @@ def test_nodes_that_all_starve_keep_their_clients() -> None:
 def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, is_stalled: bool) -> None:
     """The node never pauses, but reads the envelopes of one peer late. It yields only if it is kept from running."""
     watched = watch(3)
-    world, stalls = watched.cluster.world, watched.cluster.cores[1].host.health.stalls
+    world, stalls = watched.cluster.world, health_of(watched.cluster.cores[1]).stalls
     share_processor(watched, used_percent, 100 - used_percent)
     for delay_ms in range(500, 4_001, 500):
         world.rules[2, 1] = LinkRules((delay_ms, delay_ms))
@@ -266,7 +267,7 @@ def test_backlog_for_lack_of_processor_time_is_no_partition(used_percent: int, i
 
 def test_node_that_is_busy_is_not_starved() -> None:
     watched = watch(3)
-    stalls = watched.cluster.cores[1].host.health.stalls
+    stalls = health_of(watched.cluster.cores[1]).stalls
     share_processor(watched, 50, 0)
     starve(watched, [1], stop_ms=700)
     watched.run(6_000)

@@ -12,6 +12,7 @@ from node.protocols.stream.options import StreamOptions
 from node.protocols.stream.session.session import StreamSession
 from node.protocols.stream.wire.codes import Code
 from tests.cluster.standby.following import follow, standby
+from tests.node.parts import groups_of
 from tests.protocols.stream import frames as f
 from tests.sim.backups import RestoredCluster, begin, finish
 from tests.sim.cluster import SimCluster
@@ -112,7 +113,7 @@ def test_replica_has_them_and_the_active_member_from_a_snapshot() -> None:
     cluster.resync(cluster.world.nodes[3])
     wait(cluster, 1_500)
     for _ in range(2):
-        for group in [*cluster.cores[1].host.groups.values(), *cluster.cores[2].host.groups.values()]:
+        for group in [*groups_of(cluster.cores[1]).values(), *groups_of(cluster.cores[2]).values()]:
             group.compact_soon()
         wait(cluster, 200)
     cluster.world.start(3)

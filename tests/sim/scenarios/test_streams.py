@@ -7,6 +7,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from tests.amqp_client import Received
+from tests.node.parts import known_leader
 from tests.sim import workloads
 from tests.sim.cluster import SimCluster
 from tests.sim.faults.scripted import lose, restart
@@ -96,7 +97,7 @@ def test_message_counts_once_in_backups_and_alarms_however_many_readers_hold_it(
 def test_recovery_keeps_the_offsets_and_a_stream_whose_declaration_is_lost():
     cluster = SimCluster(1, 3, 1)
     wait(cluster, 1_500)
-    survivor = cluster.cores[1].host.handles[0].leader % 3 + 1
+    survivor = known_leader(cluster.cores[1], 0) % 3 + 1
     others = [node for node in (1, 2, 3) if node != survivor]
     client = client_of(cluster, others[0])
     declare(cluster, client, "known", STREAM, durable=True)

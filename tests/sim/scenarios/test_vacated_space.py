@@ -7,6 +7,7 @@ from node.broker.queues.hollowing.census import Census
 from node.broker.queues.moves.states import MoveStates
 from node.control import hollower, vacated_space
 from node.control.queue_moves import copy_sender
+from tests.node.parts import snapshot_senders_of
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.moving import is_at_rest
 from tests.sim.steps import client_of, consume, declare, record_of, started, step, until, wait
@@ -120,7 +121,7 @@ def test_no_census_judges_an_entry_that_an_incoming_copy_pins(monkeypatch):
     cluster, _ = filled()
     move(cluster, NAMES[1])
     core, client = cluster.cores[1], client_of(cluster, 1)
-    core.host.senders.limit.per_s = 1_000
+    snapshot_senders_of(core).limit.per_s = 1_000
     target = begin(cluster, NAMES[0])
     incoming = core.shards[target].state_of(MoveStates).incoming
 

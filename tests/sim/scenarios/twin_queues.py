@@ -3,6 +3,7 @@
 import random
 
 from node.message.properties import BasicProperties
+from tests.node.parts import snapshot_senders_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, declare, started, step, until, wait
 
@@ -36,5 +37,5 @@ def filled(arguments: dict, *, has_delays: bool = False) -> SimCluster:
             step(cluster, client, 10)
     wait(cluster, 100)
     for core in cluster.cores.values():
-        core.host.senders.limit.per_s = 100_000
+        snapshot_senders_of(core).limit.per_s = 100_000
     return cluster

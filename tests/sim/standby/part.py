@@ -19,6 +19,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.sites import Retirement
 from node.broker.queues.commands import Parts
 from node.session.pending_requests import Script, Task
+from tests.node.parts import backups_of, groups_of, requests_of
 from tests.sim.backups import Commits, Taken, check_restored, holds_nothing
 from tests.sim.checks.history import Violation, require
 from tests.sim.checks.hollow import serves
@@ -116,12 +117,12 @@ class Standby(Part):
         run, site = self.run, self._site
         if dead := site.dead_entries():  # a replica learns of deaths at its checkpoints
             for node, core in run.cluster.cores.items():
-                for group in [each for each in core.host.groups.values() if each.applied]:
+                for group in [each for each in groups_of(core).values() if each.applied]:
                     group.compactor.request_checkpoint()
                 run.world.wake(run.world.nodes[node])
             run.until(lambda: dead.isdisjoint(site.dead_entries()), "the copy drops dead entries", 10_000)
         site.is_stopped = True
-        managers = [core.host.backups for core in run.cluster.cores.values()]
+        managers = [backups_of(core) for core in run.cluster.cores.values()]
         run.until(
             lambda: holds_nothing(run.cluster) and not any(each.running for each in managers),
             "all rounds are released",
@@ -210,7 +211,7 @@ class PlannedSwitch(Standby):
                 core = self._rng.choice(cores)
                 sim, deadline_ms = world.nodes[core.node_id], world.now_ms + ANSWER_MS_MAX
                 world.wake(sim)
-                core.frontend.context.requests.run(ask)
+                requests_of(core).run(ask)
                 while not answers and sim.process is core and world.now_ms < deadline_ms:
                     yield POLL_MS
             else:

@@ -21,6 +21,7 @@ from node.broker.metadata.sites import Predecessor, predecessor_row
 from node.broker.version import NEWEST
 from node.core import NodeCore
 from tests.cluster.standby.memory_copy import MemoryCopy
+from tests.node.parts import backups_of
 from tests.sim.backups import RestoredCluster, Taken, machine_of
 from tests.sim.checks.history import Violation, require
 from tests.sim.checks.hollow import serves
@@ -142,7 +143,7 @@ class Site:
         sim, core = self._world.nodes[self._node], self._cluster.cores[self._node]
         self._world.rouse(sim)
         try:
-            backup = core.host.backups.begin_round(
+            backup = backups_of(core).begin_round(
                 cluster_id="c", cluster_name="c", request=self._follower.begin()
             )
         except BackupFailed:
@@ -178,12 +179,12 @@ class Site:
             self._world.after(delay_ms, partial(self._go_on, running, pace_ms))
             return
         if running.sim.process is running.core and failure != "is abandoned":
-            running.core.host.backups.end(running.backup)
+            backups_of(running.core).end(running.backup)
             self._world.wake(running.sim)
         self._end()
 
     def _send(self, running: Round) -> None:
-        sim, manager = running.sim, running.core.host.backups
+        sim, manager = running.sim, backups_of(running.core)
         running.is_sent |= sim.process is not running.core
         if running.is_sent or sim.paused:
             return

@@ -22,6 +22,7 @@ from node.control import jobs, merger
 from node.core import NodeCore
 from node.message.field_types import Table
 from tests.amqp_client import Received
+from tests.node.parts import groups_of
 from tests.sim.backups import Taken
 from tests.sim.checks.history import require
 from tests.sim.clients.actors import Actor, Consumer
@@ -136,7 +137,7 @@ class Streams(Part):
         if not self.stream.uid:
             return
         core = self.run.cluster.cores[sim.id]
-        group, machine = core.host.groups.get(self.stream.group), core.shards.get(self.stream.group)
+        group, machine = groups_of(core).get(self.stream.group), core.shards.get(self.stream.group)
         if group is None or group.is_mid_apply or self._checked.get(sim.id) == (sim.boot, group.applied):
             return
         self._checked[sim.id] = (sim.boot, group.applied)

@@ -4,6 +4,7 @@ from typing import Any
 
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
+from tests.node.parts import host_of
 
 WEST = "standby/standbys/west"
 
@@ -17,6 +18,6 @@ def publish(api: ApiDriver, *bodies: bytes) -> None:
 
 def report(api: ApiDriver, age_ms: int = 0, *, user: str = "guest", **more: Any) -> int:
     """Returns the instant."""
-    instant_ms = api.core.host.clock.ts - age_ms
+    instant_ms = host_of(api.core).clock.ts - age_ms
     assert api("PUT", WEST, {"cluster_id": "c1", "instant_ms": instant_ms} | more, user=user).status == 204
     return instant_ms

@@ -14,6 +14,7 @@ from node.management.api.resources import backup as resource
 from node.management.http.server import build
 from tests.management.api.client import ApiDriver
 from tests.management.api.resources.primary import publish
+from tests.node.parts import backups_of, health_of
 
 
 @pytest.fixture
@@ -97,7 +98,7 @@ def test_only_an_administrator_takes_or_records_a_backup(api: ApiDriver) -> None
 
 
 def test_second_backup_on_a_node_is_refused_until_the_first_ends(api: ApiDriver) -> None:
-    backups = api.core.host.backups
+    backups = backups_of(api.core)
     first = backups.begin(cluster_id="c1", cluster_name="warren")
     response = api("POST", "backup")
     assert (response.status, "another backup" in response.json["reason"]) == (409, True)
@@ -111,7 +112,7 @@ def test_client_that_goes_away_releases_its_backup(
     api: ApiDriver, client_does: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     publish(api, *[bytes(100_000)] * 300)  # more than the sockets take
-    backups = api.core.host.backups
+    backups = backups_of(api.core)
     if client_does == "stall":
         monkeypatch.setattr(resource, "STALLED_MS_MAX", 200)
 
@@ -131,7 +132,7 @@ def test_client_that_goes_away_releases_its_backup(
 
 
 def test_node_that_is_low_on_disk_refuses(api: ApiDriver) -> None:
-    api.core.host.health.set_shortage(Health.LOW_ON_DISK)
+    health_of(api.core).set_shortage(Health.LOW_ON_DISK)
     api.alone.wait(1)
     response = api("POST", "backup")
     assert (response.status, "low on disk" in response.json["reason"]) == (503, True)

@@ -16,6 +16,7 @@ from tests.management.api.client import ApiDriver
 from tests.management.api.paths import fill
 from tests.management.api.resources.primary import WEST, report
 from tests.management.api.simulated import SimulatedApi, apis_of
+from tests.node.parts import replica_at, roster_at
 from tests.sim.cluster import SimCluster
 
 RETIRE = {"cluster_id": "c1", "successor": "west"}
@@ -154,7 +155,7 @@ def test_reports_reach_all_nodes_without_a_log_entry_and_outlast_restarts(
     cluster: SimCluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(standby_reports, "SAVE_DEBOUNCE_MS", 1_000)
-    apis, log = apis_of(cluster), cluster.cores[1].host.groups[METADATA_GROUP]
+    apis, log = apis_of(cluster), replica_at(cluster.cores[1], METADATA_GROUP)
     report(apis[1])
     wait(cluster, 4_000)  # for the consistency check that follows each change
     applied = log.applied
@@ -248,6 +249,6 @@ def test_promoted_cluster_says_while_it_lacks_replicas(
     assert api("POST", "standby/promotion", {}).json["predecessor"]["is_planned"]
     assert (api("GET", "standby").json["has_replicas"], alarm(api, "few_replicas")) == (True, None)
     monkeypatch.setattr("node.config.model.Config.members", ("n1", "n2", "n3"))
-    monkeypatch.setattr(type(api.core.host.roster), "replicas", 3)
+    monkeypatch.setattr(type(roster_at(api.core)), "replicas", 3)
     assert not api("GET", "standby").json["has_replicas"]
     assert "as few as 1 of their 3 replicas" in alarm(api, "few_replicas")

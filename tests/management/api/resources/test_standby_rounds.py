@@ -11,20 +11,21 @@ from node.management import held_answers
 from tests.cluster.standby.following import standby
 from tests.management.api.client import ApiDriver
 from tests.management.api.resources.primary import publish
+from tests.node.parts import backups_of, groups_of
 
 
 def test_rounds_run_beside_a_backup_and_move_no_log(caplog: pytest.LogCaptureFixture) -> None:
     api, (follower, copy) = ApiDriver(), standby()
     publish(api, b"first")
-    api.core.host.backups.begin(cluster_id="c1", cluster_name="warren")
-    applied = [group.applied for group in api.core.host.groups.values()]
+    backups_of(api.core).begin(cluster_id="c1", cluster_name="warren")
+    applied = [group.applied for group in groups_of(api.core).values()]
     with caplog.at_level(logging.INFO, "node"):
         outcomes = [
             follower.feed(api("POST", "standby/rounds", follower.begin().as_json()).body) for _ in range(3)
         ]
     assert [each.is_full for each in outcomes] == [True, False, False]
     assert [b"first" in entry.data for entry in copy.entries[1].values()] == [True]
-    assert [group.applied for group in api.core.host.groups.values()] == applied
+    assert [group.applied for group in groups_of(api.core).values()] == applied
     assert [each.message for each in caplog.records] == ["the standby of user 'guest' takes a full copy"]
     assert api("GET", "backup/last").json == {"time_ms": None}
 

@@ -11,6 +11,7 @@ from node.broker.queues import commands
 from node.broker.version import Behaviour
 from node.protocols.amqp091.wire import methods as m
 from node.session.channels.transaction import SETTLEMENT_BYTES
+from tests.node.parts import context_of
 from tests.session.client import Client
 from tests.session.loopback import SHARDS, Loopback
 
@@ -215,12 +216,12 @@ def test_commit_goes_through_its_rounds_when_the_client_is_gone() -> None:
     client = _forwarding(broker, ["q", "qq"], ["q", "qq"])
     broker.held[_group(broker, "qq")] = None
     client.send(1, m.TxCommit())
-    assert broker.frontend.context.moves.users
+    assert context_of(broker).moves.users
     broker.lose(client)
     broker.held.clear()
     broker.run()
     assert (_count(broker, "q"), _count(broker, "qq")) == ((1, 0), (1, 0))
-    assert (broker.frontend.pending_bytes, broker.frontend.context.moves.users) == (0, {})
+    assert (broker.frontend.pending_bytes, context_of(broker).moves.users) == (0, {})
 
 
 @pytest.mark.parametrize("version", [Behaviour.RELEASE_1_0, Behaviour.RELEASE_1_1])

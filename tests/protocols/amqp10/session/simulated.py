@@ -9,6 +9,7 @@ from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.session.session import Amqp10Session
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Message, Properties, data_body, value_body
+from tests.node.parts import context_of
 from tests.protocols.amqp10.client import Client, Link, Session
 from tests.sim.cluster import SimCluster
 from tests.sim.sockets import SimSocket
@@ -46,7 +47,7 @@ class Site(SimCluster):
         self.until(self.is_placed, step_ms=50)
         self.node = self.gateways(1)[0] if nodes > 3 else 1
         self.core = self.cores[self.node]
-        self.until(lambda: 1 not in self.core.frontend.context.locator.lapsed, step_ms=50)
+        self.until(lambda: 1 not in context_of(self.core).locator.lapsed, step_ms=50)
         self._admin = self.session(next(iter(self.replicas(1))))
         self._replies = self._admin.receiver("/management", 10_000, name="pair")
         self._requests = self.sender("/management", self._admin, name="pair")

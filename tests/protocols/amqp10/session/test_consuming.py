@@ -10,6 +10,7 @@ from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Header
 from node.protocols.amqp10.wire.types import Described, Symbol, Ubyte
 from node.session.delivery import client_credit
+from tests.node.parts import known_leader
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 from tests.sim.cutovers import EACH_HALT, cutover
@@ -446,6 +447,6 @@ def test_drain_outlasts_the_death_of_the_leader() -> None:
     site = Site(4)
     site.declare(count=3)
     link = site.receiver(1)
-    site.world.crash(site.core.host.handles[1].leader)
+    site.world.crash(known_leader(site.core, 1))
     site.drain(link, 9)
     assert numbers(link) == [0, 1, 2]

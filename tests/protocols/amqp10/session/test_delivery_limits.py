@@ -3,6 +3,7 @@
 import pytest
 
 from node.protocols.amqp10.wire import performatives as p
+from tests.node.parts import context_of
 from tests.protocols.amqp10.session.controller import Controller
 from tests.protocols.amqp10.session.simulated import Site, numbered, numbers
 
@@ -63,5 +64,5 @@ def test_presettled_messages_that_are_written_together_count_as_such(site: Site)
     for at in range(3):
         site.fill(numbered(at))
     site.drain(site.receiver(snd_settle_mode=p.SEND_SETTLED), 9)
-    traffic = site.core.frontend.context.counters.queue(site.core.metadata.topology.queue("/", "q").uid)
+    traffic = context_of(site.core).counters.queue(site.core.metadata.topology.queue("/", "q").uid)
     assert (traffic.deliver, traffic.deliver_no_ack) == (0, 3)

@@ -7,6 +7,7 @@ import pytest
 
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import decode_message, encode_message
+from tests.node.parts import context_of, transaction_budget_of
 from tests.protocols.amqp10.client import WIDE_WINDOW, Link
 from tests.protocols.amqp10.random_client import RandomClient, plain_message
 from tests.protocols.amqp10.session.simulated import Peer, Q, Site, request
@@ -152,7 +153,7 @@ def _leave(site: Site, rng: Random, peers: list[RandomPeer]) -> None:
         frontend.unread_bytes,
         frontend.consumer_count,
     ) == (0, 0, 0, 0)
-    assert (frontend.context.transactions.size_bytes, frontend.context.moves.transactions) == (0, {})
+    assert (transaction_budget_of(frontend).size_bytes, context_of(frontend).moves.transactions) == (0, {})
     assert frontend.channel_count == frontend.connection_count <= 1  # that of `site.manage`
 
 

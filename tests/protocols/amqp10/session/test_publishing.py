@@ -9,6 +9,7 @@ from node.protocols.amqp10.session import publishing
 from node.protocols.amqp10.wire.sections import Header, Properties
 from node.protocols.amqp10.wire.types import Ubyte
 from node.session.flow_control import backpressure
+from tests.node.parts import health_of
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers
 
 
@@ -92,13 +93,13 @@ def test_credit_is_renewed_but_not_during_an_alarm(site: Site, monkeypatch, is_s
     monkeypatch.setattr(publishing, "CREDIT_MAX", 8)
     link = site.sender()
     for shortage, credit in ((Health(0), 8), (Health.LOW_ON_DISK, 0)):
-        site.core.host.health.set_shortage(shortage)
+        health_of(site.core).set_shortage(shortage)
         site.wait(200)
         for number in range(8):
             link.send(numbered(number), settled=is_settled)
         site.wait()
         assert link.credit == credit
-    site.core.host.health.set_shortage(Health(0))
+    health_of(site.core).set_shortage(Health(0))
     site.until(lambda: link.credit == 8)
 
 
@@ -110,7 +111,7 @@ def test_publisher_goes_on_consuming_during_an_alarm_within_a_bound(
     monkeypatch.setattr(backpressure, "NEWCOMER_BYTES_MAX", 50_000)
     sender = site.sender()
     receiver = site.receiver(session=sender.session)
-    site.core.host.health.set_shortage(Health.LOW_ON_DISK)
+    health_of(site.core).set_shortage(Health.LOW_ON_DISK)
     site.wait(200)
     for number in range(4):
         sender.send(numbered(number, size_bytes))
@@ -121,7 +122,7 @@ def test_publisher_goes_on_consuming_during_an_alarm_within_a_bound(
     [row] = site.core.frontend.sessions()[-1].rows("connections")
     assert (sender.credit, later.credit, row["state"]) == (0, 0, "blocked")
     assert (len(sender.outcomes), len(receiver.deliveries)) == ((4, 4) if is_read else (3, 0))
-    site.core.host.health.set_shortage(Health(0))
+    health_of(site.core).set_shortage(Health(0))
     site.until(lambda: (sender.credit, later.credit, numbers(receiver)) == (4, 4, [0, 1, 2, 3]))
 
 

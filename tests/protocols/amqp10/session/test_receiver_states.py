@@ -3,6 +3,7 @@
 import pytest
 
 from node.protocols.amqp10.wire import performatives as p
+from tests.node.parts import known_leader
 from tests.protocols.amqp10.client import Link
 from tests.protocols.amqp10.session.simulated import Site, numbers
 from tests.sim.cutovers import EACH_HALT, cutover
@@ -41,7 +42,7 @@ def test_competing_receiver_is_told_only_on_request(arguments: dict, expected: l
 def test_receiver_is_told_after_the_death_of_the_leader_with_the_active_one(timeout_ms: int) -> None:
     site = Site(4)
     site.declare(SINGLE | {"x-consumer-disconnected-timeout": timeout_ms}, count=2)
-    leader = site.core.host.handles[1].leader
+    leader = known_leader(site.core, 1)
     site.receiver(1, session=site.session(leader))
     waiting = site.receiver(9)
     site.world.crash(leader)

@@ -10,6 +10,7 @@ from node.broker.metadata import changes
 from node.broker.metadata.accounts.passwords import GUEST_HASH, GUEST_SALT
 from node.protocols.amqp10.connection.handshake import Amqp10Options
 from node.protocols.amqp10.wire.types import Uint
+from tests.node.parts import context_of
 from tests.protocols.amqp10.client import Client
 from tests.protocols.amqp10.session import simulated
 from tests.protocols.amqp10.session.simulated import Site
@@ -39,7 +40,7 @@ def test_second_connection_is_refused_until_the_first_has_closed() -> None:
     first.close()
     site.until(lambda: first.closed)
     assert first.closed.error is None
-    assert not site.core.frontend.context.queue_watchers._by_uid
+    assert not context_of(site.core).queue_watchers._by_uid
     assert connect(site, 2, REFUSE).closed is None
 
 

@@ -9,6 +9,7 @@ from node.protocols.amqp10.connection import coordinator
 from node.protocols.amqp10.wire import performatives as p
 from node.protocols.amqp10.wire.sections import Properties
 from node.protocols.amqp10.wire.types import Symbol, Ubyte
+from tests.node.parts import context_of, tracer_of, transaction_budget_of
 from tests.protocols.amqp10.client import WRAP, Link, Session, control_message, data_message
 from tests.protocols.amqp10.session.controller import JMS_SOURCE, Controller, name_of
 from tests.protocols.amqp10.session.simulated import Q, Site, numbered, numbers, request
@@ -43,7 +44,7 @@ def test_messages_appear_with_the_commit_and_not_after_a_rollback(nodes: int) ->
     link.detach()
     assert [client.discharge(dropped, fail=True), client.discharge(kept)] == ["accepted"] * 2
     assert client.left() == [0, 1, 2, 3]
-    assert site.core.frontend.context.transactions.size_bytes == 0
+    assert transaction_budget_of(site.core).size_bytes == 0
 
 
 def test_commit_waits_for_a_link_that_waits_and_keeps_its_place() -> None:
@@ -69,7 +70,7 @@ def test_one_transaction_spans_sessions_and_is_one_command_for_a_burst() -> None
     row = client.row
     assert (row["transactional"], row["messages_uncommitted"], row["acks_uncommitted"]) == (True, 40, 1)
     assert [each["coordinator"] for each in row["incoming_links"]] == [True]
-    (bundles,) = site.core.frontend.context.moves.transactions.values()
+    (bundles,) = context_of(site.core).moves.transactions.values()
     assert [bundle.count for bundle in bundles] == [5, 35]  # the ids wrap
     assert client.discharge(txn) == "accepted"
     receiver.detach()
@@ -93,7 +94,7 @@ def test_end_without_a_discharge_rolls_back(ending: str) -> None:
     site.wait(500)
     again = site.receiver(10)
     assert (numbers(again), counts(again)) == ([0, 1], [1, 1])
-    assert site.core.frontend.context.transactions.size_bytes == 0
+    assert transaction_budget_of(site.core).size_bytes == 0
 
 
 @pytest.mark.parametrize("settled", [False, True])
@@ -138,7 +139,7 @@ def test_message_that_crosses_the_detach_of_its_link_lets_no_commit_succeed() ->
 
 def test_transaction_that_outgrows_its_bound_is_freed_and_the_links_live_on() -> None:
     client = Controller()
-    context = client.site.core.frontend.context
+    context = context_of(client.site.core)
     context.options = replace(context.options, connection_bytes_max=50_000)
     link, txn = client.sender(), client.declare()
     outcomes = [client.post(link, txn, numbered(0, 30_000))[0] for _ in range(4)]
@@ -173,7 +174,7 @@ def test_delivery_is_removed_only_when_another_shard_has_the_message(is_full: bo
     link.detach()
     assert client.answer(commit) == (None if is_full else p.ACCEPTED)
     assert (client.left(), site.ready("other")) == (([0], 0) if is_full else ([], 1))
-    assert site.core.frontend.context.transactions.size_bytes == site.core.frontend.pending_bytes == 0
+    assert transaction_budget_of(site.core).size_bytes == site.core.frontend.pending_bytes == 0
 
 
 def test_delivery_stays_if_a_full_queue_of_its_own_shard_refuses_the_message() -> None:
@@ -188,7 +189,7 @@ def test_delivery_stays_if_a_full_queue_of_its_own_shard_refuses_the_message() -
 
 def test_trace_has_a_confirm_only_for_what_is_committed() -> None:
     client, notes = Controller(), []
-    client.site.core.frontend.context.tracer.subscribe(notes.append, 0)
+    tracer_of(client.site.core).subscribe(notes.append, 0)
     link = client.sender()
     for fail, events in ((True, []), (False, ["confirmed"])):
         txn = client.declare()

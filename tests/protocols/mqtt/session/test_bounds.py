@@ -17,6 +17,7 @@ from node.protocols.mqtt.session.delivery import backlog, fan_out
 from node.protocols.mqtt.session.publishing.batch import BATCH_RUNS_MAX
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import subscriptions
+from tests.node.parts import health_of, requests_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 
@@ -29,7 +30,7 @@ def fleet() -> Fleet:
 
 
 def set_alarm(fleet: Fleet, shortage: Health) -> None:
-    fleet.cores[1].host.health.set_shortage(shortage)
+    health_of(fleet.cores[1]).set_shortage(shortage)
     fleet.wait()
 
 
@@ -152,7 +153,7 @@ def test_copying_that_waits_for_the_client_takes_no_ticks_and_ends_with(
     device.socket.set_writable(is_writable=False)
     device.send(wire.subscribe(1, ("#", 1)))
     fleet.wait(500)
-    (wait,) = [wait for waits in core.frontend.context.requests.waits.values() for wait in waits]
+    (wait,) = [wait for waits in requests_of(core).waits.values() for wait in waits]
     assert wait.due_ms == NEVER_MS
     if end == "alarm":
         set_alarm(fleet, Health(0))

@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.metadata import changes
 from node.broker.queues.mqtt.state import MqttState
+from tests.node.parts import replica_at
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Will
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
@@ -17,7 +18,7 @@ def user(name: str, vhost: str = "/") -> list[tuple[bytes, ...]]:
 
 def test_clean_sessions_cost_the_metadata_nothing(fleet: Fleet) -> None:
     fleet.connect().drop()
-    metadata = fleet.cores[1].host.groups[0]
+    metadata = replica_at(fleet.cores[1], 0)
     applied = metadata.applied
     for number in range(5):
         device = fleet.connect(will=WILL)

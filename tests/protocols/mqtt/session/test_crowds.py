@@ -11,6 +11,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.queues.commands import sync_point
 from node.broker.version import Behaviour
 from node.session.topology import request_batcher
+from tests.node.parts import replica_at
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.protocols.mqtt.session.succession import holding_back, home_of
@@ -67,7 +68,7 @@ def test_first_suback_waits_for_the_attach(fleet: Fleet) -> None:
 
 
 def test_devices_that_trickle_in_during_a_round_share_the_next(wide: Fleet) -> None:
-    slow, group = range(1, request_batcher.BATCHING_REQUESTS_MIN), wide.cores[1].host.groups[SHARDS]
+    slow, group = range(1, request_batcher.BATCHING_REQUESTS_MIN), replica_at(wide.cores[1], SHARDS)
     before = group.pipeline.next_seq
     with holding_back(wide, 1, *slow):
         devices = arrive(wide, names_at(wide, slow))
@@ -96,7 +97,7 @@ def test_shards_that_do_not_answer_are_awaited_only_once(wide: Fleet, stuck: int
 @pytest.mark.parametrize(("has_ack", "ticks"), [(True, 1), (False, HELD_TICKS_MAX + 1)])
 def test_held_command_leaves_by_itself_and_delays_no_other(wide: Fleet, has_ack: bool, ticks: int) -> None:
     core = wide.cores[1]
-    pipeline = core.host.groups[SHARDS].pipeline
+    pipeline = replica_at(core, SHARDS).pipeline
     if has_ack:
         core.submit(SHARDS, sync_point(0), is_deferred=True)
     core.submit_held(SHARDS, sync_point(0))

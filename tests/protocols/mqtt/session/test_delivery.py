@@ -10,6 +10,7 @@ from node.protocols.mqtt.session.publishing.batch import Batch
 from node.protocols.mqtt.session.service import MqttService
 from node.protocols.mqtt.session.subscribing import interest, subscriptions
 from node.relay import record_cache
+from tests.node.parts import context_of, health_of, transients_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 
@@ -98,7 +99,7 @@ def test_filters_are_checked_and_limited(device: Device, monkeypatch: pytest.Mon
 def test_persistent_session_gets_no_new_filter_while_memory_is_short(fleet: Fleet) -> None:
     device = fleet.persistent("a")
     device.subscribe(("old", 1))
-    fleet.cores[1].host.health.set_shortage(Health.LOW_ON_MEMORY)
+    health_of(fleet.cores[1]).set_shortage(Health.LOW_ON_MEMORY)
     fleet.wait()
     assert device.subscribe(("old", 1)) == [1]
     assert kinds(device.send(wire.subscribe(2, ("new", 1)))) == [("DISCONNECT", 0x89)]
@@ -231,7 +232,7 @@ def test_absent_device_keeps_the_newest_messages_and_one_node_counts_the_others(
 
 def test_message_goes_only_to_nodes_that_want_it(fleet: Fleet) -> None:
     wanted, _ = fleet.subscriber("a", node=2), fleet.subscriber("b", node=3)
-    publisher, links = fleet.connect(), fleet.cores[1].host.transients.proxies.values()
+    publisher, links = fleet.connect(), transients_of(fleet.cores[1]).proxies.values()
     before = [link.pipeline.submitted for link in links]
     publisher.publish("a")
     assert [link.pipeline.submitted - count for link, count in zip(links, before, strict=True)] == [1, 0]
@@ -247,7 +248,7 @@ def test_restarted_node_loses_nothing_while_it_learns_the_filters(
     fleet.kill(1)
     fleet.world.start(1)
     fleet.wait(1_000)
-    publisher, routes = fleet.connect(), fleet.cores[1].frontend.context.topics
+    publisher, routes = fleet.connect(), context_of(fleet.cores[1]).topics
     for is_complete in (False, True):
         assert (len(routes.remote[2]["/"]) == 80) == is_complete
         publisher.send(*[wire.publish(f"t/{number}") for number in range(80)])

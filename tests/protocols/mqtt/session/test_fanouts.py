@@ -15,6 +15,7 @@ from node.protocols.mqtt.session.delivery.session_consumer import SessionConsume
 from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
 from node.session.delivery import fanouts
 from tests.counting import counted
+from tests.node.parts import consumers_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet
 
@@ -88,7 +89,7 @@ def test_a_device_that_has_answered_costs_little_work_and_memory() -> None:
     device.subscribe(("all", 1), ("d/#", 1))
     fleet.connect().publish("all", qos=1, packet_id=1)
     frontend = fleet.cores[1].frontend
-    (consumer,) = frontend.context.consumers.by_id.values()
+    (consumer,) = consumers_of(frontend).by_id.values()
     with counted() as work:
         frontend.receive(consumer.session.conn, b"\x40\x02" + device.take()[0].packet_id.to_bytes(2))
     owners = [consumer, consumer.read_ahead, consumer.progress, consumer.filters, consumer.session.outbound]

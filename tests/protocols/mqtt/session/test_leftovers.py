@@ -6,6 +6,7 @@ import pytest
 
 from node.broker.queues.mqtt.state import MqttState
 from node.protocols.mqtt.session.service import MqttService
+from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.client import Packet, Will
 from tests.protocols.mqtt.session.fleet import Fleet
@@ -73,9 +74,9 @@ def leftovers(fleet: Fleet) -> dict[tuple[int, str], object]:
             "charged bytes": frontend.pending_bytes + frontend.partial_bytes + frontend.unread_bytes,
             "backlogs": service.counters.backlog_bytes,
             "consumers": frontend.consumer_count,
-            "stalled": frontend.context.stalled,
-            "local filters": frontend.context.topics.local or service.subscription_count,
-            "remote filters": any(frontend.context.topics.remote.values()),
+            "stalled": context_of(frontend).stalled,
+            "local filters": context_of(frontend).topics.local or service.subscription_count,
+            "remote filters": any(context_of(frontend).topics.remote.values()),
             "kept filters": core.metadata.subscribers.subscription_count,
             "queues": [record.name for record in core.metadata.topology.queues()],
             "sessions": sum(len(shard.state_of(MqttState).sessions.by_uid) for shard in core.shards.values()),

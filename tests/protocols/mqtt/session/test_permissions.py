@@ -12,6 +12,7 @@ from node.message.properties import BasicProperties
 from node.protocols.amqp091.wire.methods import ExchangeBind, ExchangeDeclare, QueueDeclare
 from node.protocols.mqtt.session.session import MqttSession
 from node.session.access.token_scopes import Identity, read_scopes
+from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 from tests.protocols.mqtt.session.permissions import (
@@ -295,7 +296,7 @@ def test_a_user_without_permissions_cannot_occupy_a_client_id(fleet: Fleet) -> N
 def test_the_user_of_a_token_is_not_taken_for_a_deleted_one(fleet: Fleet, has_namesake: bool) -> None:
     if has_namesake:
         add_user(fleet, "ann", allowed="")
-    context, eve = fleet.cores[1].frontend.context, add_user(fleet, "eve")
+    context, eve = context_of(fleet.cores[1]), add_user(fleet, "eve")
     context.options = replace(context.options, takes_tokens=True)
     grant = read_scopes(["configure:*/*", "write:*/*/*", "read:*/*/*"], "", 1 << 40)
     fleet.cluster._login = lambda sim, core, login: (

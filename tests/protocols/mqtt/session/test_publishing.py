@@ -12,6 +12,7 @@ from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
 from node.session.publishing.receipt import Receipt
 from tests.amqp_client import Received
+from tests.node.parts import context_of, host_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 from tests.sim.cluster import SimClient
@@ -134,13 +135,13 @@ def test_topic_permission_is_checked_for_each_client_id(fleet: Fleet) -> None:
 def test_aliased_long_topics_wait_for_the_groups(fleet: Fleet, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(publisher, "SUBMITTED_BYTES_MAX", 300_000)
     worker, device, alias = bound_queue(fleet, "#"), fleet.connect(), {"topic_alias": 1}
-    sizes, submit = [], fleet.cores[1].host.submit
+    sizes, submit = [], host_of(fleet.cores[1]).submit
 
     def recorded(group: int, parts: tuple[bytes, ...], **options: bool) -> None:
         sizes.append((fleet.world.now_ms, sum(map(len, parts))))
         submit(group, parts, **options)
 
-    monkeypatch.setattr(fleet.cores[1].host, "submit", recorded)
+    monkeypatch.setattr(host_of(fleet.cores[1]), "submit", recorded)
     device.send(wire.publish("t" * 20_000, properties=alias) + wire.publish("", properties=alias) * 99)
     assert sum(size for ms, size in sizes if ms == sizes[0][0]) < 600_000
     assert len(consumed(fleet, worker)) == 100
@@ -193,9 +194,7 @@ def test_subscribing_devices_leave_other_plans_in_the_cache(fleet: Fleet) -> Non
     fleet.subscriber("+/c", node=3)
     fleet.persistent("k").subscribe(("c", 1))
     core = fleet.cores[3]
-    assert (
-        len(core.frontend.context.router.shared_plans("/", "guest").known(core.metadata.routes_version)) == 2
-    )
+    assert len(context_of(core).router.shared_plans("/", "guest").known(core.metadata.routes_version)) == 2
 
 
 def test_other_exchanges_and_dead_letters_reach_devices(fleet: Fleet) -> None:

@@ -7,6 +7,7 @@ import pytest
 from node import __version__
 from node.broker.metadata import changes
 from node.protocols.mqtt.session.system_metrics import TOPICS, SystemMetrics
+from tests.node.parts import groups_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet
 from tests.protocols.mqtt.session.permissions import NOT_AUTHORIZED, add_user, topics
@@ -90,7 +91,7 @@ def test_a_persistent_session_resumes_them_and_queues_none(fleet: Fleet) -> None
 
 def test_updates_write_to_no_log(fleet: Fleet) -> None:
     def logged() -> list[int]:
-        return [group.applied for core in fleet.cores.values() for group in core.host.groups.values()]
+        return [group.applied for core in fleet.cores.values() for group in groups_of(core).values()]
 
     devices = [fleet.subscriber("$SYS/#"), fleet.persistent("a")]
     devices[1].subscribe(("$SYS/#", 1))

@@ -4,6 +4,7 @@ import pytest
 
 from node.broker.version import Behaviour
 from node.session.publishing.topic_routes import TopicRoutes
+from tests.node.parts import context_of
 from tests.protocols.mqtt.session.fleet import GRACE_MS, Fleet, kinds
 from tests.protocols.mqtt.session.permissions import confine_guest
 
@@ -70,4 +71,4 @@ def test_peers_without_leases_are_told_the_revision_of_a_kept_filter(
     monkeypatch.setattr(TopicRoutes, "expect", lambda topics, revision: expected.update({topics: revision}))
     device.subscribe((topic_filter, 1))
     revision = fleet.cores[1].metadata.revision
-    assert expected == {fleet.cores[node].frontend.context.topics: revision for node in (2, 3)}
+    assert expected == {context_of(fleet.cores[node]).topics: revision for node in (2, 3)}

@@ -11,6 +11,7 @@ from node.session.flow_control.memory_guard import Room
 from node.session.flow_control.stream_names import TOO_MANY_WAITING_TEXT
 from tests.contract.broker import VHOST, Broker
 from tests.contract.situations import set_alarm
+from tests.node.parts import pressure_of
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.other_protocols import amqp091_reader, stomp_reader
 from tests.protocols.stream.session.peer import OK, Peer
@@ -101,7 +102,7 @@ def test_reader_needs_a_known_name_during_an_alarm(peer: Peer, reader) -> None:
 
 
 def test_reader_that_stores_too_fast_is_read_again_during_an_alarm(peer: Peer) -> None:
-    peer.broker.cores[1].frontend.context.pressure._connection_bytes_max = 10_000
+    pressure_of(peer.broker.cores[1])._connection_bytes_max = 10_000
     peer.send(*[f.store_offset(name, "s", 0) for name in "ab"])
     set_alarm(peer.broker, Health.LOW_ON_MEMORY)
     peer.send(*[f.store_offset(name, "s", offset) for offset in range(50) for name in "ab"])

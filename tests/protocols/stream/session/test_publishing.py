@@ -9,6 +9,7 @@ from node.session.flow_control import charges
 from node.session.flow_control.memory_guard import Room
 from tests.contract.broker import NONE, VHOST, Broker
 from tests.contract.drivers import amqp091
+from tests.node.parts import context_of, requests_of
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
 
@@ -100,7 +101,7 @@ def test_named_publisher_gets_no_confirm_from_a_stream_that_only_the_metadata_st
 def test_publishers_that_wait_for_their_turn_count_for_back_pressure(peer: Peer, monkeypatch) -> None:
     frontend = peer.broker.cores[1].frontend
     with monkeypatch.context() as patch:
-        patch.setattr(type(frontend.context.requests), "answer", lambda *_: None)
+        patch.setattr(type(requests_of(frontend)), "answer", lambda *_: None)
         peer.send(f.create(6, "t"), (f.declare_publisher(7, 0, "t") + f.delete_publisher(8, 0)) * 100)
     assert frontend.pending_bytes >= 100 * charges.PUBLISHER.size_bytes
     frontend.close_all("shutdown")
@@ -134,7 +135,7 @@ def test_connection_with_all_ids_in_use_leaves_nothing_behind(peer: Peer) -> Non
     peer.link.hang_up()
     peer.broker.wait()
     assert (frontend.consumer_count, frontend.open_requests, frontend.pending_bytes) == (0, 0, 0)
-    assert not frontend.context.queue_watchers._by_uid
+    assert not context_of(frontend).queue_watchers._by_uid
 
 
 def test_named_publisher_stores_no_id_behind_an_entry_that_is_refused(peer: Peer, caplog) -> None:

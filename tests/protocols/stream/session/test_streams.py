@@ -7,6 +7,7 @@ from node.session.access.readers import TOKEN_RENEWAL_GRACE_MS
 from node.session.interfaces import LocalEnd
 from tests.auth.oauth.signer import Signer
 from tests.contract.broker import ALL_SCOPES, NONE, PASSWORD, USER, VHOST, Broker
+from tests.node.parts import requests_of
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.other_protocols import add_classic_queue
 from tests.protocols.stream.session.peer import OK, Peer
@@ -162,8 +163,8 @@ def test_renewed_token_keeps_a_subscription_and_that_of_another_user_ends_it(
 
 def test_request_that_the_cluster_does_not_answer_closes_the_connection(peer: Peer, monkeypatch) -> None:
     core = peer.broker.cores[1]
-    monkeypatch.setattr(core.frontend.context.requests, "timeout_ms", 200)
-    monkeypatch.setattr(type(core.frontend.context.requests), "answer", lambda *_: None)
+    monkeypatch.setattr(requests_of(core), "timeout_ms", 200)
+    monkeypatch.setattr(type(requests_of(core)), "answer", lambda *_: None)
     peer.send(f.stream_stats(7, "s"))
     peer.broker.wait(300)
     assert (peer.frames, peer.link.is_open) == ([], False)

@@ -7,6 +7,7 @@ from node.broker.queues.streams import merging
 from node.protocols.amqp10.wire.sections import Message, data_body, encode_message
 from node.session.tracing.notes import TraceNote
 from tests.contract.broker import Broker
+from tests.node.parts import consumers_of, tracer_of
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer, message
 
@@ -18,7 +19,7 @@ def traced(number: int) -> bytes:
 
 def exported(broker: Broker, node: int = 1) -> list[TraceNote]:
     notes: list[TraceNote] = []
-    broker.cores[node].frontend.context.tracer.subscribe(notes.append, 1)
+    tracer_of(broker.cores[node]).subscribe(notes.append, 1)
     return notes
 
 
@@ -42,7 +43,7 @@ def test_each_subscription_has_a_wait_and_a_delivery(start, nodes: int) -> None:
     assert spans(notes) == 2 * [(3, "wait", "delivered"), (3, "delivery", "acked")]  # 1 was a duplicate
     assert [each.details["consumer"] for each in notes[::2]] == ["stream.subid-0", "stream.subid-1"]
     assert len({each.span.id for each in notes}) == 4
-    assert not broker.cores[node].frontend.context.consumers.notes.by_holder
+    assert not consumers_of(broker.cores[node]).notes.by_holder
 
 
 @pytest.mark.parametrize("key", ["traceparent", "x-opt-traceparent"])

@@ -8,6 +8,7 @@ import pytest
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.last_backup import set_last_backup
 from tests.management.api.client import ApiDriver
+from tests.node.parts import host_of
 
 
 @pytest.fixture
@@ -70,7 +71,7 @@ def test_monitor_sees_the_members_but_changes_nothing(api: ApiDriver, method: st
 
 
 def test_last_backup_shows_with_its_age_and_as_a_metric(api: ApiDriver) -> None:
-    time_ms = api.core.host.clock.ts - 90_000
+    time_ms = host_of(api.core).clock.ts - 90_000
     api.core.submit(METADATA_GROUP, set_last_backup(0, time_ms))
     api.alone.turn()
     cluster = api("GET", "cluster").json

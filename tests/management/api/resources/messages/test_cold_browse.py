@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from tests.management.api.client import ApiDriver
+from tests.node.parts import host_of
 
 
 @pytest.mark.parametrize("kind", ["quorum", "stream"])
@@ -19,6 +20,6 @@ def test_browsing_waits_for_cold_entries_and_skips_none(kind: str) -> None:
             asyncio.get_running_loop().call_soon(lambda: (loaded.add(index), api.core.prefetched()))
         return index not in loaded
 
-    api.core.host._store.is_cold = is_cold
+    host_of(api.core)._store.is_cold = is_cold
     assert [each["payload"] for each in api("GET", "queues/%2F/q/messages").json["messages"]] == ["a", "b"]
     assert len(loaded) == 2

@@ -8,6 +8,7 @@ from node.broker.metadata import changes
 from node.protocols.amqp091.wire import methods as m
 from node.session.monitoring import taps
 from tests.management.api.client import ApiDriver, Response
+from tests.node.parts import context_of
 
 
 @pytest.fixture
@@ -70,7 +71,7 @@ def test_routes_stay_as_they_are(api: ApiDriver) -> None:
     assert column(api("GET", "queues/%2F/rest/messages")) == ["first"]
     api.alone.wait(taps.LEASE_MS // 50 + 1)
     assert api("GET", "definitions").json == before
-    assert api.core.frontend.context.taps.open == {}
+    assert context_of(api.core).taps.open == {}
     assert poll(api, id="shop").json["started"] == ["n1"]
 
 
@@ -149,4 +150,4 @@ def test_bad_input_opens_no_tap(api: ApiDriver) -> None:
         400,
         404,
     ]
-    assert api.core.frontend.context.taps.open == {}
+    assert context_of(api.core).taps.open == {}

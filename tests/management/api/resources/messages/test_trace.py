@@ -18,6 +18,7 @@ from node.session.tracing import publishes, tracer
 from node.session.tracing.notes import TraceNote
 from tests.amqp_client import Received
 from tests.management.api.simulated import apis_of
+from tests.node.parts import consumers_of, context_of, known_leader, tracer_of
 from tests.sim.cluster import SimClient, SimCluster
 
 TRACE_ID = 24 * "a" + "00000001"
@@ -264,7 +265,7 @@ def test_new_vhost_shows_nothing_of_a_deleted_one(scene: Scene) -> None:
 def test_timeline_crosses_nodes_retries_and_dead_letters_and_outlives_a_node() -> None:
     scene, spans = Scene(4), list[TraceNote]()
     for core in scene.sim.cores.values():
-        core.frontend.context.tracer.subscribe(spans.append, 0)
+        tracer_of(core).subscribe(spans.append, 0)
     scene.declare("dead")
     scene.declare("q", {"x-delivery-limit": 1, "x-max-priority": 3, **TO_DEAD})
     scene.amqp.publish(1, "", "q", b"", BasicProperties(message_id="plain"))
@@ -290,7 +291,7 @@ def test_timeline_crosses_nodes_retries_and_dead_letters_and_outlives_a_node() -
         ("wait", "delivered"),
         ("delivery", "acked"),
     ]
-    leader = scene.core.host.handles[1].leader
+    leader = known_leader(scene.core, 1)
     scene.sim.crash(leader)
     assert scene.events("x") == timeline
     assert scene.trace("x")["coverage"]["silent_nodes"] == [f"n{leader}"]
@@ -323,7 +324,7 @@ def test_rule_ends_with_its_vhost(scene: Scene) -> None:
         assert scene.api("PUT", path, {}).status == 201
     assert [scene.api(method, "vhosts/v").status for method in ("DELETE", "PUT")] == [204, 201]
     assert [each["vhost"] for each in scene.api("GET", "trace/rules").json] == ["/"]
-    assert list(scene.core.frontend.context.publish_tracer.rules) == ["/"]
+    assert list(context_of(scene.core).publish_tracer.rules) == ["/"]
 
 
 def test_key_is_matched_once_however_many_rules_there_are(scene: Scene) -> None:
@@ -351,7 +352,7 @@ def test_wrong_rule_is_refused(scene: Scene, body: dict[str, Any]) -> None:
 def test_traceparent_chooses_only_for_an_exporter_and_within_the_bucket(scene: Scene) -> None:
     scene.declare("q")
     scene.publish("q", "off", headers={"traceparent": PARENT})
-    scene.core.frontend.context.tracer.subscribe(lambda _: None, 0.5)
+    tracer_of(scene.core).subscribe(lambda _: None, 0.5)
     scene.publish("q", "unlucky", headers={"traceparent": PARENT.replace("00000001", "f0000001")})
     scene.publish("q", *150 * ["on"], headers={"traceparent": PARENT})
     scene.publish("q", "asked", headers=MARKED)
@@ -376,13 +377,13 @@ def test_each_kind_of_queue_has_timelines(
     scene.run()
     scene.publish("q", "x", headers=MARKED)
     assert scene.events("x")[1:] == [("q", each) for each in steps]
-    assert not scene.core.frontend.context.consumers.notes.by_holder
+    assert not consumers_of(scene.core).notes.by_holder
 
 
 def test_delivery_from_a_stream_ends_with_the_answer_of_its_reader(scene: Scene) -> None:
     scene.declare("q", {"x-queue-type": "stream"})
     exported: list[TraceNote] = []
-    scene.core.frontend.context.tracer.subscribe(exported.append, 0)
+    tracer_of(scene.core).subscribe(exported.append, 0)
     scene.publish("q", "a", "b", "c", "unsent", headers=MARKED)
     scene.amqp.qos(1, 3)
     scene.amqp.consume(1, "q", "c", arguments={"x-stream-offset": "first"})

@@ -17,6 +17,7 @@ from node.control.audit_archiver import AUDIT_SHARD, PAGE_FLUSH_AGE_MS
 from node.management import audit_search
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
+from tests.node.parts import groups_of, host_of, roster_at, session_options_of
 
 ROUTINE, LASTING = [streams_of(BROKER_OWNER.user_class, tier)[1] for tier in (Tier.ROUTINE, Tier.LASTING)]
 """The sections of the broker, which is the first to make a change."""
@@ -137,7 +138,7 @@ def test_founding_gets_one_record_however_often_it_is_submitted(api: ApiDriver) 
     api.core.submit(0, changes.set_parameter(0, *FOUNDING_PARAMETER, founding._asdict()))
     assert any(api.core.metadata.parameters.get(*FOUNDING_PARAMETER) or api.alone.wait(1) for _ in range(20))
     for _ in range(3):
-        api.core.auditor.start_pass(api.core.host.roster)
+        api.core.auditor.start_pass(roster_at(api.core))
     api.alone.wait(100)
     assert found(api, "kind=cluster") == ["cluster 'shop': restored (from backup 7)"]
     assert api.core.metadata.parameters.get(*FOUNDING_PARAMETER) is None
@@ -183,10 +184,10 @@ def test_streams_are_no_queues_for_anybody(api: ApiDriver) -> None:
     assert (overview["object_totals"]["queues"], overview["queue_totals"]["messages"]) == (0, 0)
     shard = api.core.shards[AUDIT_SHARD]
     assert not shard.queue_uids() and sum(shard.live_snapshot().uses()) == 0  # what a backup counts
-    applied = [group.applied for group in api.core.host.groups.values()]
+    applied = [group.applied for group in groups_of(api.core).values()]
     skip(api, PAGE_FLUSH_AGE_MS)
-    assert [group.applied for group in api.core.host.groups.values()] == applied
-    assert any(api.alone.wait(1) or api.core.host.is_idle_tick for _ in range(400))
+    assert [group.applied for group in groups_of(api.core).values()] == applied
+    assert any(api.alone.wait(1) or host_of(api.core).is_idle_tick for _ in range(400))
 
 
 def test_trail_survives_a_restart_and_ends_at_its_age(api: ApiDriver) -> None:
@@ -201,7 +202,7 @@ def test_trail_survives_a_restart_and_ends_at_its_age(api: ApiDriver) -> None:
         == 1
     )
     for _ in range(3):
-        skip(api, core.frontend.context.options.audit_age_s_max * 500 + PAGE_FLUSH_AGE_MS)
+        skip(api, session_options_of(core).audit_age_s_max * 500 + PAGE_FLUSH_AGE_MS)
     assert not core.metadata.audit.outboxes.sections and not core.shards[AUDIT_SHARD].live()
 
 

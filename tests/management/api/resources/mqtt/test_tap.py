@@ -5,6 +5,7 @@ from typing import Any
 from node.broker.metadata import changes
 from node.session.monitoring.taps import LEASE_MS
 from tests.management.api.client import ApiDriver, Response
+from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Fleet, kinds
 
@@ -56,7 +57,7 @@ def test_a_dead_node_is_named_and_leaves_nothing_at_the_others(fleet: Fleet, api
     poll(api, "#")
     fleet.kill(2)
     assert poll(api, "#").json["unreachable"] == ["n2"]
-    taps = fleet.cores[1].frontend.context.taps
+    taps = context_of(fleet.cores[1]).taps
     assert len(taps.open) == 1
     fleet.cluster.crash(3)
     fleet.wait(LEASE_MS + 100)

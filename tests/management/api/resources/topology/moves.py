@@ -6,6 +6,7 @@ from node.broker.metadata import changes
 from node.broker.queues.moves.states import MoveStates
 from node.message.properties import BasicProperties
 from tests.management.api.simulated import SimulatedApi, apis_of
+from tests.node.parts import snapshot_senders_of
 from tests.sim.cluster import SimCluster
 from tests.sim.scenarios.moving import is_at_rest
 from tests.sim.steps import client_of, declare, record_of, started, step, until, wait
@@ -37,7 +38,7 @@ class Site:
 
     def begin(self, target: int = 0, bytes_per_s: int = 1 << 30) -> Any:
         for core in self.cluster.cores.values():
-            core.host.senders.limit.per_s = bytes_per_s
+            snapshot_senders_of(core).limit.per_s = bytes_per_s
         answer = self.api("POST", MOVE, {"shard": target or self.target})
         assert answer.status == 200, answer.body
         return answer.json

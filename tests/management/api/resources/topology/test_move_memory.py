@@ -7,6 +7,7 @@ from node.broker.queues.streams import commands as streams
 from node.control.queue_moves import copy_sender, transfers
 from node.session.flow_control.memory_guard import HEADROOM_RESERVES
 from tests.management.api.resources.topology.moves import COUNT, MOVE, QUEUE, Site, moves_at
+from tests.node.parts import health_of, known_leader
 from tests.sim.steps import record_of, until, wait
 
 RESERVE_BYTES = 4 << 20
@@ -20,13 +21,13 @@ def small_limits(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def follower_of(site: Site) -> int:
-    return site.cluster.cores[1].host.handles[site.source].leader % 3 + 1
+    return known_leader(site.cluster.cores[1], site.source) % 3 + 1
 
 
 def set_memory(site: Site, node: int, spare_bytes: int) -> None:
     core = site.cluster.cores[node]
     core.memory_reports.report(HEADROOM_RESERVES * RESERVE_BYTES + spare_bytes, RESERVE_BYTES)
-    core.host.health.set_shortage(Health.LOW_ON_MEMORY if spare_bytes < 0 else Health(0))
+    health_of(core).set_shortage(Health.LOW_ON_MEMORY if spare_bytes < 0 else Health(0))
     site.cluster.world.wake(site.cluster.world.nodes[node])
     wait(site.cluster, 200)
 

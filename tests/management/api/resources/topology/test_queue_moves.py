@@ -9,6 +9,7 @@ from node.session.interfaces import QueueMoved
 from node.session.topology.moving_queues import MovingQueues
 from tests.management.api.resources.topology.moves import COUNT, MOVE, QUEUE, Site, add_user, moves_at
 from tests.management.api.simulated import apis_of
+from tests.node.parts import membership_of
 from tests.sim.cluster import SimCluster
 from tests.sim.steps import client_of, declare, record_of, until, wait
 
@@ -125,7 +126,7 @@ def test_refusals_say_why_and_leave_no_record(site: Site) -> None:
         ("queues/%2F/own/move", {}, "exclusive"),
         (MOVE, {"shard": site.target}, "n2 has 0.0 MiB left"),
     ):
-        site.cluster.cores[1].host.membership.lifecycle.usage.free[2] = 1000
+        membership_of(site.cluster.cores[1]).lifecycle.usage.free[2] = 1000
         answer = site.api("POST", path, body)
         assert answer.status == 400 and reason in answer.json["reason"]
     assert not site.api("GET", "audit?action=move_begun").json["items"]
@@ -135,7 +136,7 @@ def test_room_that_other_moves_need_is_not_given_twice(site: Site) -> None:
     """The bodies alone would fit."""
     declare(site.cluster, site.client, "other", durable=True)
     site.begin_slowly()
-    site.cluster.cores[1].host.membership.lifecycle.usage.free[2] = 1010 * COUNT
+    membership_of(site.cluster.cores[1]).lifecycle.usage.free[2] = 1010 * COUNT
     shard = record_of(site.cluster, "other").group % 3 + 1
     assert "other moves need" in site.api("POST", "queues/%2F/other/move", {"shard": shard}).json["reason"]
 

@@ -6,6 +6,7 @@ import pytest
 
 from node.protocols.amqp091.wire import methods as m
 from tests.management.api.client import ApiDriver
+from tests.node.parts import directory_of
 
 
 @pytest.fixture
@@ -39,7 +40,7 @@ def test_head_message_timestamp_is_reported(api: ApiDriver) -> None:
         return [queue["name"] for queue in found]
 
     api.alone.declare("alerts")
-    began_ms = api.core.host.directory.log_time(1)
+    began_ms = directory_of(api.core).log_time(1)
     for name in ("logs", "jobs", "logs"):
         message = {"properties": {}, "routing_key": name, "payload": "", "payload_encoding": "string"}
         api("POST", "exchanges/%2F/amq.default/publish", message)
