@@ -3,6 +3,9 @@
 It notes in build/passed.tsv on which commit of the product each test has passed, and leaves out those that have passed
 on the present one. Changes that are not committed count as another commit. A change of the manual costs no test, and
 a change of a test file only the tests in it. A test that failed or was skipped runs again.
+
+A stage of .ci/run has a record of its own, and is stricter: any change outside the test files costs all of its tests.
+`python -m tests.resume` prints the state of all files, by which .ci/run leaves out whole stages.
 """
 
 import hashlib
@@ -17,23 +20,28 @@ PRODUCT = (
     *(f":!{each}" for each in ("*.md", "docs", "tests", "integration", "bench", ".ci", ".github")),
 )
 """As pathspecs of git."""
+ALL_BUT_TEST_FILES = (".", ":(exclude,glob)**/test_*.py")
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--gate-record", metavar="FILE", help="resume as a stage of .ci/run, with this record")
 
 
 def pytest_configure(config: pytest.Config) -> None:
     config.pluginmanager.register(Resume(config))
 
 
-def state_of_sources(root: Path) -> str:
-    """The last commit that has changed the product, followed by a digest of what differs from it."""
+def state_of_sources(root: Path, sources: tuple[str, ...]) -> str:
+    """The last commit that has changed them, followed by a digest of what differs from it."""
 
     def git(*arguments: str) -> bytes:
         return subprocess.check_output(["git", *arguments], cwd=root)
 
-    commit = git("log", "-1", "--format=%h", "--abbrev=12", "--", *PRODUCT).decode().strip()
+    commit = git("log", "-1", "--format=%h", "--abbrev=12", "--", *sources).decode().strip()
     untracked = (
-        git("ls-files", "-z", "--others", "--exclude-standard", "--", *PRODUCT).decode().split("\0")[:-1]
+        git("ls-files", "-z", "--others", "--exclude-standard", "--", *sources).decode().split("\0")[:-1]
     )
-    changes = git("diff", "--binary", "HEAD", "--", *PRODUCT) + b"".join(
+    changes = git("diff", "--binary", "HEAD", "--", *sources) + b"".join(
         name.encode() + git("hash-object", "--", name) for name in untracked
     )
     return f"{commit}+{hashlib.sha256(changes).hexdigest()[:8]}" if changes else commit
@@ -41,10 +49,11 @@ def state_of_sources(root: Path) -> str:
 
 class Resume:
     def __init__(self, config: pytest.Config) -> None:
-        self._state = state_of_sources(config.rootpath)
+        gate_record = config.getoption("--gate-record")
+        self._state = state_of_sources(config.rootpath, ALL_BUT_TEST_FILES if gate_record else PRODUCT)
         self._root = config.rootpath
         self._digests: dict[str, str] = {}
-        self._record = config.rootpath / RECORD
+        self._record = config.rootpath / (gate_record or RECORD)
         self._is_worker = hasattr(config, "workerinput")  # of xdist, whose controller gets all reports
         lines = self._record.read_text().splitlines() if self._record.exists() else []
         self._passed = {line.partition("\t")[2] for line in lines if line.startswith(f"{self._state}\t")}
@@ -70,7 +79,7 @@ class Resume:
         if report.when == "call" and (report.passed or hasattr(report, "wasxfail")):
             self._before_teardown.add(report.nodeid)
         elif report.when == "teardown" and report.passed and report.nodeid in self._before_teardown:
-            self._record.parent.mkdir(exist_ok=True)
+            self._record.parent.mkdir(parents=True, exist_ok=True)
             with self._record.open("a") as file:
                 file.write(f"{self._state}\t{self._key(report.nodeid)}\n")
 
@@ -79,6 +88,11 @@ class Resume:
             session.exitstatus = pytest.ExitCode.OK
 
     def pytest_terminal_summary(self, terminalreporter: pytest.TerminalReporter) -> None:
-        terminalreporter.write_line(
-            f"{len(self._passed)} tests had passed on {self._state} before: see {RECORD}"
-        )
+        if self._passed:
+            terminalreporter.write_line(
+                f"{len(self._passed)} tests had passed on {self._state} before: see {self._record}"
+            )
+
+
+if __name__ == "__main__":
+    print(state_of_sources(Path.cwd(), (".",)))

@@ -2,6 +2,7 @@
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -29,7 +30,7 @@ ALL = {"test_passes", "test_fails", "test_fails_in_teardown", "test_is_skipped"}
 def project(tmp_path):
     (tmp_path / "tests").mkdir()
     (tmp_path / "tests/test_it.py").write_text(TESTS)
-    (tmp_path / ".gitignore").write_text("build\n__pycache__\n")
+    (tmp_path / ".gitignore").write_text("build\n.venv\n__pycache__\n")
     (tmp_path / "pytest.ini").touch()
     author = ["-c", "user.name=test", "-c", "user.email=test@example.org", "-c", "commit.gpgsign=false"]
     for arguments in (["init", "-q"], ["add", "."], [*author, "commit", "-qm", "first"]):
@@ -59,3 +60,43 @@ def test_only_what_has_not_passed_on_these_sources_runs(project, options):
     assert run(project, *options, mended="1") == (0, ALL)
     (project / "new.py").touch()
     assert run(project, *options) == (1, ALL)
+
+
+def test_the_gate_has_its_own_record_and_repeats_all_after_a_change_of_a_helper(project):
+    option = "--gate-record=build/gate/test.tsv"
+    assert run(project, option) == (1, ALL)
+    (project / "tests/test_other.py").touch()
+    assert run(project, option) == (1, ALL - {"test_passes"})
+    (project / "tests/helper.py").touch()
+    assert run(project, option) == (1, ALL)
+    assert not (project / "build/passed.tsv").exists()
+
+
+def run_gate(project, *arguments, failing=""):
+    """The exit code, and the targets that it has made. It finds no container engine, and installs nothing."""
+    programs = {
+        "python": f'PYTHONPATH="{ROOT}" exec "{sys.executable}" "$@"',
+        "make": f'echo "made $2"; test "$2" != "{failing}"',
+        "docker": "false",
+        "apt-get": "true",
+        "python3": "true",
+    }
+    (folder := project / ".venv/bin").mkdir(parents=True, exist_ok=True)
+    for name, script in programs.items():
+        (folder / name).write_text(f"#!/bin/sh\n{script}\n")
+        (folder / name).chmod(0o755)
+    shutil.copytree(ROOT / ".ci", project / ".ci", dirs_exist_ok=True)
+    variables = {"PATH": f"{folder}:{os.environ['PATH']}"}
+    done = subprocess.run(
+        ["bash", project / ".ci/run", *arguments], env=variables, capture_output=True, text=True
+    )
+    return done.returncode, re.findall(r"^made (?!install)(.+)", done.stdout, re.MULTILINE)
+
+
+def test_the_gate_runs_the_named_stages_and_resumes_only_on_the_same_files(project):
+    assert run_gate(project, "chek") == (2, [])
+    assert run_gate(project, "sim", "check", failing="check") == (1, ["check", "sim"])
+    assert run_gate(project, "--resume", "sim", "check") == (0, ["check"])
+    assert run_gate(project, "sim") == (0, ["sim"])
+    (project / "README.md").touch()
+    assert run_gate(project, "--resume", "check") == (0, ["check"])
