@@ -8,7 +8,6 @@ go from the sessions to the host's command pipelines, and the effects of applied
 import itertools
 from collections import deque
 from collections.abc import Callable, Iterable, Mapping
-from functools import partial
 from typing import NamedTuple, TypeVar
 
 from cluster.cluster_time import TICK_MS
@@ -33,27 +32,13 @@ from node.broker.queues.transient import TransientQueueMachine, decode_rejection
 from node.broker.version import Behaviour
 from node.control.alarms import propagate_alarms
 from node.control.arrival_times import ArrivalTimes
-from node.control.auditor import Auditor
-from node.control.copy_pacing import CopyPacing
-from node.control.drain import drain_clients
 from node.control.exit_counts import ExitCounts
-from node.control.flows import QueueFlows
 from node.control.held_answers import HeldAnswers
-from node.control.hollower import Hollower
-from node.control.leader_tasks import LeaderTaskRunner
+from node.control.loops import ControlLoops
 from node.control.memory_reports import MemoryReports
-from node.control.name_eviction import NameEviction
 from node.control.observations import ObservationReader
-from node.control.queue_moves.coordinator import MoveCoordinator
-from node.control.queue_moves.gathering import Colocator
-from node.control.queue_moves.policy import MovePolicy
-from node.control.queue_moves.transfers import Transfers
-from node.control.queue_placement import QueuePlacement
-from node.control.quotas import StorageQuotas
-from node.control.reconciler import Reconciler
-from node.control.retiring import RetirementController
 from node.control.standby_reports import StandbyReports
-from node.control.usage_reports import DiskGauges, UsageReports
+from node.control.usage_reports import DiskGauges
 from node.relay.endpoint import RelayEndpoint
 from node.relay.frames import FrameCodec
 from node.session.context import SessionOptions
@@ -62,9 +47,6 @@ from node.session.delivery.block_indexes import BlockIndexes
 from node.session.delivery.consumer_ids import first_consumer_id
 from node.session.frontend import Frontend
 from node.session.interfaces import Output
-
-RECONCILE_TICKS = 1_000 // TICK_MS
-QUOTA_CHECK_TICKS = 250 // TICK_MS
 
 S = TypeVar("S", bound=Service)
 
@@ -128,15 +110,13 @@ class NodeCore:
         self.next_id = itertools.count(1).__next__
         self.next_consumer_id = itertools.count(first_consumer_id(options.boot)).__next__
         self.set_clock = self.host.set_clock
-        self._changed_groups: dict[int, object] = {}  # those that have had a turn since the last full tick
         self.names: Mapping[int, str] = self.host.membership.names
         self.lease, self.clock = self.host.lease, self.host.clock
         self._held_answers = HeldAnswers(self.metadata, self.host.invalidations)
-        self._seen_metadata_changes: object = None  # `MetadataMachine.change_count`, as the services know it
+        self._seen_metadata_changes: object = None  # `MetadataMachine.change_count`, as the loops know it
         self.frontend = Frontend(sessions, self)
         self._request_batcher = self.frontend.context.batcher
         self._faults = self.frontend.context.faults
-        self.auditor = Auditor(self.frontend.context, self.shards)
         self.frontend.watch_leases(self.host.health.leases.lapsed)
         self.relay = RelayEndpoint(
             self.host.messenger,
@@ -147,79 +127,37 @@ class NodeCore:
             on_records=self.frontend.on_records_fetched,
             budget_bytes=lambda: self.frontend.context.memory.own_room.budget_bytes,
         )
-        self.hollower = Hollower(
-            self.host.groups,
-            store,
-            self.host.clock,
-            write=self.host.open.write,
-            metadata=self.metadata,
-            free_bytes=disk.free_bytes,
-        )
         self.arrival_times = ArrivalTimes(self.host.directory, store, self.metadata)
         self.observations = ObservationReader(
             self._observations, self.host.directory, store, self.frontend.context.tracer
         )
-        self._open_control_loops(disk, moves_queues=moves_queues)
+        self._open_control(store, disk, moves_queues=moves_queues)
         self._services = self.frontend.services = tuple(services(self))
+        self.loops.start(self._services)
         self.take_output = self.frontend.take_output
         self._random_bytes = draw_bytes
         self._queue_queries: dict[int, _Query] = {}  # by request id
         # For each transient group of another node: positions in its command pipeline, with the requests up to there.
         self._forwarded_requests: dict[int, deque[tuple[int, list[int]]]] = {}
 
-    def _open_control_loops(self, disk: DiskGauges, *, moves_queues: bool) -> None:
-        host, metadata, queues, shards, frontend = (
-            self.host,
-            self.metadata,
-            self.queues,
-            self.shards,
-            self.frontend,
+    def _open_control(self, store: LogStore, disk: DiskGauges, *, moves_queues: bool) -> None:
+        host, frontend, detector = self.host, self.frontend, self.host.health.detector
+        self.memory_reports = reports = MemoryReports(
+            detector, host.messenger, host.groups[METADATA_GROUP], frontend, host.windows
         )
-        directory, membership, messenger, detector = (
-            host.directory,
-            host.membership,
-            host.messenger,
-            host.health.detector,
-        )
-        self._quotas = StorageQuotas(directory, messenger, metadata, queues)
-        self._flows = QueueFlows(
-            directory, messenger, metadata, queues, frontend.lag_control, changed=self._changed_groups
-        )
-        self.usage_reports = UsageReports(
-            directory, detector, messenger, usage=membership.lifecycle.usage, shards=shards, disk=disk
-        )
-        self.memory_reports = MemoryReports(
-            detector, messenger, host.groups[METADATA_GROUP], frontend, host.windows
-        )
-        self._placement = QueuePlacement(host.handles, membership, metadata)
-        self._reconciler = Reconciler(directory, metadata, queues, self.auditor)
-        self.leader_tasks = LeaderTaskRunner(
-            directory,
-            queues,
-            self._reconciler,
-            frontend.context,
-            active=host.open.active,
-            changed=self._changed_groups,
-        )
-        self.mover = MoveCoordinator(directory, metadata, shards, frontend)
-        self.transfers = Transfers(
-            host, metadata, shards, self.mover, frontend.context.requests, reports=self.memory_reports
-        )
-        self.copy_pacing = CopyPacing(host, self.transfers.running, frontend.context)
-        self._colocator = Colocator(host, metadata, shards, self.mover)
-        self.move_policy = MovePolicy(
+        self.loops = ControlLoops(
             host,
-            metadata=metadata,
-            shards=shards,
-            transfers=self.transfers,
-            gathering=self._colocator,
-            is_enabled=moves_queues,
+            frontend,
+            store,
+            disk,
+            reports,
+            shards=self.shards,
+            queues=self.queues,
+            moves_queues=moves_queues,
         )
-        self.name_eviction = NameEviction(frontend.context, shards, self.auditor)
-        self.retiring = RetirementController(frontend, host.handles)
         self.standby_reports = StandbyReports(frontend.context)
         self.survivor = Survivor(
-            membership,
+            host.membership,
             host.replicas,
             host.gateways,
             host.transients.own,
@@ -256,7 +194,7 @@ class NodeCore:
             if group < 0:
                 self.frontend.moves.diversions.submit(group, parts)
                 return
-            parts = self.auditor.prefix_with_actor(parts)
+            parts = self.loops.auditor.prefix_with_actor(parts)
         self.host.directory[group].submit(parts, is_deferred=is_deferred)
         if group in self.host.transients.proxies and (request_ids := commands.request_ids(parts)):
             # Another node's transient group replies only locally. Here, "applied" stands in for the reply.
@@ -390,7 +328,7 @@ class NodeCore:
             self.block_indexes.prefetch(group, slices)
 
     def place(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
-        return self._placement.choose_shard(vhost, name, is_stream=is_stream)
+        return self.loops.placement.choose_shard(vhost, name, is_stream=is_stream)
 
     def now_ms(self) -> int:
         return self.host.clock.now_ms
@@ -427,8 +365,7 @@ class NodeCore:
         """Resume all that may have got `ReadPending`. Snapshots go on in the next turn, backups after a tick."""
         self.frontend.on_records_fetched()
         self.relay.serve_waiting()
-        self.transfers.has_more = bool(self.transfers.running)
-        self.leader_tasks.tick()
+        self.loops.notify("on_prefetch")
 
     def peer_up(self, node: int, boot: int, version: int) -> None:
         self.host.peer_up(node, boot, version)
@@ -452,11 +389,7 @@ class NodeCore:
         except Exception as error:  # noqa: BLE001 - the boundary
             self._faults.contain(None, error)
         if not host.is_idle_tick:
-            is_freeing = self.hollower.tick()  # it rewrites the storage, so it has no boundary
-            try:
-                self._run_control_loops(host.clock.ticks, is_freeing=is_freeing)
-            except Exception as error:  # noqa: BLE001 - the boundary
-                self._faults.contain(None, error)
+            self.loops.tick()
         return host.idle_mode.is_on
 
     def plan_tick(self, now_ms: int, *, may_sleep: bool) -> int:
@@ -471,49 +404,12 @@ class NodeCore:
         has_news, host.health.has_news = host.health.has_news, False
         if has_news:
             frontend.set_cut_off(is_cut_off=host.health.availability.readiness.is_cut_off)
-        if host.membership.is_leaving or frontend.is_draining:
-            drain_clients(host.health, host.membership, host.handles, frontend)
-        if has_news:
             propagate_alarms(host.health, host.membership, frontend)
-            for service in self._services:
-                self._faults.guard(None, service.on_contacts)
+            self.loops.notify("on_contacts")
         if has_news or self.relay.is_busy:
             self.relay.tick()
         if self.block_indexes.by_entry or self.block_indexes.reads:
             self.block_indexes.tick(self.clock.now_ms, frontend.context.memory.own_room.budget_bytes)
-
-    def _run_control_loops(self, ticks: int, *, is_freeing: bool) -> None:
-        self._flows.tick()
-        has_tasks = self.leader_tasks.tick() or is_freeing
-        self._changed_groups.clear()
-        if ticks % QUOTA_CHECK_TICKS == 0:
-            self.frontend.context.pressure.set_full_vhosts(self._quotas.check())
-        if ticks % RECONCILE_TICKS == 0 and not self.host.idle_mode.skips_group_passes:
-            self._start_control_passes()
-        has_tasks |= self._reconciler.sync_queues()
-        if self.metadata.moves.active:
-            self.mover.step()  # a deadline may have passed
-        if self.metadata.moves.plans:
-            self.transfers.step()
-            has_tasks = True
-        has_tasks |= self.copy_pacing.tick()
-        if has_tasks or self.metadata.moves.active or self._flows.is_urgent or self.frontend.is_draining:
-            self.host.idle_mode.note_activity()
-
-    def _start_control_passes(self) -> None:
-        passes: list[Callable[[], object]] = [
-            self._placement.recount,
-            partial(self.usage_reports.report, self.host.roster),
-            self._reconciler.start_pass,
-            partial(self.auditor.start_pass, self.host.roster),
-            *[service.start_pass for service in self._services],
-            self.name_eviction.start_pass,
-            self.mover.sweep,
-            self._colocator.start_pass,
-            self.move_policy.start_pass,
-        ]
-        for start in passes:
-            self._faults.guard(None, start)
 
     def broadcast_if_stalled(self, now_ms: int) -> bool:
         """This is the core's only timer below a tick, so it also ends the wait of a batch."""
@@ -528,7 +424,10 @@ class NodeCore:
         for service in self._services:
             if service.is_active and service.has_pending_work():
                 return True
-        return self.transfers.has_more or (self._flows.is_urgent and bool(self._flows.arrived))
+        for loop in self.loops.in_turns:  # noqa: SIM110 - a generator would cost a call for each loop
+            if loop.has_more and loop.is_active:
+                return True
+        return False
 
     def revoke_stale(self, outputs: list[Output], now_ms: int) -> list[Output]:
         """Return outputs without the deliveries that a long pause may have made stale. Call this just before sending.
@@ -545,8 +444,8 @@ class NodeCore:
 
     def flush(self, now_ms: int) -> Turn:
         """Process all input since the last turn. Returns what to write to the disk, to peers and to clients."""
-        host, frontend = self.host, self.frontend
-        turn, resets = host.open.turn, []
+        host, frontend, loops = self.host, self.frontend, self.loops
+        turn, resets, has_more = host.open.turn, [], False
         if self._request_batcher.is_batching:
             host.set_clock(now_ms)
             self._request_batcher.send_if_due()
@@ -557,22 +456,14 @@ class NodeCore:
             self._dispatch_effects(turn)
             if not host.has_work():
                 break
-        self._changed_groups |= host.open.active
-        try:
-            self.leader_tasks.run()
-            if self.metadata.moves.active or frontend.moves.has_work or frontend.moves.ended.waits:
-                self.move_policy.watch()
-                self._quotas.watch_moves()
-                frontend.moves.step()
-                self.mover.step()
-            elif self.metadata.moves.unsettled:
-                self.mover.step()
-            if self.metadata.moves.plans or self.transfers.running or self.transfers.has_more:
-                self.transfers.step()
-            if self._flows.is_urgent:
-                self._flows.report()
-        except Exception as error:  # noqa: BLE001 - the boundary
-            self._faults.contain(None, error)
+        loops.changed_groups |= host.open.active
+        for loop in loops.in_turns:
+            if loop.is_active:
+                try:
+                    loop.on_turn()
+                except Exception as error:  # noqa: BLE001 - the boundary
+                    loops.contain(loop, error)
+                has_more |= loop.has_more
         if host.messenger.waiting:
             host.messenger.release(turn.envelopes)
         outputs = frontend.take_output()
@@ -585,9 +476,10 @@ class NodeCore:
         host.close_turn()
         turn.reset_groups, turn.outputs = resets, outputs
         turn.awaits_commit |= self._request_batcher.is_batching
-        turn.more = (
-            turn.more or self._held_answers.is_due or self.transfers.has_more or any(frontend.left_over)
-        )
+        turn.more = turn.more or has_more or self._held_answers.is_due
+        for waiting in frontend.left_over:
+            if waiting:
+                turn.more = True
         for service in self._services:
             turn.more = turn.more or (service.is_active and service.has_pending_work())
         return turn
@@ -607,10 +499,7 @@ class NodeCore:
             and self.metadata.change_count != self._seen_metadata_changes
         ):
             self._seen_metadata_changes = self.metadata.change_count
-            self.retiring.follow()
-            self._faults.guard(None, frontend.context.publish_tracer.follow_metadata)
-            for service in self._services:
-                self._faults.guard(None, service.on_metadata)
+            self.loops.notify("on_metadata")
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
                 self._follow_metadata(effects)
@@ -635,11 +524,11 @@ class NodeCore:
 
     def _follow_metadata(self, effects: list[object]) -> None:
         for effect in effects:
-            if isinstance(effect, QueueDeleted) and self._reconciler.on_queue_deleted(effect.record):
+            if isinstance(effect, QueueDeleted) and self.loops.reconciler.on_queue_deleted(effect.record):
                 # By its leader only, so that the cluster counts it once.
                 self.frontend.context.counters.churn.queue_deleted += 1
             elif isinstance(effect, AuditLogEffect):
-                self.auditor.on_audited(effect)
+                self.loops.auditor.on_audited(effect)
 
     def _on_barrier(self, request_id: int) -> None:
         if request_id in self._queue_queries:

@@ -4,7 +4,7 @@ The ticks between two beats are counted when the clock is next set, and are not 
 run with the beats. After a while it is deeply idle: most beats then only repeat the last one, and the passes over all
 groups wait for the next review. So whatever this module fails to notice is late by a review at most, and never lost.
 
-A new control loop that needs every tick must call `IdleMode.note_activity`.
+Work that needs every tick must call `IdleMode.note_activity`.
 
 Nodes do not align their beats with each other, although that would save wake-ups. Election timeouts are drawn in whole
 ticks, so two followers sometimes draw the same one. Only the different phases of their ticks then keep them from

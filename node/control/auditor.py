@@ -4,6 +4,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Final
 
+from cluster.membership.manager import MembershipManager
 from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.audit import commands as audit
@@ -19,6 +20,7 @@ from node.control.audit_archiver import Archiver
 from node.session.access.access_control import has_tag
 from node.session.clients.client import ClientSession
 from node.session.context import SessionContext
+from node.session.control_loop import ControlLoop
 from node.session.interfaces import LINK
 from node.session.pending_requests import NoReply, Script, Task
 
@@ -40,12 +42,15 @@ UNAUDITED_COMMANDS: Final = frozenset(
 """The nodes' own bookkeeping. Any other command of the metadata is audited."""
 
 
-class Auditor:
+class Auditor(ControlLoop):
     """Attributes: write: takes each line for the log, and whether it is about a temporary thing without messages."""
 
-    def __init__(self, context: SessionContext, shards: Mapping[int, QueueMachine]) -> None:
+    def __init__(
+        self, context: SessionContext, membership: MembershipManager, shards: Mapping[int, QueueMachine]
+    ) -> None:
         self._node = context.node
         self._requests = context.requests
+        self._membership = membership
         self._archiver = Archiver(context, shards, lambda line: self.write(line, False))
         self._last_roster: Roster | None = None
         self.write: Callable[[str, bool], None] = lambda _line, _is_minor: None
@@ -112,8 +117,9 @@ class Auditor:
                 return
             yield from task.sleep(RETRY_MS)
 
-    def start_pass(self, roster: Roster) -> None:
-        """Call this about once a second. Only leaders act."""
+    def start_pass(self) -> None:
+        """Only leaders act."""
+        roster = self._membership.roster
         before, self._last_roster = self._last_roster, roster
         if self.is_recording:
             self._archiver.start_pass()

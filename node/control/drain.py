@@ -1,13 +1,11 @@
 """Moves the clients off a node that is being drained."""
 
-from collections.abc import Mapping
 from itertools import islice
 
-from cluster.membership.manager import MembershipManager
-from cluster.multiraft.health_monitor import HealthMonitor
+from cluster.multiraft.host import Host
 from cluster.raft.membership import is_voter
-from cluster.replication.group import Handle
 from cluster.roster import LeaveReason
+from node.session.control_loop import ControlLoop
 from node.session.frontend import Frontend
 
 DRAINED_CLOSE_REASON = "the node leaves its cluster; connect to another node"
@@ -15,24 +13,32 @@ CLOSES_PER_TICK_MAX = 50
 """Connections that one tick closes, so that the other nodes get a thousand logins a second at most."""
 
 
-def drain_clients(
-    health: HealthMonitor, membership: MembershipManager, handles: Mapping[int, Handle], frontend: Frontend
-) -> None:
+class ClientDrain(ControlLoop):
     """Close the clients once the node has no vote left, so a drain that waits or is cancelled disturbs none.
 
     The node reports itself drained when the groups have applied the last acks of these clients.
     """
-    member = membership.member
-    is_closing = (member is None or member.departure is LeaveReason.DRAINED) and not any(
-        is_voter(group.configuration, membership.node) for group in handles.values()
-    )
-    frontend.is_draining = is_closing
-    if not is_closing:
-        health.set_drained(is_drained=False)
-        return
-    clients = [session for session in frontend.sessions() if not session.is_internal]
-    for session in islice((each for each in clients if not each.ended), CLOSES_PER_TICK_MAX):
-        frontend.close(session.conn, DRAINED_CLOSE_REASON)
-    pipelines = [group.pipeline for group in handles.values()]
-    is_idle = not clients and all(pipeline.applied == pipeline.submitted for pipeline in pipelines)
-    health.set_drained(is_drained=is_idle and not membership.leaves_last)
+
+    def __init__(self, host: Host, frontend: Frontend) -> None:
+        self._host, self._frontend = host, frontend
+
+    def tick(self) -> bool:
+        membership, frontend = self._host.membership, self._frontend
+        if not (membership.is_leaving or frontend.is_draining):
+            return False
+        health, handles = self._host.health, self._host.handles
+        member = membership.member
+        is_closing = (member is None or member.departure is LeaveReason.DRAINED) and not any(
+            is_voter(group.configuration, membership.node) for group in handles.values()
+        )
+        frontend.is_draining = is_closing
+        if not is_closing:
+            health.set_drained(is_drained=False)
+            return False
+        clients = [session for session in frontend.sessions() if not session.is_internal]
+        for session in islice((each for each in clients if not each.ended), CLOSES_PER_TICK_MAX):
+            frontend.close(session.conn, DRAINED_CLOSE_REASON)
+        pipelines = [group.pipeline for group in handles.values()]
+        is_idle = not clients and all(pipeline.applied == pipeline.submitted for pipeline in pipelines)
+        health.set_drained(is_drained=is_idle and not membership.leaves_last)
+        return True

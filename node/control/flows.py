@@ -9,16 +9,16 @@ What a consumer has not read is in no replica. While there is any, its node tell
 from collections.abc import Iterable, Mapping
 
 from cluster.cluster_time import TICK_MS
-from cluster.multiraft.directory import GroupDirectory
+from cluster.multiraft.host import Host
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import Flows, FlowSubscription, UnreadReport
 from cluster.replication.group import Group
-from cluster.replication.messenger import Messenger
 from node.broker.effects import QueueFlow
-from node.broker.metadata.machine import MetadataMachine
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
-from node.session.flow_control.consumer_lag import FAST_ACKS_PER_S, IDLE_MS, WATCHED_QUEUES_MAX, LagControl
+from node.session.control_loop import ControlLoop
+from node.session.flow_control.consumer_lag import FAST_ACKS_PER_S, IDLE_MS, WATCHED_QUEUES_MAX
+from node.session.frontend import Frontend
 
 BACKLOG_LINGER_MS = 2 * IDLE_MS
 """A queue is reported for so long after messages have last waited in it. By then no gateway watches it any more."""
@@ -30,28 +30,21 @@ SEND_INTERVAL_MS = 4
 """Between two envelopes that are sent only for flows. It is short beside the least target delay."""
 
 
-class QueueFlows:
-    """Attributes: is_urgent: publishers wait for a flow, here or at a gateway. Then call `report` in each turn."""
+class QueueFlows(ControlLoop):
+    """Attributes: is_active: publishers wait for a flow, here or at a gateway."""
 
     def __init__(
-        self,
-        directory: GroupDirectory,
-        messenger: Messenger,
-        metadata: MetadataMachine,
-        queues: Mapping[int, QueueMachine],
-        lag_control: LagControl,
-        *,
-        changed: Iterable[int],
+        self, host: Host, frontend: Frontend, queues: Mapping[int, QueueMachine], *, changed: Iterable[int]
     ) -> None:
         """`changed`: the groups that have had a turn since the last `tick`."""
         self._changed_groups = changed
-        self._directory = directory
-        self._messenger = messenger
-        self._metadata = metadata
+        self._directory = host.directory
+        self._messenger = messenger = host.messenger
+        self._metadata = metadata = frontend.context.node.metadata
         self._topology = metadata.topology
         self._queues = queues
-        self._lag_control = lag_control
-        self.is_urgent = False
+        self._lag_control = frontend.lag_control
+        self.is_active = False
         self._has_told_unread = False  # so the peers must also learn that nothing is left
         # As a leader.
         self._report_until_ms: dict[int, int] = {}  # by uid: until when it is reported
@@ -64,13 +57,13 @@ class QueueFlows:
         self._subscribers_with_unsent: dict[int, None] = {}
         self._sent_ms = 0
         # As a gateway.
-        self.arrived: list[dict[int, QueueFlow]] = []
+        self._arrived: list[dict[int, QueueFlow]] = []
         self._last_subscription: tuple[list[int], int] = ([], 0)  # uids, and when
         messenger.on(Flows, self._receive_flows)
         messenger.on(FlowSubscription, self._receive_subscription)
         messenger.on(UnreadReport, self._receive_unread)
 
-    def tick(self) -> None:
+    def tick(self) -> bool:
         """Update which queues are under lag control. This node must not be a lazy follower of their shards."""
         now_ms, lag_control = self._directory.clock.now_ms, self._lag_control
         if self._report_until_ms or self._subscribers or self._writing_gateways:
@@ -79,7 +72,7 @@ class QueueFlows:
             self._report_unread_counts()
         if lag_control.unread.elsewhere:
             lag_control.unread.expire_reports(now_ms)
-        self.report()
+        self.on_turn()
         was_controlling = bool(lag_control.throttled_uids)
         lag_control.tick(now_ms)
         controlled = lag_control.throttled_uids
@@ -89,9 +82,10 @@ class QueueFlows:
             controlled != self._last_subscription[0] or now_ms - self._last_subscription[1] >= RESUBSCRIBE_MS
         ):
             self._subscribe(controlled, now_ms)
-        self.is_urgent = bool(controlled or self._subscribers)
+        self.is_active = bool(controlled or self._subscribers)
+        return self.is_active
 
-    def report(self) -> None:
+    def on_turn(self) -> None:
         """Pass on which queues have had acks, and how deep they are now."""
         for shard in self._changed_groups:
             if shard in self._queues and (flows := self._queues[shard].take_flows()):
@@ -100,7 +94,7 @@ class QueueFlows:
                 if group is not None and group.outboxes and group.leads:
                     self._send_flows(shard, flows)
         # Only now, after this turn's confirms: a flow has counted their messages already.
-        arrived, self.arrived = self.arrived, []
+        arrived, self._arrived, self.has_more = self._arrived, [], False
         for flows in arrived:
             self._lag_control.observe(flows)
         if self._subscribers_with_unsent and self._directory.clock.now_ms - self._sent_ms >= SEND_INTERVAL_MS:
@@ -129,7 +123,7 @@ class QueueFlows:
     def _receive_subscription(self, node: int, subscription: FlowSubscription) -> None:
         for uid in subscription.uids:
             self._subscribers.setdefault(uid, {})[node] = self._directory.clock.now_ms + SUBSCRIPTION_MS
-        self.is_urgent = True
+        self.is_active = True
 
     def _send_flows(self, shard: int, flows: Mapping[int, QueueFlow]) -> None:
         by_node: dict[int, list[tuple[int, ...]]] = {}
@@ -180,7 +174,8 @@ class QueueFlows:
         for uid, settled, waiting, is_drained in message.flows:
             earlier = flows[uid].settled if uid in flows else 0
             flows[uid] = QueueFlow(earlier + settled, waiting, bool(is_drained))
-        self.arrived.append(flows)
+        self._arrived.append(flows)
+        self.has_more = True
 
     def _subscribe(self, uids: list[int], now_ms: int) -> None:
         self._last_subscription = (uids, now_ms)

@@ -24,6 +24,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.queues.moves.states import MoveStates
 from node.broker.version import Capability
 from node.control.vacated_space import FullScan, VacatedSpace
+from node.session.control_loop import ControlLoop
 
 KEPT_PERCENT_MAX = 50
 FREED_BYTES_MIN = 256
@@ -97,8 +98,10 @@ class _Replica:
         self.credit_bytes += max(0, min(size_bytes, READ_CREDIT_BYTES_MAX - self.credit_bytes))
 
 
-class Hollower:
+class Hollower(ControlLoop):
     """Works on one shard in each tick. `write` is `OpenTurn.write`; the counts of bytes are for the metrics."""
+
+    is_critical = True  # it rewrites the storage
 
     def __init__(
         self,
@@ -122,7 +125,6 @@ class Hollower:
         self.read_bytes = self.freed_bytes = 0
 
     def tick(self) -> bool:
-        """Returns whether the node should stay awake for this work."""
         if self._clock.now_ms - self._replicas_refreshed_ms >= ROUND_INTERVAL_MS:
             self._refresh_replicas()
         if not self._replicas_with_work or self._store.is_full:

@@ -12,6 +12,7 @@ from node.control.jobs import Job, JobKind, Jobs
 from node.control.merger import MERGES
 from node.control.reconciler import Reconciler
 from node.session.context import SessionContext
+from node.session.control_loop import ControlLoop
 from node.session.forwarding.dead_letter_windows import DeadLetterWindows
 from node.session.forwarding.dead_lettering import DeadLetterForwarder
 from node.session.pending_requests import Script
@@ -28,7 +29,7 @@ def dead_letter_jobs(context: SessionContext) -> JobKind:
     return JobKind(lambda machine: machine.with_dead_letters, forward)
 
 
-class LeaderTaskRunner:
+class LeaderTaskRunner(ControlLoop):
     """Fires timers, deletes expired queues, resumes assignments, and steps the jobs: backfills only with ticks."""
 
     def __init__(
@@ -60,8 +61,8 @@ class LeaderTaskRunner:
         """Run its jobs with each turn. While it has work, the machine must say that it `has_leader_tasks`."""
         self._jobs.append(Jobs(kind, self._requests, self._directory))
 
-    def run(self) -> None:
-        """Run the tasks that applied entries have left. Called in every turn."""
+    def on_turn(self) -> None:
+        """Run the tasks that applied entries have left."""
         for group in self._active_groups:
             if group in self._queues and self._queues[group].has_leader_tasks:
                 self._groups_with_tasks[group] = self._queues[group]
@@ -86,7 +87,7 @@ class LeaderTaskRunner:
         """Returns whether the next ticks may have work, even if no group is active meanwhile."""
         has_jobs = False
         if self._groups_with_tasks:
-            self.run()
+            self.on_turn()
             has_jobs = any(jobs.groups for jobs in self._jobs)
         for group in self._changed_groups:
             self._refresh_tasks(group)
@@ -98,6 +99,9 @@ class LeaderTaskRunner:
             self._backfills.step(backfilled)
             has_jobs = has_jobs or bool(backfilled)
         return is_due_soon or has_jobs
+
+    def on_prefetch(self) -> None:
+        self.tick()
 
     def _refresh_tasks(self, group: int) -> None:
         """Timers and backfills change only with the entries that a group applies."""

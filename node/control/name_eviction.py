@@ -15,6 +15,7 @@ from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
 from node.control.auditor import Auditor
 from node.session.context import SessionContext
+from node.session.control_loop import ControlLoop
 from node.session.pending_requests import NoReply, Script, Task
 from node.session.worker import Worker
 
@@ -36,7 +37,7 @@ class _NameTable(NamedTuple):
     what: RememberedState
 
 
-class NameEviction:
+class NameEviction(ControlLoop):
     """Attributes: evicted: how many names this node has evicted since its start."""
 
     def __init__(self, context: SessionContext, shards: Mapping[int, QueueMachine], auditor: Auditor) -> None:
@@ -49,7 +50,6 @@ class NameEviction:
         self.evicted: Counter[RememberedState] = Counter()
 
     def start_pass(self) -> None:
-        """Call this about once a second."""
         for machine in self._shards.values():
             if machine.with_many_names:
                 if self._node.now_ms() >= self._due_ms and self._is_over_budget():

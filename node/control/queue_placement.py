@@ -15,6 +15,7 @@ from cluster.replication.group import Handle
 from cluster.roster import Roster, State
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.machine import MetadataMachine
+from node.session.control_loop import ControlLoop
 
 LOCAL_QUEUE_QUOTA = 3
 """So many queues a member may lead for its own clients, however few the others have."""
@@ -36,7 +37,7 @@ MOVES_MAX = 8
 """Queues that move at once."""
 
 
-class QueuePlacement:
+class QueuePlacement(ControlLoop):
     """Counts its own choices at once, so that a burst of declarations spreads out."""
 
     def __init__(
@@ -46,7 +47,7 @@ class QueuePlacement:
         self._membership = membership
         self._topology = metadata.topology
         self._last_shard = self._shard_reuses_left = 0
-        self.recount()
+        self.start_pass()
 
     def choose_shard(self, vhost: str, name: str, *, is_stream: bool = False) -> int:
         """A queue that exists keeps its shard, so a repeated declaration counts for nothing."""
@@ -76,7 +77,7 @@ class QueuePlacement:
         )
         return chosen
 
-    def recount(self) -> None:
+    def start_pass(self) -> None:
         self._shard_reuses_left = 0
         self._queue_counts = {shard: len(self._topology.uids_in(shard)) for shard in self._handles if shard}
 

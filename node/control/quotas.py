@@ -7,14 +7,15 @@ from collections import Counter, deque
 from collections.abc import Container, Mapping
 from itertools import chain
 
-from cluster.multiraft.directory import GroupDirectory
+from cluster.cluster_time import TICK_MS
+from cluster.multiraft.host import Host
 from cluster.raft.membership import is_voter
 from cluster.replication.envelope import StoredBytes
-from cluster.replication.messenger import Messenger
 from node.broker.metadata.accounts.limits import STORED_BYTES, is_reached
-from node.broker.metadata.machine import MetadataMachine
 from node.broker.metadata.records import Scope
 from node.broker.queues.machine import QueueMachine
+from node.session.context import SessionContext
+from node.session.control_loop import ControlLoop
 
 QUEUES_PER_CHECK_MAX = 4096
 """A check begins no further group after so many queues with messages. The others keep their counts until their turn."""
@@ -24,17 +25,14 @@ SETTLING_CHECKS = 4
 """For so long, the counts of two shards may have a queue that has moved between them twice, or not at all."""
 
 
-class StorageQuotas:
-    def __init__(
-        self,
-        directory: GroupDirectory,
-        messenger: Messenger,
-        metadata: MetadataMachine,
-        queues: Mapping[int, QueueMachine],
-    ) -> None:
-        self._directory = directory
-        self._messenger = messenger
-        self._metadata = metadata
+class StorageQuotas(ControlLoop):
+    period_ticks = 250 // TICK_MS
+
+    def __init__(self, host: Host, context: SessionContext, queues: Mapping[int, QueueMachine]) -> None:
+        self._directory = host.directory
+        self._messenger = host.messenger
+        self._metadata = context.node.metadata
+        self._pressure = context.pressure
         self._queues = queues
         self._reported_bytes: dict[int, Counter[str]] = {}  # by shard and vhost
         # By group, the oldest first: the state that was counted, and its bytes by vhost.
@@ -42,15 +40,13 @@ class StorageQuotas:
         self._recent_checks: deque[dict[str, int]] = deque(maxlen=SETTLING_CHECKS)  # by the last checks
         self._full_vhosts: dict[str, int] = {}
         self._settling_checks_left = 0
-        messenger.on(StoredBytes, self._receive)
+        host.messenger.on(StoredBytes, self._receive)
 
-    def watch_moves(self) -> None:
-        """Call this in each turn with a cutover."""
-        if self._metadata.moves.active:
-            self._settling_checks_left = SETTLING_CHECKS
+    def note_cutover(self) -> None:
+        self._settling_checks_left = SETTLING_CHECKS
 
-    def check(self) -> dict[str, int]:
-        """The vhosts that are full, with their quotas. As a leader, tell the gateways what is stored here."""
+    def tick(self) -> bool:
+        """Tell the sessions which vhosts are full. As a leader, tell the gateways what is stored here."""
         self._recent_checks.append(full := self._find_full())
         if self._settling_checks_left:  # only what all recent checks have found changes a verdict
             self._settling_checks_left -= 1
@@ -60,7 +56,8 @@ class StorageQuotas:
                 if (any if vhost in self._full_vhosts else all)(vhost in each for each in self._recent_checks)
             }
         self._full_vhosts = full
-        return full
+        self._pressure.set_full_vhosts(full)
+        return False
 
     def _find_full(self) -> dict[str, int]:
         limited = {

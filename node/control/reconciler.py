@@ -20,6 +20,7 @@ from node.broker.queues.moves.states import MoveStates
 from node.control.auditor import Auditor
 from node.control.ended_queues import EndedQueues
 from node.control.recovery import adopt_queue_command
+from node.session.control_loop import ControlLoop
 from node.session.topology.queue_creation import arguments_command, create_command
 
 DELETIONS_MAX = 200
@@ -35,7 +36,7 @@ FULL_SWEEP_EVERY_PASSES = 60
 """A group is checked in one of so many passes while no queue comes, goes or changes, in it or in the metadata."""
 
 
-class Reconciler:
+class Reconciler(ControlLoop):
     """Creates missing queues, updates stale arguments, and deletes orphans.
 
     Invariant: a queue counts as an orphan only once this node has applied the metadata entry that created it. Until
@@ -59,7 +60,7 @@ class Reconciler:
         self._ended_queues = EndedQueues(directory, metadata, queues)
         self._passes = 0
         self._passes_to_skip = 0
-        self._to_sync: deque[int] = deque()  # uids that `sync_queues` has yet to check
+        self._to_sync: deque[int] = deque()  # uids that `tick` has yet to check
         # By group: its `_queue_set_version` when its last sweep began, unless that has found something to do.
         self._swept_versions: dict[int, tuple[int, int, int]] = {}
         self._deleting_uids: set[int] = set()  # uids of expired queues whose deletion is submitted
@@ -67,7 +68,7 @@ class Reconciler:
         self._last_submitted: dict[int, tuple[int, int]] = {}
 
     def start_pass(self) -> None:
-        """Delete orphans and, if the last sweep has ended, give `sync_queues` all queues of the groups led here."""
+        """Delete orphans and, if the last sweep has ended, give `tick` all queues of the groups led here."""
         self._ended_queues.start_pass()
         self._deleting_uids.clear()
         if self._passes_to_skip:
@@ -95,7 +96,7 @@ class Reconciler:
         """It changes with the queues that a group has or should have, and not with their messages."""
         return self._metadata.revision, len(self._topology.uids_in(group)), machine.queue_changes
 
-    def sync_queues(self) -> bool:
+    def tick(self) -> bool:
         """Create the next few queues that their group lacks, or update their arguments. True: more are left."""
         if not self._to_sync:
             return False

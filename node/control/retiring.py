@@ -16,6 +16,7 @@ from cluster.types import METADATA_GROUP
 from node.broker.metadata.sites import Retirement
 from node.broker.queues.clock import note_retirement
 from node.broker.version import Capability
+from node.session.control_loop import ControlLoop
 from node.session.frontend import Frontend
 from node.session.interfaces import LINK
 from node.session.pending_requests import Script, Task
@@ -31,8 +32,10 @@ UPGRADE_CHECK_MS: Final = 1_000
 """Between two looks at a shard whose version has no clock to stop."""
 
 
-class RetirementController:
+class RetirementController(ControlLoop):
     """Attributes: on_change: is called when a retirement has begun or is cleared."""
+
+    is_critical = True  # a node that misses the final step must not go on
 
     def __init__(self, frontend: Frontend, handles: Mapping[int, Handle]) -> None:
         self._frontend = frontend
@@ -42,7 +45,7 @@ class RetirementController:
         # The shards: the id of a retirement, and whether it is cleared.
         self._announced_retirement = (0, True)
         self.on_change: Callable[[], None] = lambda: None
-        self.follow()
+        self.on_metadata()
 
     @property
     def is_quiet(self) -> bool:
@@ -54,8 +57,8 @@ class RetirementController:
             and all(each.pipeline.applied == each.pipeline.submitted for each in self._handles.values())
         )
 
-    def follow(self) -> None:
-        """Call this when the metadata has changed, before any effect of the same turn reaches a client."""
+    def on_metadata(self) -> None:
+        """No effect of the same turn has reached a client yet."""
         self._tell_shards()
         retirement = self._context.node.metadata.standbys.retirement
         if retirement == self._current_retirement:

@@ -3,17 +3,15 @@
 from collections.abc import Callable, Mapping
 from typing import NamedTuple
 
-from cluster.membership.failure_detector import FailureDetector
 from cluster.membership.lifecycle import BALANCE_CHECK_MS
 from cluster.membership.swaps import IMBALANCE_MS_MIN
-from cluster.membership.usage import Disk, Usage
-from cluster.multiraft.directory import GroupDirectory
+from cluster.membership.usage import Disk
+from cluster.multiraft.host import Host
 from cluster.replication.envelope import DiskReport, UsageReport
-from cluster.replication.messenger import Messenger
-from cluster.roster import Roster
 from cluster.types import METADATA_GROUP
 from node.broker.queues.machine import QueueMachine
 from node.broker.version import Capability
+from node.session.control_loop import ControlLoop
 
 ENTRY_WEIGHT = 10
 """A round of consensus counts as so many messages."""
@@ -34,33 +32,25 @@ class DiskGauges(NamedTuple):
     headroom_bytes: Callable[[], int] = lambda: 0
 
 
-class UsageReports:
+class UsageReports(ControlLoop):
     """The usage of this node, and what the others report."""
 
-    def __init__(
-        self,
-        directory: GroupDirectory,
-        detector: FailureDetector,
-        messenger: Messenger,
-        *,
-        usage: Usage,
-        shards: Mapping[int, QueueMachine],
-        disk: DiskGauges,
-    ) -> None:
-        self._directory = directory
-        self._detector = detector
-        self._messenger = messenger
+    def __init__(self, host: Host, shards: Mapping[int, QueueMachine], disk: DiskGauges) -> None:
+        self._directory = host.directory
+        self._detector = host.health.detector
+        self._messenger = messenger = host.messenger
+        self._membership = host.membership
         self._shards = shards
         self._disk = disk
-        self._usage = usage
+        self._usage = host.membership.lifecycle.usage
         self._applied_at_last_report: dict[int, int] = {}  # by shard, at the last report
-        self._reported_ms = directory.clock.now_ms
+        self._reported_ms = host.clock.now_ms
         self._sizes_due_ms = 0
         messenger.on(UsageReport, self._receive)
         messenger.on(DiskReport, self._receive_disk)
 
-    def report(self, roster: Roster) -> None:
-        """Call this about once a second."""
+    def start_pass(self) -> None:
+        roster = self._membership.roster
         groups, usage, now_ms = self._directory.groups, self._usage, self._directory.clock.now_ms
         self._measure_load()
         is_due = now_ms >= self._sizes_due_ms

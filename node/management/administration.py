@@ -78,7 +78,7 @@ class Administration:
         self._core = core
         self._queries = queries
         self._wake = wake
-        core.auditor.write = _log
+        core.loops.auditor.write = _log
         self.drain_watch = DrainWatch(core.host.membership, core.host.clock)
 
     def caller(self, identity: Identity) -> Caller:
@@ -323,7 +323,7 @@ class Administration:
 
     def audit_eventually(self, caller: Caller, detail: Detail) -> None:
         """`record`, for a request that must not wait for a quorum."""
-        self._core.auditor.record_in_background(self._actor(caller), detail)
+        self._core.loops.auditor.record_in_background(self._actor(caller), detail)
         self._wake()
 
     def _actor(self, caller: Caller) -> Actor:

@@ -78,7 +78,7 @@ async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) 
 def stuck_move_alarms(core: NodeCore, onsets: ConditionStartTimes) -> Iterator[AlarmStatus]:
     """An alarm for the oldest of those that this node leads."""
     stuck = []
-    for transfer in core.transfers.running.values():
+    for transfer in core.loops.moves.transfers.running.values():
         if transfer.activity is Activity.AWAITS_GROUP:
             continue  # the copy of another queue may take hours, and has its own alarm
         plan, waits_for = transfer.plan, _progress(core, transfer)["waits_for"]
@@ -98,7 +98,7 @@ def _waiting_row(waits_for: str) -> Row:
 
 
 def _progress_rows(core: NodeCore) -> Iterator[tuple[int, Row]]:
-    running = dict(core.transfers.running)
+    running = dict(core.loops.moves.transfers.running)
     busy = {transfer.plan.source for transfer in running.values()}
     for uid, plan in list(core.metadata.moves.plans.items()):
         if uid in running and running[uid].plan.id == plan.id:
@@ -126,6 +126,6 @@ def _progress(core: NodeCore, transfer: Transfer) -> Row:
 def _given_up_rows(core: NodeCore, uid: int) -> list[Row]:
     return [
         {"to_shard": plan.target, "since_ms": plan.since_ms, "cause": cause}
-        for each, plan, cause in core.transfers.given_up
+        for each, plan, cause in core.loops.moves.transfers.given_up
         if each == uid
     ][-1:]

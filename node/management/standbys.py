@@ -29,7 +29,7 @@ def register_queries(queries: Queries, core: NodeCore) -> None:
         return core.standby_reports.instants()
 
     queries.serve(StandbyInstants, exchange)
-    queries.serve(HasClients, lambda _query: [] if core.retiring.is_quiet else [core.node_name])
+    queries.serve(HasClients, lambda _query: [] if core.loops.retiring.is_quiet else [core.node_name])
 
 
 async def share_instants(queries: Queries, core: NodeCore) -> None:

@@ -93,7 +93,7 @@ class ClientPorts:
     ) -> None:
         """Keep the ports, now open, closed while the cluster is retired. A `SupervisedProcess` does that itself."""
         changed, is_open = asyncio.Event(), True
-        core.retiring.on_change = changed.set
+        core.loops.retiring.on_change = changed.set
         while not stop.is_set():
             was_open, is_open = is_open, core.metadata.standbys.retirement is None
             if was_open and not is_open:

@@ -37,7 +37,7 @@ def bind_durable_queue(broker: Broker) -> Callable[[int], int]:
 def test_clients_are_closed_as_in_a_stop_and_return_when_it_is_cleared(broker: Broker, sees) -> None:
     client = broker.subscriber()
     retire(broker, is_final=False)
-    broker.wait_until(lambda: broker.cores[1].retiring.is_quiet and not client.is_open)
+    broker.wait_until(lambda: broker.cores[1].loops.retiring.is_quiet and not client.is_open)
     sees("its cluster is retired", client, is_routine=True)
     retire(broker, is_final=True)
     sees("connecting to a node that is cut off or drained", broker.attempt(), is_routine=True)
@@ -58,7 +58,11 @@ def test_consumer_may_ack_what_it_holds_and_gets_nothing_more(broker: Broker) ->
         subscriber.ack()
         assert not any(each.unacked for each in consumers)
     broker.wait(300)
-    assert (subscriber.is_open, publisher.is_open, broker.cores[1].retiring.is_quiet) == (False, False, True)
+    assert (subscriber.is_open, publisher.is_open, broker.cores[1].loops.retiring.is_quiet) == (
+        False,
+        False,
+        True,
+    )
 
 
 def test_consumer_that_never_acks_does_not_hold_it_up(broker: Broker) -> None:
@@ -66,7 +70,7 @@ def test_consumer_that_never_acks_does_not_hold_it_up(broker: Broker) -> None:
     broker.client().publish()
     retire(broker, is_final=False)
     broker.wait(ACK_WAIT_MS_MAX + 300)
-    assert (subscriber.is_open, broker.cores[1].retiring.is_quiet) == (False, True)
+    assert (subscriber.is_open, broker.cores[1].loops.retiring.is_quiet) == (False, True)
 
 
 def test_clients_stay_if_it_is_cleared_before_they_are_closed(broker: Broker) -> None:

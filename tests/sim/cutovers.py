@@ -29,7 +29,7 @@ def cutover(cluster: SimCluster, uid: int, halt: str) -> Iterator[None]:
             patch.setattr(
                 moving, "stop_publishing", lambda number, **_: halted.append(number) or sync_point(number)
             )
-        cores[1].mover.begin(uid, source=source, target=target, reason=MoveReason.OPERATOR)
+        cores[1].loops.moves.coordinator.begin(uid, source=source, target=target, reason=MoveReason.OPERATOR)
         cluster.world.wake(cluster.world.nodes[1])
         until(cluster, lambda: len(halted) == len(cores))
         move = cores[1].metadata.moves.last(uid)

@@ -113,7 +113,7 @@ class Moves(Part):
             self._chance.choice((MoveReason.OPERATOR, MoveReason.DISK)),
         )
         self.run.world.note(f"n{core.node_id}", "plans to move", record.name, record.group, target)
-        core.mover.begin(record.uid, source=record.group, target=target, reason=reason)
+        core.loops.moves.coordinator.begin(record.uid, source=record.group, target=target, reason=reason)
 
     def _target(self, core: NodeCore, record: QueueRecord) -> int:
         shards = range(1, roster_at(core).shard_count + 1)
@@ -360,7 +360,7 @@ class BusyMoves(Moves):
         world.after(PASS_MS, self._begin_move)
         with mock.patch.object(busy_queues.QueueBalancer, "choose_moves", self._counted()):
             for node in self.run.cluster.running():
-                move_policy = self.run.cluster.cores[node].move_policy
+                move_policy = self.run.cluster.cores[node].loops.moves.policy
                 move_policy.is_enabled = True
                 move_policy.start_pass()
                 world.wake(world.nodes[node])
@@ -378,5 +378,5 @@ class BusyMoves(Moves):
     def settle(self) -> None:
         self._is_moving = False
         for core in self.run.cluster.cores.values():
-            core.move_policy.is_enabled = False
+            core.loops.moves.policy.is_enabled = False
         super().settle()

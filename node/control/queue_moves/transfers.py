@@ -93,7 +93,6 @@ class Transfers:
     running: by uid.
     sent_bytes: by all so far, for the metrics.
     given_up: the last plans that this node has cancelled, each with its uid and the cause.
-    has_more: the last step has used up its budget, so the next turn should follow at once.
     """
 
     def __init__(
@@ -123,10 +122,9 @@ class Transfers:
         self.running: dict[int, Transfer] = {}
         self.sent_bytes = 0
         self.given_up: deque[tuple[int, MovePlan, str]] = deque(maxlen=GIVEN_UP_HISTORY_MAX)
-        self.has_more = False
 
-    def step(self) -> None:
-        """Call this in every turn while there are plans, or any is `running`."""
+    def step(self) -> bool:
+        """Call this in every turn while there are plans, or any is `running`. True: it has used up its budget."""
         led: dict[int, QueueMachine] = {}
         groups: set[object] = set()
         taken: Counter[tuple[int, MoveReason]] = Counter()
@@ -142,7 +140,7 @@ class Transfers:
                     due[uid, plan] = None
         self._jobs.step(led)
         self._relieve_memory()
-        self.has_more = bool(self.running) and self._jobs.budget <= 0
+        return bool(self.running) and self._jobs.budget <= 0
 
     def _relieve_memory(self) -> None:
         alarmed, run_ms = (

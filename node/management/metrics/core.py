@@ -256,7 +256,13 @@ def _node(core: NodeCore) -> list[Metric]:
         Metric.counter(
             "queue_moves",
             "Moves of queues out of the shards that this node led, by outcome: moved or aborted.",
-            samples_by_label("outcome", {"moved": core.mover.moved, "aborted": core.mover.aborted}),
+            samples_by_label(
+                "outcome",
+                {
+                    "moved": core.loops.moves.coordinator.moved,
+                    "aborted": core.loops.moves.coordinator.aborted,
+                },
+            ),
         ),
         Metric.gauge(
             "queues_moving",
@@ -266,7 +272,7 @@ def _node(core: NodeCore) -> list[Metric]:
         Metric.counter(
             "queue_move_sent_bytes",
             "Data of moving queues that this node has sent.",
-            core.transfers.sent_bytes,
+            core.loops.moves.transfers.sent_bytes,
         ),
     ]
 
@@ -288,10 +294,14 @@ def _replication_metrics(core: NodeCore) -> list[Metric]:
         Metric.counter("snapshot_received_bytes", "Snapshot data received.", host.receivers.received_bytes),
         Metric.counter("snapshot_sent_bytes", "Snapshot data sent.", host.senders.sent_bytes),
         Metric.counter(
-            "hollowing_read_bytes", "Old log entries examined for dead messages.", core.hollower.read_bytes
+            "hollowing_read_bytes",
+            "Old log entries examined for dead messages.",
+            core.loops.hollower.read_bytes,
         ),
         Metric.counter(
-            "hollowing_freed_bytes", "Dead messages taken out of old log entries.", core.hollower.freed_bytes
+            "hollowing_freed_bytes",
+            "Dead messages taken out of old log entries.",
+            core.loops.hollower.freed_bytes,
         ),
     ]
 

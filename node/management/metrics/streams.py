@@ -74,7 +74,7 @@ async def totals(core: NodeCore, led: GroupLevels) -> list[Metric]:
             "streams_names_evicted",
             "Unused names that this node has made streams forget, for lack of memory.",
             samples_by_label(
-                "kind", {what.name.lower(): core.name_eviction.evicted[what] for what in STATE_LABELS}
+                "kind", {what.name.lower(): core.loops.name_eviction.evicted[what] for what in STATE_LABELS}
             ),
         ),
     ]

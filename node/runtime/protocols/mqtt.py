@@ -19,7 +19,7 @@ def mqtt_services(options: MqttOptions, core: "NodeCore") -> "list[Service]":
     from node.protocols.mqtt.session.service import MqttService  # noqa: PLC0415
 
     service = MqttService(options, core.frontend)
-    core.leader_tasks.add(will_jobs(service))
+    core.loops.leader_tasks.add(will_jobs(service))
     return [service, MqttLeader(core.host.directory, core.metadata, core.shards, service)]
 
 

@@ -11,6 +11,7 @@ from node.message import codec
 from node.message.ids import read_ids
 from node.message.records import destination_of
 from node.session.clients.connection import ClientConnection
+from node.session.control_loop import ControlLoop
 from node.session.interfaces import NodeInterface
 from node.session.publishing.route_cache import RoutePlan
 from node.session.tracing.notes import NO_DETAILS, Details, TraceNote, client_details, span_of
@@ -24,7 +25,7 @@ DROP_NOTES_PER_S_MAX: Final = 500
 ERROR_SIZE_MAX: Final = 200
 
 
-class PublishTracer:
+class PublishTracer(ControlLoop):
     """Attributes:
     rules: by vhost. Some may have ended.
     """
@@ -51,7 +52,7 @@ class PublishTracer:
         self._serial = 0
         self.rules: dict[str, list[Rule]] = {}
 
-    def follow_metadata(self) -> None:
+    def on_metadata(self) -> None:
         self.rules = {}
         for rule in stored_rules(self._node.metadata).values():
             self.rules.setdefault(rule.vhost, []).append(rule)

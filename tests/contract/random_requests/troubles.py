@@ -76,7 +76,7 @@ class Operator:
 
     def move_queue(self) -> None:
         if (record := self._queue()) and record.group <= SHARDS:
-            self._cluster.wake(1).mover.begin(
+            self._cluster.wake(1).loops.moves.coordinator.begin(
                 record.uid, source=record.group, target=record.group % SHARDS + 1
             )
 

@@ -98,7 +98,7 @@ def test_definitions_of_rabbitmq_are_imported(api: ApiDriver) -> None:
 
 
 def test_imported_queue_has_counters_before_its_shard_knows_it(api: ApiDriver, monkeypatch) -> None:
-    monkeypatch.setattr("node.control.reconciler.Reconciler.sync_queues", lambda _: False)
+    monkeypatch.setattr("node.control.reconciler.Reconciler.tick", lambda _: False)
     api("POST", "definitions", {"queues": [{"vhost": "/", "name": "new", "durable": True}]})
     shown, record = api("GET", "queues/%2F/new").json, api.core.metadata.topology.queue("/", "new")
     assert not api.core.knows_queue(record.group, record.uid)

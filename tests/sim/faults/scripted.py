@@ -32,7 +32,7 @@ def slow_down(cluster: SimCluster, node: int) -> None:
 def set_free(cluster: SimCluster, node: int, free_bytes: int) -> None:
     """0: its alarm is on."""
     core = cluster.cores[node]
-    core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
+    core.loops.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
     health_of(core).set_shortage(Health(0) if free_bytes else Health.LOW_ON_DISK)
 
 

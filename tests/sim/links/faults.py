@@ -129,7 +129,9 @@ class LinkFaults:
         site = end.site
         for core in site.cores()[:1]:
             if (record := core.metadata.topology.queue("/", end.queue)) is not None:
-                core.mover.begin(record.uid, source=record.group, target=1 + record.group % core.shard_count)
+                core.loops.moves.coordinator.begin(
+                    record.uid, source=record.group, target=1 + record.group % core.shard_count
+                )
                 site.world.wake(site.world.nodes[core.node_id])
 
 

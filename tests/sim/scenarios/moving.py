@@ -55,7 +55,7 @@ def begin(cluster: SimCluster) -> tuple[int, int]:
     """Returns the source and the target."""
     record = record_of(cluster)
     target = record.group % cluster.shards + 1
-    cluster.cores[1].mover.begin(record.uid, source=record.group, target=target)
+    cluster.cores[1].loops.moves.coordinator.begin(record.uid, source=record.group, target=target)
     cluster.world.wake(cluster.world.nodes[1])
     return record.group, target
 

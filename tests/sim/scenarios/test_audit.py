@@ -277,7 +277,7 @@ def test_cluster_with_an_older_release_only_logs() -> None:
     cluster = SimCluster(1, 3, 1, is_upgraded=True, old_version=Behaviour.RELEASE_0_5)
     wait(cluster, 1_500)
     lines: list[str] = []
-    cluster.cores[1].auditor.write = lambda line, _is_minor: lines.append(line)
+    cluster.cores[1].loops.auditor.write = lambda line, _is_minor: lines.append(line)
     client = client_of(cluster, 1)
     declare(cluster, client, "orders", durable=True)
     client.amqp.delete(1, "orders")
@@ -288,4 +288,6 @@ def test_cluster_with_an_older_release_only_logs() -> None:
     )
     entries = cluster.replicas(METADATA_GROUP)[1]
     assert not entries.machine.audit.outboxes.by_stream
-    assert cluster.cores[1].auditor.prefix_with_actor(changes.add_vhost(0, "v")) == changes.add_vhost(0, "v")
+    assert cluster.cores[1].loops.auditor.prefix_with_actor(changes.add_vhost(0, "v")) == changes.add_vhost(
+        0, "v"
+    )

@@ -81,12 +81,12 @@ def test_long_queues_switch_one_after_the_other(monkeypatch, bytes_max, at_once)
     core = cluster.cores[known_leader(cluster.cores[1], source)]
     snapshot_senders_of(core).limit.per_s = 1 << 30
     for name in TWINS:
-        core.mover.begin(
+        core.loops.moves.coordinator.begin(
             record_of(cluster, name).uid, source=source, target=3 - source, reason=MoveReason.OPERATOR
         )
 
     def have_moved() -> bool:
-        counts.add([each.activity for each in core.transfers.running.values()].count("switching"))
+        counts.add([each.activity for each in core.loops.moves.transfers.running.values()].count("switching"))
         return all(record_of(cluster, name).group != source for name in TWINS)
 
     until(cluster, have_moved)
@@ -101,7 +101,7 @@ def test_new_leader_copies_only_what_the_target_lacks():
     before = copied_bytes(cluster, target)
     wait(cluster, 5_000)
     added = copied_bytes(cluster, target) - before
-    sent = sum(cluster.cores[node].transfers.sent_bytes for node in cluster.running())
+    sent = sum(cluster.cores[node].loops.moves.transfers.sent_bytes for node in cluster.running())
     assert added > 0 and sent < added + 2 * copy_sender.BLOCK_COST_BYTES
     assert holders(cluster) == {source}, "a cutover needs every node"
 
@@ -124,8 +124,8 @@ def test_copy_on_a_busy_node_leaves_most_of_each_cycle_to_the_clients(monkeypatc
     cluster, phases_ms = filled({}), []
     source, target = begin(cluster)
     core = cluster.cores[known_leader(cluster.cores[1], source)]
-    while (sent_bytes := core.transfers.sent_bytes) < 35_000:
-        until(cluster, lambda: core.transfers.sent_bytes > sent_bytes)
+    while (sent_bytes := core.loops.moves.transfers.sent_bytes) < 35_000:
+        until(cluster, lambda: core.loops.moves.transfers.sent_bytes > sent_bytes)
         phases_ms.append(core.now_ms() % transfers.DUTY_CYCLE_MS)
     assert max(phases_ms) < transfers.DUTY_ON_MS
     arrive(cluster, target)

@@ -85,5 +85,5 @@ def test_votes_pass_between_the_processes_of_one_node(nodes: int) -> None:
 def set_disks(cluster: SimCluster, free_bytes: int) -> None:
     """Each shard has 1 GiB. Returns once all nodes know."""
     for core in cluster.cores.values():
-        core.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
+        core.loops.usage_reports._disk = DiskGauges(lambda _: GIB, lambda: free_bytes)
     cluster.world.run(until_ms=cluster.world.now_ms + 7_000)

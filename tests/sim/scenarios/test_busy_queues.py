@@ -32,7 +32,7 @@ def with_streams(*seats: tuple[int, int, int]) -> tuple[SimCluster, list[Stream]
         cluster.cores[1].submit(METADATA_GROUP, declaration)
         streams.append(Stream(*[client_of(cluster, node) for node in nodes], f"q{number}", period_ms=200))
     for core in cluster.cores.values():
-        core.move_policy.is_enabled = True
+        core.loops.moves.policy.is_enabled = True
     return cluster, streams
 
 
@@ -41,7 +41,7 @@ def leaders(cluster: SimCluster, streams: list[Stream]) -> list[int]:
 
 
 def outcomes(cluster: SimCluster) -> tuple[int, int]:
-    movers = [core.mover for core in cluster.cores.values()]
+    movers = [core.loops.moves.coordinator for core in cluster.cores.values()]
     return sum(each.moved for each in movers), sum(each.aborted for each in movers)
 
 
@@ -58,7 +58,7 @@ def test_queues_follow_their_publishers_and_the_numbers_do_not_undo_that() -> No
 def test_leaders_that_decide_at_once_do_not_overload_one_node(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(busy_queues, "MEAN_LOAD_MIN", 1)
     cluster, streams = with_streams((1, 4, 4), (2, 4, 4), (3, 4, 4))
-    policies = [core.move_policy for core in cluster.cores.values()]
+    policies = [core.loops.moves.policy for core in cluster.cores.values()]
     passes = [each.start_pass for each in policies]
     for each in policies:
         monkeypatch.setattr(each, "start_pass", lambda: None)
@@ -101,6 +101,6 @@ def test_backlog_does_not_follow(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def test_nothing_follows_without_move_queues() -> None:
     cluster, _ = with_streams((1, 4, 4))
-    cluster.cores[1].move_policy.is_enabled = False
+    cluster.cores[1].loops.moves.policy.is_enabled = False
     wait(cluster, 6_000)
     assert outcomes(cluster) == (0, 0)

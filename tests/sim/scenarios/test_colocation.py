@@ -72,7 +72,10 @@ def test_policy_gathers_queues_where_most_bytes_are_and_then_nothing_moves(nodes
     cluster.cores[1].submit(METADATA_GROUP, policy)
     until(cluster, lambda: shards_of(cluster) == {home})
     wait(cluster, 4_000)
-    assert is_at_rest(cluster) and sum(core.mover.moved for core in cluster.cores.values()) == 2
+    assert (
+        is_at_rest(cluster)
+        and sum(core.loops.moves.coordinator.moved for core in cluster.cores.values()) == 2
+    )
 
 
 def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
@@ -86,15 +89,18 @@ def test_gathering_gives_way_to_a_full_disk_and_resumes_with_room(monkeypatch):
         snapshot_senders_of(cluster.cores[node]).limit.per_s = 20_000
         cluster.cores[node].submit(METADATA_GROUP, changes.change_queue(0, "/", f"q{node}", SHOP))
     until(cluster, lambda: not is_at_rest(cluster))
-    cluster.cores[3].usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
+    cluster.cores[3].loops.usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
     until(cluster, lambda: is_at_rest(cluster))
     wait(cluster, 3_000)
     assert is_at_rest(cluster) and len(shards_of(cluster)) == 2
     for core in cluster.cores.values():
-        assert "1 colocation group stays apart, because no shard has room" in core.move_policy.explain()[0]
-    cluster.cores[3].usage_reports._disk = DiskGauges()
+        assert (
+            "1 colocation group stays apart, because no shard has room"
+            in core.loops.moves.policy.explain()[0]
+        )
+    cluster.cores[3].loops.usage_reports._disk = DiskGauges()
     until(cluster, lambda: len(shards_of(cluster)) == 1 and is_at_rest(cluster))
-    assert cluster.cores[3].move_policy.explain() == [
+    assert cluster.cores[3].loops.moves.policy.explain() == [
         explanation.DISABLED_TEXT,
         explanation.FULLY_REPLICATED_TEXT,
     ]
@@ -107,13 +113,13 @@ def test_group_that_fits_none_of_its_shards_gathers_in_another():
         declare(cluster, client_of(cluster, node), f"q{node}", durable=True)
     homes, core = shards_of(cluster), cluster.cores[1]
     first, second = [set(roster_at(core).placements[shard].voters) for shard in homes]
-    cluster.cores[min(first & second)].usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
+    cluster.cores[min(first & second)].loops.usage_reports._disk = DiskGauges(free_bytes=lambda: 0)
     wait(cluster, 2_000)
     core.submit(
         METADATA_GROUP, changes.set_policy(0, "/", "p", pattern="^q", definition={"colocate": "shop"})
     )
     until(cluster, lambda: core.metadata.colocation.split)
-    assert explanation.COLOCATING_TEXT in core.move_policy.explain()
+    assert explanation.COLOCATING_TEXT in core.loops.moves.policy.explain()
     until(cluster, lambda: len(shards_of(cluster)) == 1)
     assert shards_of(cluster).isdisjoint(homes)
 
@@ -128,7 +134,9 @@ def test_group_follows_its_smallest_queue_which_waits_for_the_largest(monkeypatc
     declare(cluster, client, "late", SHOP, durable=True)
     arrive_together(cluster, target)
     wait(cluster, 3_000)
-    assert shards_of(cluster) == {target} and not any(core.mover.aborted for core in cluster.cores.values())
+    assert shards_of(cluster) == {target} and not any(
+        core.loops.moves.coordinator.aborted for core in cluster.cores.values()
+    )
 
 
 @pytest.mark.parametrize("moment", ["begun", "sealed"])

@@ -44,7 +44,7 @@ def test_stored_argument_is_dormant_until_it_is_switched_on(monkeypatch, is_meta
                 (group.id == METADATA_GROUP) == is_metadata_first and propose(group, number)
             ),
         )
-        halfway.setattr("node.control.reconciler.Reconciler.sync_queues", lambda _: False)
+        halfway.setattr("node.control.reconciler.Reconciler.tick", lambda _: False)
         restart(cluster)
         assert (cluster.cores[1].metadata.version == NEWEST) is is_metadata_first
         assert delivered_of_three(cluster) == 3

@@ -67,7 +67,7 @@ class Scene:
     def move_until(self, name: str) -> None:
         """The clients act at each step on the way."""
         cluster, steps = self.cluster, steps_of(self.cluster)
-        cluster.cores[1].mover.begin(
+        cluster.cores[1].loops.moves.coordinator.begin(
             self.uid, source=self.source, target=self.target, reason=MoveReason.OPERATOR
         )
         cluster.world.wake(cluster.world.nodes[1])

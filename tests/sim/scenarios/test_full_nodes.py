@@ -46,7 +46,7 @@ def limit_disk(cluster: SimCluster, node: int, capacity_bytes: int) -> None:
     def free_bytes() -> int:
         return capacity_bytes - sum(map(size_bytes, core.shards))
 
-    core.usage_reports._disk = DiskGauges(size_bytes, free_bytes, lambda: free_bytes() + capacity_bytes)
+    core.loops.usage_reports._disk = DiskGauges(size_bytes, free_bytes, lambda: free_bytes() + capacity_bytes)
     health_of(core).set_shortage(Health.LOW_ON_DISK if free_bytes() <= 0 else Health(0))
 
 
@@ -77,7 +77,7 @@ def grown(joining: str = "abc", *, shared: int = 0, together: int = 0, is_enable
     until(cluster, lambda: len(cluster.cores) == 3 + len(joining))
     for node, core in cluster.cores.items():
         limit_disk(cluster, node, capacity_bytes)
-        core.move_policy.is_enabled = is_enabled
+        core.loops.moves.policy.is_enabled = is_enabled
     return cluster
 
 
@@ -86,7 +86,7 @@ def moved(cluster: SimCluster) -> list[str]:
 
 
 def until_all_say(cluster: SimCluster, words: str) -> None:
-    policies = [cluster.cores[node].move_policy for node in cluster.running()]
+    policies = [cluster.cores[node].loops.moves.policy for node in cluster.running()]
     for _ in range(60):
         wait(cluster, 500)
         if all(words in " ".join(each.explain()) for each in policies):
@@ -99,7 +99,11 @@ def test_new_nodes_take_their_share_and_no_more_while_the_space_is_freed(joining
     cluster = grown(joining)
     until_all_say(cluster, "is being freed")
     wait(cluster, 3_000)
-    assert len(moved(cluster)) == sum([core.mover.moved for core in cluster.cores.values()]) == count
+    assert (
+        len(moved(cluster))
+        == sum([core.loops.moves.coordinator.moved for core in cluster.cores.values()])
+        == count
+    )
     for record in [record_of(cluster, name) for name in moved(cluster)]:
         assert cluster.cores[4].shards[record.group].counts(record.uid)[0] == COUNT
     cluster.world.crash(2)
@@ -132,7 +136,9 @@ def test_move_that_waits_for_room_does_not_hold_up_the_relief(monkeypatch: pytes
     monkeypatch.setattr(disk_policy, "OTHER_PLAN_WAIT_MS", 1_000)
     cluster = grown("a")
     until(cluster, lambda: cluster.roster.shard_count > 1)
-    cluster.cores[1].mover.begin(record_of(cluster, "q0").uid, source=1, target=2, reason=MoveReason.OPERATOR)
+    cluster.cores[1].loops.moves.coordinator.begin(
+        record_of(cluster, "q0").uid, source=1, target=2, reason=MoveReason.OPERATOR
+    )
     until(cluster, lambda: moved(cluster), limit_ms=30_000)
     assert "q0" not in moved(cluster)
 
@@ -140,9 +146,9 @@ def test_move_that_waits_for_room_does_not_hold_up_the_relief(monkeypatch: pytes
 def test_only_an_operator_moves_queues_without_move_queues() -> None:
     cluster = grown(is_enabled=False)
     until_all_say(cluster, "is off on its leader")
-    assert not moved(cluster) and explanation.DISABLED_TEXT in cluster.cores[1].move_policy.explain()
+    assert not moved(cluster) and explanation.DISABLED_TEXT in cluster.cores[1].loops.moves.policy.explain()
     for core in cluster.cores.values():
-        target = core.move_policy.choose_target(record_of(cluster, "q0").uid)
+        target = core.loops.moves.policy.choose_target(record_of(cluster, "q0").uid)
         assert cluster.roster.placements[target].voters == (4, 5, 6)
 
 
@@ -165,11 +171,13 @@ def test_queue_that_an_operator_has_placed_is_not_packed_after_a_restart() -> No
     for name in NAMES[:4]:
         declare(cluster, client, name, durable=True)
     for name, target, reason in (("q0", 2, MoveReason.OPERATOR), ("q1", 3, MoveReason.LOAD)):
-        cluster.cores[1].mover.begin(record_of(cluster, name).uid, source=1, target=target, reason=reason)
+        cluster.cores[1].loops.moves.coordinator.begin(
+            record_of(cluster, name).uid, source=1, target=target, reason=reason
+        )
     wait(cluster, 2_000)
     assert [record_of(cluster, name).group for name in NAMES[:2]] == [2, 3]
     cluster.world.crash(1)
     cluster.world.start(1)
-    cluster.cores[1].move_policy.is_enabled = True
+    cluster.cores[1].loops.moves.policy.is_enabled = True
     wait(cluster, 45_000)
     assert [record_of(cluster, name).group for name in NAMES[:2]] == [2, 1]

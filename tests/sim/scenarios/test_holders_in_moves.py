@@ -128,7 +128,7 @@ def restarted_before_import(monkeypatch, *, is_in_target: bool) -> tuple[SimClus
         client.amqp.publish(1, "", "other", b"7")
         step(cluster, client, 100)
     for core in cluster.cores.values():
-        core.transfers._jobs.step({})  # the halted job begins anew
+        core.loops.moves.transfers._jobs.step({})  # the halted job begins anew
     until(cluster, lambda: cluster.cores[2].shards[target].has_queue(uid))
     wait(cluster, 100)
     cluster.cores[2].next_id = itertools.count(session + 1).__next__  # as before the first consumer
@@ -350,4 +350,4 @@ def test_worker_that_always_has_a_transaction_open_aborts_no_cutover():
         arrive(cluster, begin(cluster)[1])
     until(cluster, lambda: counts_of(cluster, uid) == (0, 0, 1))
     assert counts_of(cluster, record_of(cluster, "out").uid)[0] == 60
-    assert not any(core.mover.aborted for core in cluster.cores.values())
+    assert not any(core.loops.moves.coordinator.aborted for core in cluster.cores.values())

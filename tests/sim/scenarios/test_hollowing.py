@@ -73,11 +73,11 @@ def test_entry_is_not_rewritten_while_it_drains_but_when_that_stops():
     client.amqp.consume(1, "fair")
     step(cluster, client, 100)
     compact(cluster)
-    before = cluster.cores[1].hollower.read_bytes
+    before = cluster.cores[1].loops.hollower.read_bytes
     for tag in range(1, 81):
         client.amqp.ack(1, tag)
         step(cluster, client, 50)
-    assert cluster.cores[1].hollower.read_bytes == before
+    assert cluster.cores[1].loops.hollower.read_bytes == before
     compact(cluster)
     assert stored_bytes(cluster, 1) < 30_000
 
@@ -124,7 +124,7 @@ def test_full_entries_are_read_once():
     compact(cluster)
     declare(cluster, client, "other", durable=True)
     compact(cluster)
-    assert WHOLE_BYTES < cluster.cores[1].hollower.read_bytes < 1.1 * WHOLE_BYTES
+    assert WHOLE_BYTES < cluster.cores[1].loops.hollower.read_bytes < 1.1 * WHOLE_BYTES
 
 
 def test_nothing_is_hollowed_while_an_older_release_may_read_it():

@@ -129,7 +129,7 @@ def test_queue_whose_damage_shows_before_the_seal_serves_and_moves_once_that_is_
     cluster = with_kind("quorum", 3, monkeypatch)
     send_damaged(cluster)
     source, target = begin(cluster)
-    running = cluster.cores[known_leader(cluster.cores[1], source)].transfers.running
+    running = cluster.cores[known_leader(cluster.cores[1], source)].loops.moves.transfers.running
     until(cluster, lambda: [each.activity for each in running.values()] == [Activity.AWAITS_REPAIR])
     client = client_of(cluster, 1)
     client.amqp.consume(1, "q", no_ack=True)

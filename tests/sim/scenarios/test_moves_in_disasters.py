@@ -31,7 +31,7 @@ def check_moves_again(cluster: SimCluster) -> None:
     wait(cluster, 100)
     record, node = record_of(cluster), cluster.running()[0]
     target = record.group % cluster.shards + 1
-    cluster.cores[node].mover.begin(record.uid, source=record.group, target=target)
+    cluster.cores[node].loops.moves.coordinator.begin(record.uid, source=record.group, target=target)
     cluster.world.wake(cluster.world.nodes[node])
     wait(cluster, 500)
     assert holders(cluster) == {target} == {record_of(cluster).group}
@@ -141,7 +141,7 @@ def test_twin_in_a_source_that_has_lost_its_seal_forwards_no_dead_letters() -> N
     client.amqp.bind(1, "dead", "amq.fanout", "")
     step(cluster, client, 50)
     dead, target = record_of(cluster, "dead"), record_of(cluster).group % 2 + 1
-    cluster.cores[1].mover.begin(dead.uid, source=dead.group, target=target)
+    cluster.cores[1].loops.moves.coordinator.begin(dead.uid, source=dead.group, target=target)
     cluster.world.wake(cluster.world.nodes[1])
     until(cluster, lambda: record_of(cluster, "dead").group == target and is_at_rest(cluster))
     survivor, _ = recover_from_move(cluster, "begin", "stop", "all")

@@ -41,7 +41,10 @@ def test_names_arrive_as_they_were_sealed(monkeypatch, forgets_all):
     submit(*[streams.store_last_offset(0, uid, b"%d" % number, 1) for number in range(COUNT)])
     submit(streams.declare_publisher(0, uid, b"p"))
     source, target = begin(cluster)
-    until(cluster, lambda: any(each.sender.state_bytes > 50_000 for each in core.transfers.running.values()))
+    until(
+        cluster,
+        lambda: any(each.sender.state_bytes > 50_000 for each in core.loops.moves.transfers.running.values()),
+    )
     check_memory(core)
     if forgets_all:
         submit(forget(0, uid, RememberedState.STORED_OFFSETS, 1 << 50))

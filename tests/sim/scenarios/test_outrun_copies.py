@@ -85,7 +85,7 @@ def is_limited(cluster: SimCluster) -> bool:
 
 
 def sent_bytes(cluster: SimCluster) -> int:
-    return sum(core.transfers.sent_bytes for core in cluster.cores.values())
+    return sum(core.loops.moves.transfers.sent_bytes for core in cluster.cores.values())
 
 
 def move_at_its_rate(cluster: SimCluster) -> None:
@@ -107,7 +107,7 @@ def test_only_the_publishers_of_a_moving_queue_are_slowed_and_only_until_it_has_
     assert flood.is_slowed() and not neighbour.is_slowed()
     (limit,) = context_of(cluster.cores[1]).throttles.copies.active.values()
     assert limit.bucket.per_s > COPY_BYTES_PER_S // 3, "its only publisher gets the whole limit"
-    assert [each.activity for each in cluster.cores[LEADER].transfers.running.values()] == [
+    assert [each.activity for each in cluster.cores[LEADER].loops.moves.transfers.running.values()] == [
         Activity.THROTTLING
     ]
     until(cluster, lambda: record_of(cluster).group == target and not is_limited(cluster))
@@ -208,7 +208,7 @@ def test_move_that_nothing_can_help_is_given_up_before_it_fills_its_target(monke
     Flood(cluster, 1)
     wait(cluster, 500)
     source, _ = begin(cluster)
-    given_up = cluster.cores[LEADER].transfers.given_up
+    given_up = cluster.cores[LEADER].loops.moves.transfers.given_up
     until(cluster, lambda: given_up and is_at_rest(cluster))
     assert "faster than it can be copied" in given_up[0][2] and record_of(cluster).group == source
 

@@ -33,7 +33,7 @@ def test_queue_moves_under_traffic_and_nobody_notices(nodes, consuming):
         wait(cluster, 500)
         assert is_at_rest(cluster) and holders(cluster) == {target} == {record_of(cluster).group}
     stream.check()
-    assert sum(core.mover.moved for core in cluster.cores.values()) == 3
+    assert sum(core.loops.moves.coordinator.moved for core in cluster.cores.values()) == 3
 
 
 def test_cutover_waits_for_no_heartbeat_to_a_node_without_clients():
@@ -161,12 +161,15 @@ def test_consumer_stays_although_its_node_has_no_epoch_in_the_target_yet(cut_ms)
 def test_followers_end_a_move_whose_leader_takes_no_step(monkeypatch):
     cluster, client = with_queue()
     leader = known_leader(cluster.cores[1], record_of(cluster).group)
-    monkeypatch.setattr(cluster.cores[leader].mover, "_advance", lambda *_: None)
+    monkeypatch.setattr(cluster.cores[leader].loops.moves.coordinator, "_advance", lambda *_: None)
     monkeypatch.setattr(Transfer, "_have_all_stopped", lambda *_: False)  # so it sends no seal
     stream = Stream(client, client, period_ms=50)
     begin(cluster)
     wait(cluster, FOLLOWER_TAKEOVER_MS + 1_000)
-    assert is_at_rest(cluster) and sum(core.mover.aborted for core in cluster.cores.values()) == 1
+    assert (
+        is_at_rest(cluster)
+        and sum(core.loops.moves.coordinator.aborted for core in cluster.cores.values()) == 1
+    )
     stream.check()
 
 
@@ -213,7 +216,7 @@ def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
             cluster.join(name)
         until(cluster, lambda: len(cluster.cores) == 6)
     for core in cluster.cores.values():
-        core.move_policy.is_enabled = True
+        core.loops.moves.policy.is_enabled = True
 
     def counts() -> list[int]:
         topology = cluster.cores[1].metadata.topology
@@ -223,10 +226,10 @@ def test_only_a_grown_cluster_spreads_its_queues_and_then_rests(is_grown):
     if is_grown:
         until(cluster, lambda: max(counts()) == 1, limit_ms=60_000)
     wait(cluster, 13_000)
-    moved = sum(core.mover.moved for core in cluster.cores.values())
+    moved = sum(core.loops.moves.coordinator.moved for core in cluster.cores.values())
     assert moved == (sum(max(count - 1, 0) for count in before) if is_grown else 0)
     assert record_of(cluster, "q0").group == home and not any(
-        core.mover.aborted for core in cluster.cores.values()
+        core.loops.moves.coordinator.aborted for core in cluster.cores.values()
     )
 
 
@@ -244,7 +247,7 @@ def test_small_cluster_packs_spread_queues_under_traffic_and_then_rests(nodes):
     client.events.clear()
     stream = Stream(client, client, f"a{cluster.shards}", period_ms=100)
     for each in cluster.cores.values():
-        each.move_policy.is_enabled = True
+        each.loops.moves.policy.is_enabled = True
 
     def homes() -> list[int]:
         return sorted({record.group for record in core.metadata.topology.queues()})
@@ -254,4 +257,10 @@ def test_small_cluster_packs_spread_queues_under_traffic_and_then_rests(nodes):
     wait(cluster, 13_000)
     assert {cluster.roster.placements[shard].leader for shard in homes()} == set(cluster.cores)
     assert record_of(cluster, stream.queue).group != cluster.shards
-    assert sum(each.mover.moved + each.mover.aborted for each in cluster.cores.values()) == 2 * nodes
+    assert (
+        sum(
+            each.loops.moves.coordinator.moved + each.loops.moves.coordinator.aborted
+            for each in cluster.cores.values()
+        )
+        == 2 * nodes
+    )

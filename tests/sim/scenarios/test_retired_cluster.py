@@ -55,7 +55,7 @@ def test_time_goes_on_when_it_serves_again(is_interrupted: bool, monkeypatch: py
     cluster = retired()
     if is_interrupted:  # no process lives to tell the shards, and the next ones find it in their checkpoints
         for core in cluster.cores.values():
-            monkeypatch.setattr(core.retiring, "follow", lambda: None)
+            monkeypatch.setattr(core.loops.retiring, "on_metadata", lambda: None)
     change(cluster, changes.clear_retirement(0))
     wait(cluster, 500)
     if is_interrupted:

@@ -76,10 +76,10 @@ def test_move_policy_weighs_retained_messages_that_have_outlived_their_setting()
     step(cluster, client)
     core.submit(METADATA_GROUP, changes.change_queue(0, "/", "q", {"x-retain-acked": None}))
     wait(cluster, 2_500)
-    core.move_policy._steady_pass_revisions.append(core.metadata.revision)
+    core.loops.moves.policy._steady_pass_revisions.append(core.metadata.revision)
     record = record_of(cluster)
     assert (record.settings.retention_ms, core.shards[1].history(record.uid).count) == (0, 1)
-    assert not core.move_policy._is_movable(core.shards[1], record.uid, 100)
+    assert not core.loops.moves.policy._is_movable(core.shards[1], record.uid, 100)
 
 
 def test_message_counts_once_in_backups_and_alarms_however_many_readers_hold_it():

@@ -35,7 +35,7 @@ def filled() -> tuple[SimCluster, int]:
 
 def begin(cluster: SimCluster, name: str) -> int:
     record = record_of(cluster, name)
-    cluster.cores[1].mover.begin(record.uid, source=record.group, target=3 - record.group)
+    cluster.cores[1].loops.moves.coordinator.begin(record.uid, source=record.group, target=3 - record.group)
     cluster.world.wake(cluster.world.nodes[1])
     return 3 - record.group
 
@@ -64,14 +64,14 @@ def test_one_pass_frees_the_space_of_a_series_of_moves():
         wait(cluster, 1_500)
     wait(cluster, PASS_MS)
     assert stored_queues(cluster, shard) == 8
-    assert cluster.cores[1].hollower.read_bytes // QUEUE_BYTES == len(NAMES)
+    assert cluster.cores[1].loops.hollower.read_bytes // QUEUE_BYTES == len(NAMES)
     assert consume(cluster, 1, NAMES[0]) == consume(cluster, 1, NAMES[-1]) == BODIES
 
 
 @pytest.mark.parametrize(("free_bytes", "kept"), [(1 << 30, 12), (-1, 11)])
 def test_only_a_tight_disk_is_rewritten_for_a_small_share(free_bytes: int, kept: int):
     cluster, shard = filled()
-    cluster.cores[1].hollower._free_bytes = lambda: free_bytes
+    cluster.cores[1].loops.hollower._free_bytes = lambda: free_bytes
     move(cluster, NAMES[0])
     wait(cluster, PASS_MS)
     assert stored_queues(cluster, shard) == kept

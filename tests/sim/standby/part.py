@@ -174,7 +174,9 @@ class PlannedSwitch(Standby):
         self._unaware = rng.choice((0, rng.choice(list(run.world.nodes))))
         yield from self._retire(is_final=False, on_answer=lambda: None)
         deadline_ms = run.world.now_ms + rng.choice(QUIET_MS)
-        while run.world.now_ms < deadline_ms and not all(each.retiring.is_quiet for each in self._cores()):
+        while run.world.now_ms < deadline_ms and not all(
+            each.loops.retiring.is_quiet for each in self._cores()
+        ):
             yield POLL_MS
         retirement = yield from self._retire(is_final=True, on_answer=self._note_fence)
         while self._fence is not None and not self._site.has_round_since(self._fence[0]):

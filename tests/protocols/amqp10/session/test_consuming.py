@@ -423,7 +423,7 @@ def test_links_follow_a_queue_that_moves() -> None:
     site.declare()
     eager, idle = site.receiver(1), site.receiver()
     record = site.core.metadata.topology.queue("/", "q")
-    site.core.mover.begin(record.uid, source=record.group, target=3 - record.group)
+    site.core.loops.moves.coordinator.begin(record.uid, source=record.group, target=3 - record.group)
     site.until(lambda: site.core.metadata.topology.queue("/", "q").group != record.group)
     site.fill(*map(numbered, range(3)))
     site.drain(idle, 9)

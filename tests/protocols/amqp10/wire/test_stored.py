@@ -35,7 +35,7 @@ def test_links_follow_a_queue_move_and_a_delayed_dead_letter_keeps_its_bytes() -
     record = site.core.metadata.topology.queue("/", "q")
     assert record is not None
     target = 3 - record.group
-    site.core.mover.begin(record.uid, source=record.group, target=target)
+    site.core.loops.moves.coordinator.begin(record.uid, source=record.group, target=target)
     site.until(lambda: (site.core.metadata.topology.queue("/", "q") or record).group == target, step_ms=50)
     assert site.outcomes(sender, bare, delay + bare) == ["accepted"] * 2
     site.until(lambda: len(first.deliveries) == 2, step_ms=50)

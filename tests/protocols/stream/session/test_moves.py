@@ -88,7 +88,9 @@ def test_member_gets_its_turn_although_its_node_lags_in_the_source(start, is_att
     divert_effects(core, source, late)
     if not is_attached:
         second.send(f.subscribe(7, 0, "s", properties=MEMBER))
-    broker.cores[1].mover.begin(uid, source=source, target=3 - source, reason=MoveReason.OPERATOR)
+    broker.cores[1].loops.moves.coordinator.begin(
+        uid, source=source, target=3 - source, reason=MoveReason.OPERATOR
+    )
     broker.wait_until(lambda: core.frontend.moves.is_moving(uid))
     broker.wait(300)
     first.link.hang_up()

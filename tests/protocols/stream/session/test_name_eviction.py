@@ -40,9 +40,9 @@ def letters_with(room: Room, peer: Peer, stream) -> list[str]:
 
 def test_only_unused_names_are_evicted_and_that_is_recorded(peer: Peer, stream) -> None:
     core, lines = peer.broker.cores[1], []
-    core.auditor.write = lambda line, _: lines.append(line)
+    core.loops.auditor.write = lambda line, _: lines.append(line)
     assert letters_with(NO_ROOM, peer, stream) == ["c", "c"]
-    assert list(core.name_eviction.evicted.values()) == [12, 12]
+    assert list(core.loops.name_eviction.evicted.values()) == [12, 12]
     assert f"stream 's' in vhost '{VHOST}': forgot 6 stored offsets" in lines[0]
     assert len(lines) == 4
 

@@ -232,7 +232,7 @@ async def _queue_moves(request: ApiRequest) -> dict[str, Any]:
     moves = await describe_moves(core, request.node.queries, core.metadata.moves.plans)
     return {
         "queue_moves": [move if request.may_enter(move["vhost"]) else move | unnamed for move in moves],
-        "why_no_moves": [] if moves else core.move_policy.explain(),
+        "why_no_moves": [] if moves else core.loops.moves.policy.explain(),
     }
 
 

@@ -66,7 +66,7 @@ class Audit(Resource, path="audit", read_tag=Tag.ADMINISTRATOR):
                 for each in found.records
             ],
             "next": str(found.next_id) if found.next_id else None,
-            "is_recording": core.auditor.is_recording,
+            "is_recording": core.loops.auditor.is_recording,
             "is_complete": found.is_complete,
             "displaced": [
                 {"user": user or None, "until_ms": until_ms}

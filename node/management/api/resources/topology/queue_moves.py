@@ -98,7 +98,7 @@ def _choose_target(request: ApiRequest, record: QueueRecord, destination: Destin
         return plans[other.uid].target if other.uid in plans else other.group
     if record.uid in plans:
         return plans[record.uid].target
-    if not (target := core.move_policy.choose_target(record.uid)):
+    if not (target := core.loops.moves.policy.choose_target(record.uid)):
         raise errors.bad_request(f"no other shard has room for queue '{record.name}': add nodes")
     return target
 

@@ -17,7 +17,7 @@ from node.control.audit_archiver import AUDIT_SHARD, PAGE_FLUSH_AGE_MS
 from node.management import audit_search
 from node.protocols.amqp091.wire import methods
 from tests.management.api.client import ApiDriver
-from tests.node.parts import groups_of, host_of, roster_at, session_options_of
+from tests.node.parts import groups_of, host_of, session_options_of
 
 ROUTINE, LASTING = [streams_of(BROKER_OWNER.user_class, tier)[1] for tier in (Tier.ROUTINE, Tier.LASTING)]
 """The sections of the broker, which is the first to make a change."""
@@ -50,7 +50,7 @@ def skip(api: ApiDriver, time_ms: int) -> None:
 
 
 def configure(api: ApiDriver, **settings: int) -> None:
-    archiver = api.core.auditor._archiver
+    archiver = api.core.loops.auditor._archiver
     archiver._options = replace(archiver._options, **settings)
 
 
@@ -138,7 +138,7 @@ def test_founding_gets_one_record_however_often_it_is_submitted(api: ApiDriver) 
     api.core.submit(0, changes.set_parameter(0, *FOUNDING_PARAMETER, founding._asdict()))
     assert any(api.core.metadata.parameters.get(*FOUNDING_PARAMETER) or api.alone.wait(1) for _ in range(20))
     for _ in range(3):
-        api.core.auditor.start_pass(roster_at(api.core))
+        api.core.loops.auditor.start_pass()
     api.alone.wait(100)
     assert found(api, "kind=cluster") == ["cluster 'shop': restored (from backup 7)"]
     assert api.core.metadata.parameters.get(*FOUNDING_PARAMETER) is None

@@ -1,0 +1,130 @@
+"""The table of a node's control loops, and the calls of their hooks."""
+
+from collections.abc import Iterable, Mapping
+from typing import Literal
+
+from cluster.cluster_time import TICK_MS
+from cluster.interfaces import LogStore
+from cluster.multiraft.host import Host
+from node.broker.queues.machine import QueueMachine
+from node.control.auditor import Auditor
+from node.control.drain import ClientDrain
+from node.control.flows import QueueFlows
+from node.control.hollower import Hollower
+from node.control.leader_tasks import LeaderTaskRunner
+from node.control.memory_reports import MemoryReports
+from node.control.name_eviction import NameEviction
+from node.control.queue_moves.loop import QueueMoves
+from node.control.queue_placement import QueuePlacement
+from node.control.quotas import StorageQuotas
+from node.control.reconciler import Reconciler
+from node.control.retiring import RetirementController
+from node.control.usage_reports import DiskGauges, UsageReports
+from node.session.control_loop import ControlLoop, Service
+from node.session.frontend import Frontend
+
+PASS_TICKS = 1_000 // TICK_MS
+
+
+class ControlLoops:
+    """Attributes:
+    changed_groups: those that have had a turn since the last `tick`.
+    in_turns: the loops that have `on_turn`. The core visits them itself, which saves each turn a call.
+    """
+
+    def __init__(
+        self,
+        host: Host,
+        frontend: Frontend,
+        store: LogStore,
+        disk: DiskGauges,
+        memory_reports: MemoryReports,
+        *,
+        shards: Mapping[int, QueueMachine],
+        queues: Mapping[int, QueueMachine],
+        moves_queues: bool,
+    ) -> None:
+        context, metadata, directory = frontend.context, frontend.context.node.metadata, host.directory
+        self._host, self._frontend, self._queues = host, frontend, queues
+        self.changed_groups: dict[int, object] = {}
+        self.auditor = Auditor(context, host.membership, shards)
+        self.hollower = Hollower(
+            host.groups,
+            store,
+            host.clock,
+            write=host.open.write,
+            metadata=metadata,
+            free_bytes=disk.free_bytes,
+        )
+        self.placement = QueuePlacement(host.handles, host.membership, metadata)
+        self.usage_reports = UsageReports(host, shards, disk)
+        self.reconciler = Reconciler(directory, metadata, queues, self.auditor)
+        self.leader_tasks = LeaderTaskRunner(
+            directory, queues, self.reconciler, context, active=host.open.active, changed=self.changed_groups
+        )
+        self.name_eviction = NameEviction(context, shards, self.auditor)
+        self.retiring = RetirementController(frontend, host.handles)
+        self._quotas = StorageQuotas(host, context, queues)
+        self.moves = QueueMoves(
+            host, frontend, shards, memory_reports, self._quotas.note_cutover, is_enabled=moves_queues
+        )
+
+    def start(self, services: Iterable[Service]) -> None:
+        """Make the table. The services come only now, because they build on the other loops."""
+        host, frontend, queues = self._host, self._frontend, self._queues
+        self._table: tuple[ControlLoop, ...] = (
+            ClientDrain(host, frontend),
+            self.hollower,
+            QueueFlows(host, frontend, queues, changed=self.changed_groups),
+            self.leader_tasks,
+            self._quotas,
+            self.placement,
+            self.usage_reports,
+            self.reconciler,
+            self.auditor,
+            self.retiring,
+            frontend.context.publish_tracer,
+            *services,
+            self.name_eviction,
+            self.moves,
+        )
+        self._by_hook = {
+            hook: [loop for loop in self._table if getattr(type(loop), hook) is not default]
+            for hook, default in vars(ControlLoop).items()
+            if callable(default)
+        }
+        self.in_turns = self._by_hook["on_turn"]
+
+    def tick(self) -> None:
+        ticks, idle_mode = self._host.clock.ticks, self._host.idle_mode
+        is_pass = ticks % PASS_TICKS == 0 and not idle_mode.skips_group_passes
+        in_ticks, in_passes = self._by_hook["tick"], self._by_hook["start_pass"]
+        is_busy = has_failed = False
+        for loop in self._table if is_pass else in_ticks:
+            if is_pass and loop in in_passes:
+                try:
+                    loop.start_pass()
+                except Exception as error:  # noqa: BLE001 - the boundary
+                    self.contain(loop, error)
+            try:
+                if ticks % loop.period_ticks == 0 and loop in in_ticks:
+                    is_busy |= loop.tick()
+            except Exception as error:  # noqa: BLE001 - the boundary
+                self.contain(loop, error)
+                has_failed = True
+        if not has_failed:  # or that loop would never learn of these changes
+            self.changed_groups.clear()
+        if is_busy:
+            idle_mode.note_activity()
+
+    def notify(self, hook: Literal["on_metadata", "on_contacts", "on_prefetch"]) -> None:
+        for loop in self._by_hook[hook]:
+            try:
+                getattr(loop, hook)()
+            except Exception as error:  # noqa: BLE001 - the boundary
+                self.contain(loop, error)
+
+    def contain(self, loop: ControlLoop, error: Exception) -> None:
+        if loop.is_critical:
+            raise error
+        self._frontend.context.faults.contain(None, error)
