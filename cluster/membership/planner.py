@@ -8,18 +8,17 @@ the room, and takes none away because a member is down: that is decided in lifec
 member if the group would be spread worse without it. The result is a fixed point, so a cluster at rest stays at rest.
 
 Equal shares of votes give way to equally full disks (disk_shares.py), so the small shards even them out. They also
-give way to the shards that overfull nodes need for their queues (spillover.py).
+give way to the shards that overfull nodes need for their queues (`find_spillover_shards`).
 """
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations, product
 
 from cluster.membership.copysets import gather
-from cluster.membership.disk_shares import DiskShares
+from cluster.membership.disk_shares import LEAVING_PSEUDO_NODE, NEGLIGIBLE_FRACTION, DiskShares
 from cluster.membership.placement import METADATA_VOTERS_MAX
-from cluster.membership.spillover import find_spillover_shards
 from cluster.membership.usage import DiskHeadroom, Usage
 from cluster.roster import Placement, Roster, State
 from cluster.types import METADATA_GROUP
@@ -30,6 +29,8 @@ INITIAL_SHARDS_DIVISOR = 6
 """A cluster that was formed with few shards keeps few: one for each member, for every so many of them."""
 FIXED_SHARDS_MEMBERS_MAX = 3
 """Up to so many members, a cluster keeps the shards that it was formed with."""
+Voters = tuple[int, ...]
+CountColocatedPairs = Callable[[Roster, Collection[int]], tuple[int, int]]
 
 
 def plan(
@@ -416,3 +417,68 @@ def _shift_lead(leaders: list[int], choices: Sequence[Sequence[int]], load: Coun
                 reached_by.update(dict.fromkeys(others, gid))
                 queue.extend(others)
     return False
+
+
+def find_spillover_shards(
+    roster: Roster, usage: Usage, able: Collection[int], crowding: CountColocatedPairs
+) -> dict[int, Voters]:
+    """The voters of each spillover shard: one on the emptiest nodes, to which the queues of overfull nodes can move.
+
+    A queue can go only where a shard is, and the planner keeps the shards on few copysets. So while a node is
+    overfull, one shard is held where it helps most. An empty one is put there if need be, which copies nothing.
+    `able`: the members that could take a vote now.
+    """
+    shares, spillover = DiskShares(roster, usage), dict[int, Voters]()
+    shards = {gid: each.voters for gid, each in enumerate(roster.placements) if gid}
+    able = sorted(set(able) - usage.recently_low_members, key=lambda node: (shares.fill_of([node]), node))
+    for name in sorted(shares.overfull()):
+        source = shards[max([g for g in shards if name in shares.holders(shards[g])], key=usage.size_of)]
+        best = _best_voters(roster, shares, source, able, crowding)
+        if name in shares.holders(best) or not {*best} <= {*able} or len(best) != roster.voter_count:
+            continue
+        if crowding(roster, best) > max(
+            [crowding(roster, each) for each in shards.values() if each != source], default=(0, 0)
+        ):
+            continue  # the planner would spread it again
+        # The fills change all the time, so a shard that is nearly as good will do.
+        tolerance = min([shares.tolerance(each) / shares.capacity[each] for each in shares.holders(best)])
+        existing = [
+            gid
+            for gid, voters in shards.items()
+            if shares.holders(voters) & shares.holders(source)
+            == shares.holders(best) & shares.holders(source)
+            if len(voters) == len(best) and {*voters} <= {*able}
+            if shares.fill_of(voters) <= shares.fill_of(best) + tolerance / 2
+            if crowding(roster, voters) <= crowding(roster, best)
+        ]
+        bytes_max = NEGLIGIBLE_FRACTION * min(map(shares.tolerance, shares.holders(best)))
+        empty = [
+            gid for gid in shards if gid not in spillover and usage.stored.get(gid, bytes_max) < bytes_max
+        ]
+        if existing:
+            gid = max(existing, key=usage.size_of)
+            spillover[gid] = shards[gid]
+        elif empty and not usage.unsettled:
+            gid = min(empty, key=lambda gid: (usage.load.get(gid, 0), len({*best} - {*shards[gid]})))
+            spillover[gid] = shards[gid] = best
+    return spillover
+
+
+def _best_voters(
+    roster: Roster, shares: DiskShares, voters: Voters, able: Sequence[int], crowding: CountColocatedPairs
+) -> Voters:
+    """With the emptiest members in place of the overfull ones, or during a drain only of those that leave."""
+    relieved = (
+        {LEAVING_PSEUDO_NODE}
+        if LEAVING_PSEUDO_NODE in shares.holders(voters)
+        else shares.overfull() - {LEAVING_PSEUDO_NODE}
+    )
+    for old in sorted(voters, key=lambda node: -shares.fill_of([node])):
+        for new in able if shares.holders([old]) <= relieved else ():
+            changed = tuple(sorted([new if node == old else node for node in voters]))
+            is_apart = len(roster.node_names_of(changed)) == len(changed)
+            is_emptier = LEAVING_PSEUDO_NODE in relieved or shares.fill_of([new]) < shares.mean_fill
+            if is_emptier and is_apart and crowding(roster, changed) <= crowding(roster, voters):
+                voters = changed
+                break
+    return voters
