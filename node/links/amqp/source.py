@@ -10,16 +10,15 @@ Warren must keep the text of that refusal (`STREAM_REFUSALS`), because the links
 """
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Callable, Generator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Final
+from typing import Any, Final
 
 from cluster.replication import incarnations
 from node.errors import AmqpError
 from node.links.amqp.client import DATA_CHANNEL, PREFETCH_MAX, REPLY_SUCCESS, AmqpClient, ChannelError, Script
 from node.links.amqp.declarations import ACCESS_REFUSED, NOT_FOUND, Setup, declare_nothing
-from node.links.amqp.poller import Poller, needs_polling
 from node.links.amqp.source_lock import SourceLock
 from node.links.amqp.stream_cursor import StreamCursor, rename_offset_header
 from node.links.amqp.stream_tail import StreamError, Tail, TailSearch
@@ -39,6 +38,7 @@ from node.protocols.amqp091.wire.link_methods import (
     LinkIncarnations,
     LinkRelease,
 )
+from node.protocols.amqp091.wire.methods import BasicGet, Method, QueueDeclare
 
 STREAM_REFUSALS: Final = tuple(
     f"PRECONDITION_FAILED - invalid arg '{name}' for queue " for name in ("x-priority", LINK_ARGUMENT)
@@ -47,13 +47,15 @@ STREAM_REFUSALS: Final = tuple(
 BUSY_POLL_MS: Final = 2_000
 IDLE_POLL_MS: Final = 30_000
 """How often the backlog is asked for: while there are messages, and while there are none."""
+GETS_MAX: Final = 100
+"""That await their answers."""
 
 
 @dataclass(slots=True, frozen=True)
 class SourceOptions:
     """`arguments` are the consumer's. `cleanup` runs when the link is deleted. A `prefetch` of 0 is the highest.
 
-    With `may_poll`, poller.py reads an auto-delete queue of RabbitMQ.
+    With `may_poll`, a `Poller` reads an auto-delete queue of RabbitMQ.
 
     A stream needs a `checkpointer`. With `keeps_offsets` its messages pass `rename_offset_header`.
     """
@@ -375,3 +377,66 @@ def _stable_fields(message: Message) -> object:
     headers = properties.headers or {}
     properties.headers = {name: value for name, value in headers.items() if name not in PER_DELIVERY_HEADERS}
     return message.exchange, message.routing_key, properties
+
+
+def needs_polling(queue: str) -> Generator[Method, Any, bool]:
+    """AMQP tells a queue's flags only by refusing a declaration, which needs the permission to configure it."""
+    try:
+        reply = yield QueueDeclare(queue=queue, passive=True)
+    except ChannelError:
+        return False
+    for is_durable in () if reply.consumer_count else (True, False):
+        try:
+            yield QueueDeclare(queue=queue, durable=is_durable)
+            break
+        except ChannelError as error:
+            if "inequivalent arg 'durable'" not in str(error):
+                return "inequivalent arg 'auto_delete'" in str(error)
+    return False
+
+
+class Poller:
+    """Reads an auto-delete queue of RabbitMQ with basic.get.
+
+    RabbitMQ deletes such a queue, with its messages, when its last consumer goes. If that were a link, each pause,
+    move or lost connection would do so. A queue that has other consumers is not polled: the link only lets it last
+    longer. The poller asks an empty queue once a tick. Each message allows two more requests, within the prefetch.
+    """
+
+    def __init__(self, queue: str, send: Callable[[Method], None]) -> None:
+        self._get, self._send = BasicGet(queue=queue), send
+        self._prefetch = self._unacked_count = self._asked_count = 0
+        self._burst = 1
+
+    @property
+    def is_active(self) -> bool:
+        """Whether messages may still come."""
+        return bool(self._prefetch or self._asked_count)
+
+    def set_prefetch(self, prefetch: int) -> None:
+        """0 stops it."""
+        self._prefetch = prefetch
+        self.tick()
+
+    def tick(self) -> None:
+        self._burst = max(self._burst, 1)
+        self._ask()
+
+    def on_messages(self, count: int) -> None:
+        self._asked_count -= count
+        self._unacked_count += count
+        self._burst = min(self._burst + count, GETS_MAX)
+        self._ask()
+
+    def on_empty(self) -> None:
+        self._asked_count -= 1
+        self._burst = 0
+
+    def on_acked(self, count: int) -> None:
+        self._unacked_count -= count
+        self._ask()
+
+    def _ask(self) -> None:
+        while self._asked_count < min(self._burst, self._prefetch - self._unacked_count):
+            self._asked_count += 1
+            self._send(self._get)

@@ -16,7 +16,7 @@ one that RabbitMQ cannot convert. Both overtake the rest of their window.
 A window costs much processor time, and hundreds at once would starve the node. So its links take turns.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from enum import Enum, auto
@@ -26,10 +26,10 @@ from typing import Final
 from node.errors import SoftError
 from node.links.amqp.client import PREFETCH_MAX, Script
 from node.links.amqp.source import SourceOptions
-from node.links.amqp.stream_tail import OFFSET_KEY
+from node.links.amqp.stream_tail import OFFSET_KEY, StreamError, Tail
 from node.links.ends import Message, SourceEvents
 from node.links.interfaces import LinkContext
-from node.links.rabbitmq.messages import EncodedMessage
+from node.links.rabbitmq.messages import EncodedMessage, stream_message
 from node.links.rabbitmq.options import (
     DELIVERY_LIMIT_OPTION,
     KEEP_AMQP10_OPTION,
@@ -38,9 +38,9 @@ from node.links.rabbitmq.options import (
     REORDERED_WARNING,
 )
 from node.links.rabbitmq.previews import DELIVERY_COUNT_HEADERS, Previews
-from node.links.rabbitmq.receiver import Receiver
+from node.links.rabbitmq.receiver import Receiver, offset_in
 from node.links.rabbitmq.stream_source import Feed, StreamSource
-from node.links.rabbitmq.tail import TailReceiver
+from node.links.uri import Uri
 from node.message.content_header import without_amqp10_original
 from node.message.field_types import Table
 from node.protocols.amqp091.wire import methods
@@ -336,3 +336,55 @@ class LosslessSource(StreamSource):
     def _note_loss(self, text: str) -> None:
         if self._options.checkpointer is not None:
             self._options.checkpointer.note_loss(text, self.context.now_ms())
+
+
+class TailReceiver(Receiver):
+    """Finds the newest message of a stream over AMQP 1.0. Over AMQP 0-9-1, RabbitMQ fails on values such as a UUID.
+
+    It has a connection of its own, because that of the messages is not read while they wait.
+    """
+
+    role = "tail"
+
+    def __init__(
+        self,
+        context: LinkContext,
+        uri: Uri,
+        on_found: Callable[[Tail], None],
+        on_failed: Callable[[str], None],
+    ) -> None:
+        super().__init__(context, uri, self._advance_search)
+        self._on_found, self._on_failed = on_found, on_failed
+        self._tail: Tail | None = None
+
+    def search(self, stream: str, count: int | None) -> None:
+        """Unless a search is under way."""
+        if self._tail is None:
+            self._tail = Tail(count, self.context.now_ms())
+            self.subscribe(stream, {OFFSET_KEY: "last"}, PREFETCH_MAX)
+            self.drain()
+
+    @property
+    def _awaits_answer(self) -> bool:
+        return self._tail is not None
+
+    def _advance_search(self) -> None:
+        if self.failure:
+            self._on_failed(self.failure)
+        elif (tail := self._tail) is not None:
+            try:
+                self._note_newest(tail)
+            except StreamError as error:
+                self.fail(str(error))
+            if not (self.is_subscribed or self.is_closed):
+                self._tail = None
+                self._on_found(tail)
+            elif not (self.credit or self._is_detaching):
+                self.unsubscribe()
+
+    def _note_newest(self, tail: Tail) -> None:
+        if self.deliveries:
+            newest = self.deliveries.pop()
+            self.deliveries.clear()
+            offset = offset_in(newest)
+            tail.end, tail.newest = offset + 1, stream_message(newest.body, b"", offset)
