@@ -11,8 +11,7 @@ from node.broker.topics.names import matches
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.session.delivery import fan_out
 from node.protocols.mqtt.session.delivery.options import identifiers
-from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer
-from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
+from node.protocols.mqtt.session.delivery.session_consumer import SessionConsumer, SessionFilters
 from node.session.delivery import fanouts
 from tests.counting import counted
 from tests.node.parts import consumers_of

@@ -14,13 +14,14 @@ from typing import Any, Final
 from cluster.interfaces import LostEntry, RepairPending
 from node.broker.effects import PartlyLost, Slice
 from node.broker.metadata.records import QueueRecord
+from node.broker.topics.filter_trie import FilterTrie
+from node.broker.topics.names import matches
 from node.broker.topics.subscriptions import Subscription
 from node.protocols.mqtt.message import Header
 from node.protocols.mqtt.records import unpack_records
 from node.protocols.mqtt.session.delivery.consumer import QueueConsumer
-from node.protocols.mqtt.session.delivery.options import Options, identifiers
+from node.protocols.mqtt.session.delivery.options import Options, identifiers, merged
 from node.protocols.mqtt.session.delivery.outbound import WINDOW_MAX, Outbound, derive_packet_ids
-from node.protocols.mqtt.session.delivery.session_filters import SessionFilters
 from node.protocols.mqtt.session.delivery.stale_ids import StaleIdRelease
 from node.protocols.mqtt.session.retained import RetainedScan
 from node.session.delivery.consumer import ClientConsumer
@@ -28,6 +29,10 @@ from node.session.delivery.shared_slices import SharedRecords
 from node.session.pending_requests import Script, Task
 
 _EMPTY: Final[Mapping[Any, Any]] = MappingProxyType({})
+LINEAR_SCAN_FILTERS_MAX: Final = 4
+"""So many filters are compared one by one. A trie takes four times their memory."""
+CACHED_TOPIC_SIZE_MAX: Final = 128
+"""The options of the latest topic are remembered if it has at most so many characters."""
 
 
 class SessionConsumer(QueueConsumer):
@@ -276,3 +281,62 @@ def _live_messages(data: bytes, count: int) -> list[tuple[Header, list[bytes]]]:
     """Empty if one of them poses as a copy of a retained message."""
     messages = unpack_records(data, 0, count)
     return [] if any(header.scan_id >= 0 for header, _ in messages) else messages
+
+
+class SessionFilters:
+    """The filters of one persistent session, which give a delivery its options. All are valid, without `$share`."""
+
+    __slots__ = ("_cached_topic", "_filters", "_options", "_subscriptions", "_trie")
+
+    def __init__(self) -> None:
+        self._filters: tuple[str, ...] = ()
+        self._subscriptions: tuple[Subscription, ...] = ()
+        self._trie: FilterTrie[int, Subscription] | None = None  # has them all instead, each under the key 0
+        self._cached_topic = ""
+        self._options: Subscription | Options | None = None
+
+    def options_for(self, topic: str) -> Subscription | Options | None:
+        """None: no filter matches."""
+        if topic == self._cached_topic:
+            return self._options
+        if self._trie is not None:
+            found = [each[0] for each in self._trie.matching(topic)]
+        else:
+            found = [
+                self._subscriptions[at]
+                for at, each in enumerate(self._filters)
+                if each == topic or (("+" in each or topic.startswith(each[:-2])) and matches(each, topic))
+            ]
+        options: Subscription | Options | None = None
+        for subscription in found:
+            options = subscription if options is None else merged(options, subscription)
+        if len(topic) <= CACHED_TOPIC_SIZE_MAX:
+            self._cached_topic, self._options = topic, options
+        return options
+
+    def get(self, topic_filter: str) -> Subscription | None:
+        if topic_filter in self._filters:
+            return self._subscriptions[self._filters.index(topic_filter)]
+        found = None if self._trie is None else self._trie.get(topic_filter)
+        return None if found is None else found[0]
+
+    def add(self, topic_filter: str, subscription: Subscription) -> None:
+        self.remove(topic_filter)
+        self._filters += (topic_filter,)
+        self._subscriptions += (subscription,)
+        if len(self._filters) > LINEAR_SCAN_FILTERS_MAX:
+            self._trie = FilterTrie()
+        if self._trie is not None:
+            for each, options in zip(self._filters, self._subscriptions, strict=True):
+                self._trie.add(each, 0, options)
+            self._filters = self._subscriptions = ()
+
+    def remove(self, topic_filter: str) -> None:
+        """An unknown one is ignored."""
+        self._cached_topic, self._options = "", None
+        if self._trie is not None:
+            self._trie.remove(topic_filter, 0)
+        elif topic_filter in self._filters:
+            at = self._filters.index(topic_filter)
+            self._filters = self._filters[:at] + self._filters[at + 1 :]
+            self._subscriptions = self._subscriptions[:at] + self._subscriptions[at + 1 :]
