@@ -12,7 +12,7 @@ give way to the shards that overfull nodes need for their queues (`find_spillove
 """
 
 from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations, product
 
@@ -30,7 +30,6 @@ INITIAL_SHARDS_DIVISOR = 6
 FIXED_SHARDS_MEMBERS_MAX = 3
 """Up to so many members, a cluster keeps the shards that it was formed with."""
 Voters = tuple[int, ...]
-CountColocatedPairs = Callable[[Roster, Collection[int]], tuple[int, int]]
 
 
 def plan(
@@ -73,7 +72,7 @@ def add_and_regroup_shards(roster: Roster, voting: Mapping[int, Collection[int]]
     dear = [gid for gid in range(1, known) if not room.is_cheap_to_copy(gid)]
     # A vote that has yet to be granted can go to another member at no cost, if there is room on all of them.
     pinned = {gid: shards[gid] if room.members_without_room(gid) else voting[gid] for gid in dear}
-    held = {*usage.unsettled, *find_spillover_shards(roster, usage, active, colocated_pairs)}
+    held = {*usage.unsettled, *find_spillover_shards(roster, usage, active)}
     pinned |= {gid: voters for gid, voters in shards.items() if gid in held}
     gathered = gather(shards, pinned, may_replace)
     placements = _with_leaders(roster, [roster.placements[METADATA_GROUP].voters, *gathered.values()])
@@ -123,7 +122,7 @@ class _VoterPlanner:
         self._disk_headroom = room = DiskHeadroom(roster, usage, voting)
         self._disk_shares = DiskShares(roster, usage)
         self._disk_shares.held.clear()
-        self._spillover_shards = find_spillover_shards(roster, usage, self._candidates, colocated_pairs)
+        self._spillover_shards = find_spillover_shards(roster, usage, self._candidates)
         self._best_fits_cache: dict[tuple[frozenset[int], frozenset[int]], list[int]] = {}
         self._planned_voters: list[list[int]] = [[] for _ in roster.placements]
         self._vote_counts = dict.fromkeys(roster.members, 0)
@@ -419,9 +418,7 @@ def _shift_lead(leaders: list[int], choices: Sequence[Sequence[int]], load: Coun
     return False
 
 
-def find_spillover_shards(
-    roster: Roster, usage: Usage, able: Collection[int], crowding: CountColocatedPairs
-) -> dict[int, Voters]:
+def find_spillover_shards(roster: Roster, usage: Usage, able: Collection[int]) -> dict[int, Voters]:
     """The voters of each spillover shard: one on the emptiest nodes, to which the queues of overfull nodes can move.
 
     A queue can go only where a shard is, and the planner keeps the shards on few copysets. So while a node is
@@ -433,11 +430,11 @@ def find_spillover_shards(
     able = sorted(set(able) - usage.recently_low_members, key=lambda node: (shares.fill_of([node]), node))
     for name in sorted(shares.overfull()):
         source = shards[max([g for g in shards if name in shares.holders(shards[g])], key=usage.size_of)]
-        best = _best_voters(roster, shares, source, able, crowding)
+        best = _best_voters(roster, shares, source, able)
         if name in shares.holders(best) or not {*best} <= {*able} or len(best) != roster.voter_count:
             continue
-        if crowding(roster, best) > max(
-            [crowding(roster, each) for each in shards.values() if each != source], default=(0, 0)
+        if colocated_pairs(roster, best) > max(
+            [colocated_pairs(roster, each) for each in shards.values() if each != source], default=(0, 0)
         ):
             continue  # the planner would spread it again
         # The fills change all the time, so a shard that is nearly as good will do.
@@ -449,7 +446,7 @@ def find_spillover_shards(
             == shares.holders(best) & shares.holders(source)
             if len(voters) == len(best) and {*voters} <= {*able}
             if shares.fill_of(voters) <= shares.fill_of(best) + tolerance / 2
-            if crowding(roster, voters) <= crowding(roster, best)
+            if colocated_pairs(roster, voters) <= colocated_pairs(roster, best)
         ]
         bytes_max = NEGLIGIBLE_FRACTION * min(map(shares.tolerance, shares.holders(best)))
         empty = [
@@ -464,9 +461,7 @@ def find_spillover_shards(
     return spillover
 
 
-def _best_voters(
-    roster: Roster, shares: DiskShares, voters: Voters, able: Sequence[int], crowding: CountColocatedPairs
-) -> Voters:
+def _best_voters(roster: Roster, shares: DiskShares, voters: Voters, able: Sequence[int]) -> Voters:
     """With the emptiest members in place of the overfull ones, or during a drain only of those that leave."""
     relieved = (
         {LEAVING_PSEUDO_NODE}
@@ -478,7 +473,11 @@ def _best_voters(
             changed = tuple(sorted([new if node == old else node for node in voters]))
             is_apart = len(roster.node_names_of(changed)) == len(changed)
             is_emptier = LEAVING_PSEUDO_NODE in relieved or shares.fill_of([new]) < shares.mean_fill
-            if is_emptier and is_apart and crowding(roster, changed) <= crowding(roster, voters):
+            if (
+                is_emptier
+                and is_apart
+                and colocated_pairs(roster, changed) <= colocated_pairs(roster, voters)
+            ):
                 voters = changed
                 break
     return voters
