@@ -50,7 +50,7 @@ def test_blank_stores_do_not_repeat_a_boot_epoch(tmp_path: Path) -> None:
 
 def elsewhere(function: str, path: Path) -> subprocess.CompletedProcess[str]:
     """Calls a function of this module with a path in another process."""
-    imports = f"import pathlib, sys; from tests.storage.test_environment import {function}"
+    imports = f"import pathlib, sys; from {__name__} import {function}"
     command = [sys.executable, "-c", f"{imports}; {function}(pathlib.Path(sys.argv[1]))", str(path)]
     variables = {**os.environ, "PYTHONPATH": str(Path(__file__).parents[2])}
     return subprocess.run(command, capture_output=True, text=True, env=variables)
