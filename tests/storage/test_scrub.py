@@ -136,6 +136,14 @@ def test_cached_pages_are_read_from_the_disk(filled: Harness) -> None:
     assert (getrusage(RUSAGE_THREAD).ru_inblock - before) * 512 >= 200_000
 
 
+def test_lowered_last_key_does_not_end_the_scrub_before_its_page(harness: Harness) -> None:
+    harness.write(GroupWrite(1, entries=entries(1, 258)))
+    flush(harness)
+    key_at = place_of(harness, 257) - len(schema.log_key(257))
+    flip(harness.path / "data.mdb", key_at + 6)  # 257 becomes 1
+    assert [(each.part, each.harm) for each in scrub(harness.environment)] == [("log.1", DamageKind.FILE)]
+
+
 def test_log_that_outgrows_the_scrub_does_not_keep_it(filled: Harness) -> None:
     rest = check_table(filled.environment, Cursor("log.1", schema.log_key(200)), 1).rest
     filled.write(GroupWrite(1, entries=entries(202, 300)))

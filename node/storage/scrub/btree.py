@@ -71,6 +71,8 @@ class Trees:
 
     def last_key(self, table: bytes) -> bytes:
         """END if damage hides it."""
+        if any(self.cells(table, END_KEY[:-1])):  # only a broken page lies so high
+            return END_KEY
         flags, depth, number = _TABLE.unpack(table)
         key = b""
         with suppress(ValueError, struct.error):
