@@ -148,7 +148,7 @@ def test_no_step_harms_the_file_or_a_reader(
             seen = dict(rows)
             change(list(range(600, 700)), [1])
             change([0], [1])
-            assert FreeList(tmp_path, fd)._depth > 1
+            assert FreeList(tmp_path, fd)._table.depth > 1
             released_bytes = 0
             for size_bytes in SparseFile(tmp_path, environment).punch(0):
                 released_bytes += size_bytes
@@ -160,11 +160,18 @@ def test_no_step_harms_the_file_or_a_reader(
         assert released_bytes > 4 << 20
 
 
-def test_a_damaged_list_of_free_pages_is_not_followed(tmp_path: Path) -> None:
+@pytest.mark.parametrize("field", ["page", "key size"])
+def test_a_damaged_list_of_free_pages_is_not_followed(tmp_path: Path, field: str) -> None:
     with lmdb.open(str(tmp_path), sync=False) as environment, open_fd(tmp_path / "data.mdb") as fd:
         for value in (BODY, b"", b"kept"):
             with environment.begin(write=True) as txn:
                 txn.put(b"key", value)
-        os.pwrite(fd, b"\xff" * 8, (FreeList(tmp_path, fd)._root + 1) * environment.stat()["psize"] - 8)
+        page_bytes = environment.stat()["psize"]
+        root_at = FreeList(tmp_path, fd)._table.root * page_bytes
+        if field == "page":
+            os.pwrite(fd, b"\xff" * 8, root_at + page_bytes - 8)
+        else:
+            first_cell_at = root_at + int.from_bytes(os.pread(fd, 2, root_at + 16), "little")
+            os.pwrite(fd, bytes(2), first_cell_at + 6)
         with pytest.raises(ValueError, match="damaged"):
             sum(SparseFile(tmp_path, environment).punch(0))

@@ -8,21 +8,13 @@ import os
 from array import array
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from struct import Struct, unpack_from
 from typing import Any
 
-from node.storage.lmdb.integrity import page_layout
+from node.storage.lmdb.decoder import INTEGER_KEYS, BrokenPage, PageError, Trees
+from node.storage.lmdb.integrity import read_meta_pages
 
-# mdb.c: MDB_meta, the end of the header of MDB_page, and MDB_node.
-_META = Struct("<30xH32xQ48xQQ")  # depth and root of the list, last page, transaction
-_PAGE_HEADER_TAIL = Struct("<HH2x")  # flags, end of the offsets of the nodes
-_NODE = Struct(
-    "<IHH"
-)  # bytes of the value, flags, bytes of the key; in a branch, the first two are the child
-_NUMBER = Struct("<Q")
-_BRANCH, _LEAF, _OVERFLOW, _HAS_OVERFLOW = 1, 2, 4, 1
-_HEADER_BYTES_0_9 = 16
 _META_PAGES = 2
+_KEY_BYTES = 8
 
 Record = tuple[int, list[int]]
 """The id of a transaction, and page numbers in ascending order."""
@@ -33,46 +25,35 @@ class FreeList:
 
     def __init__(self, directory: Path, fd: int) -> None:
         self._fd = fd
-        self._header_bytes, self._page_bytes = page_layout(directory, fd)
-        heads = [
-            os.pread(fd, _META.size, n * self._page_bytes + self._header_bytes) for n in range(_META_PAGES)
-        ]
-        self._depth, self._root, self._last_page, _ = max(map(_META.unpack, heads), key=lambda meta: meta[-1])
+        metas = read_meta_pages(directory, fd)
+        newest = max(metas, key=lambda meta: meta.txn_id)
+        self._layout, self._page_bytes = newest.layout, metas[0].free.page_bytes
+        # Which pages may be punched depends on the keys, so no stored flag decides how they are read.
+        self._table, self._last_page = newest.free._replace(flags=INTEGER_KEYS), newest.last_page
 
     def records(self, start: int = 0) -> Iterator[Record]:
         """From a transaction on. Raises OSError; ValueError or struct.error if the list is damaged."""
-        return self._records_under(self._root, self._depth, start) if self._depth else iter(())
+        trees = Trees(self._read, self._layout, self._page_bytes)
+        try:
+            for leaf in trees.leaves(self._table, start.to_bytes(_KEY_BYTES)):
+                if isinstance(leaf, BrokenPage):
+                    raise leaf.error
+                for cell in leaf:
+                    if (key := int.from_bytes(cell.key)) >= start or len(cell.key) != _KEY_BYTES:
+                        yield key, self._decode(cell.key, trees.value(cell))
+        except PageError as error:
+            raise ValueError(f"page {error.number} of the list of free pages is damaged") from error
 
-    def _records_under(self, number: int, depth: int, start: int) -> Iterator[Record]:
-        header = self._header_bytes
-        page = self._read(number, _BRANCH if depth > 1 else _LEAF, self._page_bytes)
-        base = 0 if header == _HEADER_BYTES_0_9 else header
-        _, end = _PAGE_HEADER_TAIL.unpack_from(page, header - _PAGE_HEADER_TAIL.size)
-        nodes = [base + offset for offset in unpack_from(f"<{(base + end - header) // 2}H", page, header)]
-        passed = sum([_NUMBER.unpack_from(page, at + _NODE.size)[0] <= start for at in nodes[1:]])
-        for at in nodes[passed:]:
-            size, flags, key_bytes = _NODE.unpack_from(page, at)
-            if depth > 1:
-                yield from self._records_under(flags << 32 | size, depth - 1, start)
-            elif (key := _NUMBER.unpack_from(page, at + _NODE.size)[0]) >= start:
-                value = page[at + _NODE.size + key_bytes :]
-                if flags & _HAS_OVERFLOW:
-                    value = self._read(_NUMBER.unpack_from(value)[0], _OVERFLOW, header + size)[header:]
-                yield key, self._decode(value[:size])
+    def _read(self, offset: int, length: int) -> bytes:
+        if offset + length > (self._last_page + 1) * self._page_bytes:
+            raise PageError(offset // self._page_bytes, "reaches past the last one")
+        return os.pread(self._fd, length, offset)
 
-    def _read(self, number: int, kind: int, size_bytes: int) -> bytes:
-        if number + (size_bytes - 1) // self._page_bytes <= self._last_page:
-            data = os.pread(self._fd, size_bytes, number * self._page_bytes)
-            flags, _ = _PAGE_HEADER_TAIL.unpack_from(data, self._header_bytes - _PAGE_HEADER_TAIL.size)
-            if flags & kind and _NUMBER.unpack_from(data)[0] == number:
-                return data
-        raise ValueError(f"page {number} of the list of free pages is damaged")
-
-    def _decode(self, value: bytes) -> list[int]:
+    def _decode(self, key: bytes, value: bytes) -> list[int]:
         count, *stored = array("Q", value)
         pages = stored[:count][::-1]
         bounded = [_META_PAGES, *pages, self._last_page]
-        if len(pages) != count or bounded != sorted(bounded):
+        if len(key) != _KEY_BYTES or len(pages) != count or bounded != sorted(bounded):
             raise ValueError("a record of the list of free pages is damaged")
         return pages
 

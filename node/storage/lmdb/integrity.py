@@ -9,34 +9,20 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
-from struct import Struct
-from typing import Any, NamedTuple
+from typing import Any
 
 import lmdb
 
 from node.storage.errors import CorruptRow, StoreError, damaged, unknown_version, unreadable
 from node.storage.lmdb import schema
+from node.storage.lmdb.decoder import LAYOUTS, META_BYTES, Layout, MetaPage
 
 MAP_BYTES_MIN = 1 << 30
 TABLES_MAX = 1100
 """One log table for each of 1024 shards, and the shared tables. Each transaction allocates memory for all of them."""
 SHARED_MEMORY = Path("/dev/shm")  # noqa: S108 - only a private directory is made there
 LOCK_BYTES_MAX = 1 << 20
-
-# mdb.c: each of the first two pages has a page header, and then struct MDB_meta, which begins with this number.
-_MAGIC = Struct("=I").pack(0xBEEFC0DE)
-_META = Struct("=4xI16xI92xQ")  # data version, bytes of a page, number of the last page
-_HEAD_BYTES = 256
 _PAGE_SIZES = [1 << shift for shift in range(12, 17)]
-_LMDB_VERSION_BY_LAYOUT = {(1, 16): 0, (3, 24): 1}
-"""(data version, bytes of a page header) -> major version of the LMDB that writes such files. py-lmdb has both engines,
-and opens a file with the engine that wrote it."""
-
-
-class _MetaPage(NamedTuple):
-    layout: tuple[int, int]  # a key of `_LMDB_VERSION_BY_LAYOUT`, if it is a known one
-    page_bytes: int
-    last_page: int
 
 
 def open_environment(path: Path, *, sync: bool, map_bytes: int) -> tuple[Any, int]:
@@ -168,12 +154,6 @@ def _is_row_of(txn: Any, table: Any, group: int, row: tuple[bytes, bytes]) -> bo
     return True
 
 
-def page_layout(path: Path, fd: int) -> tuple[int, int]:
-    """The bytes of a page's header, and of a page."""
-    meta = _meta_pages(path, fd)[0]
-    return meta.layout[1], meta.page_bytes
-
-
 def _extend_to_page_count(path: Path) -> int:
     """Lengthen the file until it has all pages that it counts. Returns how long it was.
 
@@ -187,14 +167,14 @@ def _extend_to_page_count(path: Path) -> int:
             raise damaged(path, "data.mdb is missing or empty, but there is a journal")
         return 0
     with file.open("r+b") as stream:
-        first, second = _meta_pages(path, stream.fileno())
-        needed = (1 + max(first.last_page, second.last_page)) * first.page_bytes
+        first, second = read_meta_pages(path, stream.fileno())
+        needed = (1 + max(first.last_page, second.last_page)) * first.free.page_bytes
         if size < needed:
             stream.truncate(needed)
     return size
 
 
-def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
+def read_meta_pages(path: Path, fd: int) -> tuple[MetaPage, MetaPage]:
     """Read both meta pages. Another version is in both of them; damage makes them differ."""
     first = _meta_page(path, fd, 0)
     candidates = ((offset, _meta_page(path, fd, offset)) for offset in _PAGE_SIZES)
@@ -204,29 +184,23 @@ def _meta_pages(path: Path, fd: int) -> tuple[_MetaPage, _MetaPage]:
     if not _is_layout_supported(first.layout):
         what = f"a data.mdb in LMDB's data version {first.layout[0]}, which py-lmdb {lmdb.__version__} cannot read here"
         raise unknown_version(path, what)
-    if first.page_bytes != offset:
-        raise damaged(path, f"data.mdb has pages of {offset} bytes, and says {first.page_bytes}")
+    if first.free.page_bytes != offset:
+        raise damaged(path, f"data.mdb has pages of {offset} bytes, and says {first.free.page_bytes}")
     return first, second
 
 
-def _meta_page(path: Path, fd: int, offset: int) -> _MetaPage | None:
+def _meta_page(path: Path, fd: int, offset: int) -> MetaPage | None:
     try:
-        head = os.pread(fd, _HEAD_BYTES, offset)
+        return MetaPage.decode(os.pread(fd, META_BYTES, offset))
     except OSError as error:
         raise unreadable(path / "data.mdb", error) from error
-    at = max(head.find(_MAGIC, 0, 64), head.find(_MAGIC[::-1], 0, 64))  # a machine of the other byte order
-    if at < 0 or len(head) < _HEAD_BYTES:
-        return None
-    version, page_bytes, last_page = _META.unpack_from(head, at)
-    return _MetaPage((version, at), page_bytes, last_page)
 
 
-def _is_layout_supported(layout: tuple[int, int]) -> bool:
-    if layout not in _LMDB_VERSION_BY_LAYOUT:
+def _is_layout_supported(layout: Layout) -> bool:
+    if layout not in LAYOUTS:
         return False
+    engine = LAYOUTS.index(layout)
     try:
-        return lmdb.version()[0] == _LMDB_VERSION_BY_LAYOUT[layout] or bool(
-            lmdb.version(lib_version=_LMDB_VERSION_BY_LAYOUT[layout])
-        )
+        return lmdb.version()[0] == engine or bool(lmdb.version(lib_version=engine))
     except (TypeError, lmdb.Error):  # this py-lmdb has one engine only
         return False

@@ -16,8 +16,9 @@ import lmdb
 from node.storage.checksum import matches, matches_pieces
 from node.storage.environment import Environment
 from node.storage.lmdb import schema
+from node.storage.lmdb.decoder import END_KEY, LAYOUTS, BrokenPage, Cell, Table
 from node.storage.lmdb.meta_table import FORMAT
-from node.storage.scrub.btree import END_KEY, BrokenPage, Cell, Trees
+from node.storage.scrub.btree import VerifiedTrees
 from node.storage.scrub.direct_file import DirectFile
 from node.storage.scrub.state import Cursor, Damage, DamageKind, StepResult
 
@@ -49,7 +50,7 @@ class _TableCheck:
         self._checked_bytes = 0
         self._is_entry_table = name == "live" or name.startswith("log.")
         engine = getattr(environment.lmdb, "lib_version", lmdb.version)()  # an older py-lmdb has only one
-        self._trees = Trees(file, page_bytes=environment.lmdb.stat()["psize"], is_0_9=engine[0] == 0)
+        self._trees = VerifiedTrees(file.read, LAYOUTS[engine[0]], environment.lmdb.stat()["psize"])
         # Their entries go piece by piece.
         self._deleted_groups = bytes(txn.get(b"deleted", b"", db=environment.tables[b"meta"]))[4:].split()
 
@@ -57,7 +58,7 @@ class _TableCheck:
         try:
             table = self._table(self._name)
         except ValueError as error:
-            return StepResult([self._file_damage(b"", str(error))], None, 0, self._file.cost_bytes)
+            return StepResult([self._file_damage(b"", error)], None, 0, self._file.cost_bytes)
         last = self._trees.last_key(table) if cursor.last is None else cursor.last
         damages, rest, ends_s = [], None, monotonic() + STEP_S_MAX
         for count, row in enumerate(self._rows(table, cursor.key)):
@@ -77,15 +78,15 @@ class _TableCheck:
                 if damage := self._check_entry(row) if self._is_entry_table else self._check_row(row[0]):
                     damages.append(damage)
             except (ValueError, struct.error) as error:
-                damages.append(self._file_damage(key, str(error)))
+                damages.append(self._file_damage(key, error))
         return StepResult(damages, rest, self._checked_bytes, self._file.cost_bytes)
 
-    def _table(self, name: str) -> bytes:
+    def _table(self, name: str) -> Table:
         if name in _INTERNAL_TABLES:
             return self._trees.internal_tables()[_INTERNAL_TABLES.index(name)]
-        return bytes(self._txn.get(name.encode(), bytes(48)))
+        return Table.decode(self._txn.get(name.encode(), bytes(48)))
 
-    def _rows(self, table: bytes, start: bytes) -> Iterator[_Row]:
+    def _rows(self, table: Table, start: bytes) -> Iterator[_Row]:
         """The pieces of an entry are one row."""
         row: list[Cell] = []
         for cell in self._trees.cells(table, start[:-2] if self._is_entry_table else start):
@@ -154,10 +155,10 @@ class _TableCheck:
         pieces, end = [], first[:-2] + END_KEY
         for cell in takewhile(lambda each: each.key < end, self._trees.cells(self._table(name), first)):
             if isinstance(cell, BrokenPage):
-                raise ValueError(cell.why)  # noqa: TRY004 - the data are wrong, not the type
+                raise cell.error
             pieces.append(cell)
             self._checked_bytes += cell.size_bytes
         return pieces
 
-    def _file_damage(self, key: bytes, why: str) -> Damage:
+    def _file_damage(self, key: bytes, why: Exception) -> Damage:
         return Damage(self._name, key, DamageKind.FILE, f"table {self._name} in data.mdb, where {why}")

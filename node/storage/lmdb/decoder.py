@@ -1,0 +1,194 @@
+"""Decodes the pages of LMDB's file, and walks its B-trees. No other module knows their layout."""
+
+import struct
+from collections.abc import Callable, Iterator, Sequence
+from struct import Struct, unpack_from
+from typing import NamedTuple, Self
+
+END_KEY = b"\xff" * 512
+"""Above every key."""
+META_BYTES = 256
+
+# mdb.c: MDB_meta, MDB_db, the end of the header of MDB_page, and MDB_node.
+_META = Struct("=4xI16x48s48sQQ")  # data version, list of free pages, main table, last page, transaction
+_TABLE = Struct("=IHH32xQ")
+_HEADER_TAIL = Struct("<HI")  # flags; the two bounds of the gap, or the count of overflow pages
+_NODE = Struct("<IHH")  # bytes of the value, flags, bytes of the key; a branch has its child in the first two
+_MAGIC = Struct("=I").pack(0xBEEFC0DE)
+_BRANCH, _LEAF, _OVERFLOW, _KINDS = 1, 2, 4, 0x6F
+_HAS_OVERFLOW, _IS_TABLE, INTEGER_KEYS = 1, 2, 8
+_DEPTH_MAX = 32
+_PAGES_MAX = 1 << 40
+
+
+class Layout(NamedTuple):
+    data_version: int
+    header_bytes: int
+
+
+LAYOUTS = (Layout(1, 16), Layout(3, 24))
+"""By the major version of LMDB. py-lmdb has both engines, and opens a file with the engine that wrote it."""
+
+
+class Table(NamedTuple):
+    page_bytes: int  # only the list of free pages has it
+    flags: int
+    depth: int
+    root: int
+
+    @classmethod
+    def decode(cls, record: bytes) -> Self:
+        """From its row in the main table."""
+        return cls(*_TABLE.unpack(record))
+
+
+class MetaPage(NamedTuple):
+    layout: Layout
+    free: Table
+    main: Table
+    last_page: int
+    txn_id: int
+
+    @classmethod
+    def decode(cls, head: bytes) -> Self | None:
+        """From the first `META_BYTES` of a page, also in an unknown layout or byte order. None: it is no meta page."""
+        at = max(head.find(_MAGIC, 0, 64), head.find(_MAGIC[::-1], 0, 64))
+        if at < 0 or len(head) < META_BYTES:
+            return None
+        version, free, main, last_page, txn_id = _META.unpack_from(head, at)
+        return cls(Layout(version, at), Table.decode(free), Table.decode(main), last_page, txn_id)
+
+
+class Cell(NamedTuple):
+    """A key with its value, or with the `page` of its value or child. An integer key is given big-endian."""
+
+    key: bytes
+    size_bytes: int
+    inline: bytes
+    page: int | None
+    start: int  # within its own page
+    end: int  # -1: its flags are unknown
+
+
+class PageError(ValueError):
+    def __init__(self, number: int, fault: str = "has a wrong header") -> None:
+        super().__init__(f"page {number} {fault}")
+        self.number = number
+
+
+class BrokenPage(NamedTuple):
+    """Stands for all cells under a damaged page. `key` is the lowest that they may have."""
+
+    key: bytes
+    error: Exception
+
+
+class Trees:
+    """`read` takes an offset and a length. Hold a transaction meanwhile, so that no page is reused or punched out.
+
+    It verifies only the number and the kind of each page, because garbage can look like a vast tree.
+    """
+
+    def __init__(self, read: Callable[[int, int], bytes], layout: Layout, page_bytes: int) -> None:
+        self._read = read
+        self._layout = layout
+        self._page_bytes = page_bytes
+
+    def rows(self, table: Table, start: bytes) -> Iterator[Cell]:
+        """From a key on. Raises ValueError at a damaged page."""
+        for leaf in self.leaves(table, start):
+            if isinstance(leaf, BrokenPage):
+                raise leaf.error
+            yield from [cell for cell in leaf if cell.key >= start]
+
+    def leaves(self, table: Table, start: bytes) -> Iterator[list[Cell] | BrokenPage]:
+        """From the one in which a key belongs."""
+        order = -1 if table.flags & INTEGER_KEYS else 1
+        roots = [table.root] if table.depth else []
+        return self._walk(roots, [b"", END_KEY], min(table.depth, _DEPTH_MAX), start, order)
+
+    def value(self, cell: Cell) -> bytes:
+        """Raises ValueError. A damaged size may be vast, so the header is verified before most of it is read."""
+        if cell.page is None:
+            return cell.inline
+        size = self._layout.header_bytes + cell.size_bytes
+        data = self._read_page(cell.page, min(size, 16 * self._page_bytes))
+        self._verify_overflow(cell, self._decode_header(data, cell.page, _OVERFLOW))
+        rest = self._read(cell.page * self._page_bytes + len(data), size - len(data))
+        return data[self._layout.header_bytes :] + rest
+
+    def overflow_pages(self, size_bytes: int) -> int:
+        return -(-(self._layout.header_bytes + size_bytes) // self._page_bytes)
+
+    def overflow_header(self, number: int, size_bytes: int) -> bytes:
+        tail = _HEADER_TAIL.pack(_OVERFLOW, self.overflow_pages(size_bytes))
+        return number.to_bytes(self._layout.header_bytes - len(tail), "little") + tail
+
+    def _walk(
+        self, numbers: list[int], bounds: list[bytes], depth: int, start: bytes, order: int
+    ) -> Iterator[list[Cell] | BrokenPage]:
+        pages, is_leaf = self._read_siblings(numbers), depth == 1
+        for number, low, high in zip(numbers, bounds, bounds[1:], strict=False):
+            try:
+                cells, gap_end = self._decode_cells(next(pages), number, order, is_leaf=is_leaf)
+                if cells and not is_leaf:  # a branch does not use its first key
+                    cells[0] = cells[0]._replace(key=low)
+                self._verify_cells(number, cells, gap_end, low=low, high=high)
+            except (ValueError, struct.error) as error:
+                is_torn = isinstance(error, struct.error)
+                yield BrokenPage(low, PageError(number, "is torn") if is_torn else error)
+                continue
+            if is_leaf:
+                yield cells
+            else:
+                del cells[: sum([cell.key <= start for cell in cells[1:]])]
+                keys = [cell.key for cell in cells]
+                yield from self._walk(
+                    [cell.page or 0 for cell in cells], [*keys, high], depth - 1, start, order
+                )
+
+    def _decode_cells(self, page: bytes, number: int, order: int, *, is_leaf: bool) -> tuple[list[Cell], int]:
+        """Also returns where the gap ends that lies between the offsets of the cells and the cells."""
+        upper, lower = divmod(self._decode_header(page, number, _LEAF if is_leaf else _BRANCH), 1 << 16)
+        header, cells = self._layout.header_bytes, []
+        base, padding, reference_bytes = (0, 0, 8) if self._layout == LAYOUTS[0] else (header, 1, 24)
+        for offset in unpack_from(f"<{(base + lower - header) // 2}H", page, header):
+            size, flags, key_bytes = _NODE.unpack_from(page, start := base + offset)
+            at = start + _NODE.size
+            key = page[at : at + key_bytes][::order]
+            at += key_bytes + (key_bytes & padding)
+            if not is_leaf:
+                cells.append(Cell(key, 0, b"", flags << 32 | size, start, at))
+            elif flags & _HAS_OVERFLOW:
+                end = at + reference_bytes if flags == _HAS_OVERFLOW else -1
+                cells.append(Cell(key, size, b"", int.from_bytes(page[at : at + 8], "little"), start, end))
+            else:
+                end = at + size if not flags or (flags, size) == (_IS_TABLE, _TABLE.size) else -1
+                cells.append(Cell(key, size, page[at : at + size], None, start, end))
+        return cells, base + upper
+
+    def _decode_header(self, page: bytes, number: int, kind: int) -> int:
+        """Returns its last field."""
+        flags, last = _HEADER_TAIL.unpack_from(page, self._layout.header_bytes - _HEADER_TAIL.size)
+        if not self._is_of_kind(flags & _KINDS, kind) or int.from_bytes(page[:8], "little") != number:
+            raise PageError(number)
+        return int(last)
+
+    def _read_page(self, number: int, size_bytes: int = 0) -> bytes:
+        if number >= _PAGES_MAX:
+            raise PageError(number)
+        return self._read(number * self._page_bytes, size_bytes or self._page_bytes)
+
+    # -- for a subclass that reads ahead, or verifies more
+
+    def _read_siblings(self, numbers: Sequence[int]) -> Iterator[bytes]:
+        return map(self._read_page, numbers)  # unlike a generator, it goes on after a page that has raised
+
+    def _is_of_kind(self, kinds: int, kind: int) -> bool:
+        return bool(kinds & kind)
+
+    def _verify_cells(self, number: int, cells: list[Cell], gap_end: int, *, low: bytes, high: bytes) -> None:
+        """May raise ValueError. The pages above it allow the keys in [low, high)."""
+
+    def _verify_overflow(self, cell: Cell, page_count: int) -> None:
+        """May raise ValueError."""
