@@ -27,6 +27,7 @@ from cluster.interfaces import ReadPending
 from node.storage.environment import Environment
 from node.storage.errors import StoreError
 from node.storage.lmdb import schema
+from node.storage.lmdb.decoder import Table
 from node.storage.lmdb.pages import PageReader
 
 logger = logging.getLogger(__name__)
@@ -218,9 +219,8 @@ class Prefetcher:
         stop, highest = _INDEX_END, start
         with self._environment.reading() as txn:
             for name, prefix in ((b"live", schema.group_prefix(group)), (schema.log_table(group), b"")):
-                table = bytes(txn.get(name, default=b""))
                 low, high = prefix + schema.log_key(start), prefix + schema.log_key(stop)
-                key, has_more = reader.load(table, low, high, window.size_bytes)
+                key, has_more = reader.load(Table.find(txn, name), low, high, window.size_bytes)
                 if key is not None:
                     last = schema.split_log_key(key[len(prefix) :])[0]
                     stop, highest = last + 1 if has_more else stop, max(highest, last)

@@ -36,6 +36,7 @@ from node.storage.group_log import GroupLog
 from node.storage.journal.blocks import BLOCK_BYTES
 from node.storage.journal.journal import SEGMENT_BYTES, SEGMENTS
 from node.storage.lmdb import integrity, schema
+from node.storage.lmdb.decoder import Table
 from node.storage.lmdb.pages import PageReader
 from node.storage.quarantine import can_quarantine
 from node.storage.scrub.direct_file import MEDIA_ERRORS
@@ -207,7 +208,7 @@ def _restore_headers(environment: Environment) -> None:
         environment.reading() as txn,
     ):
         for name in names:
-            for offset, header in reader.lost_headers(bytes(txn.get(name))):
+            for offset, header in reader.lost_headers(Table.find(txn, name)):
                 os.pwrite(file.fileno(), header, offset)
         os.fsync(file.fileno())
 

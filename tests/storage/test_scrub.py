@@ -136,6 +136,18 @@ def test_cached_pages_are_read_from_the_disk(filled: Harness) -> None:
     assert (getrusage(RUSAGE_THREAD).ru_inblock - before) * 512 >= 200_000
 
 
+def test_tables_of_lmdb_1_0_are_verified_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(lmdb, "open", partial(lmdb.open, lib_version=1))
+    harness = Harness(tmp_path / "data")
+    harness.store.form(1, FIRST)
+    fill(harness)
+    flush(harness)
+    assert flip_all(harness.path / "data.mdb", b"large entry")
+    found = scrub(harness.environment)
+    harness.close()
+    assert [(each.part, each.harm) for each in found] == [("log.1", DamageKind.ENTRY)]
+
+
 def test_lowered_last_key_does_not_end_the_scrub_before_its_page(harness: Harness) -> None:
     harness.write(GroupWrite(1, entries=entries(1, 258)))
     flush(harness)

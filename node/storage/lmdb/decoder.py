@@ -3,7 +3,7 @@
 import struct
 from collections.abc import Callable, Iterator, Sequence
 from struct import Struct, unpack_from
-from typing import NamedTuple, Self
+from typing import Any, NamedTuple, Self
 
 END_KEY = b"\xff" * 512
 """Above every key."""
@@ -37,9 +37,9 @@ class Table(NamedTuple):
     root: int
 
     @classmethod
-    def decode(cls, record: bytes) -> Self:
-        """From its row in the main table."""
-        return cls(*_TABLE.unpack(record))
+    def find(cls, txn: Any, name: bytes) -> Self:
+        """A table that does not exist is empty. LMDB 1.0 stores a name with its terminating zero."""
+        return cls(*_TABLE.unpack(txn.get(name) or txn.get(name + b"\0") or bytes(_TABLE.size)))
 
 
 class MetaPage(NamedTuple):
@@ -55,8 +55,9 @@ class MetaPage(NamedTuple):
         at = max(head.find(_MAGIC, 0, 64), head.find(_MAGIC[::-1], 0, 64))
         if at < 0 or len(head) < META_BYTES:
             return None
-        version, free, main, last_page, txn_id = _META.unpack_from(head, at)
-        return cls(Layout(version, at), Table.decode(free), Table.decode(main), last_page, txn_id)
+        version, *tables, last_page, txn_id = _META.unpack_from(head, at)
+        free, main = [Table(*_TABLE.unpack(each)) for each in tables]
+        return cls(Layout(version, at), free, main, last_page, txn_id)
 
 
 class Cell(NamedTuple):

@@ -34,21 +34,18 @@ class PageReader(Trees):
     def close(self) -> None:
         os.close(self._fd)
 
-    def load(self, table: bytes, start: bytes, stop: bytes, bytes_max: int) -> tuple[bytes | None, bool]:
+    def load(self, table: Table, start: bytes, stop: bytes, bytes_max: int) -> tuple[bytes | None, bool]:
         """Read whole entries with keys in [start, stop): at least one, and about `bytes_max` of them.
-
-        Args:
-            table: its record in LMDB's main table.
 
         Returns:
             The last key that was read, and whether more are in the range.
 
         Raises:
-            ValueError, struct.error: a page is damaged, or of an unknown layout.
+            ValueError: a page is damaged, or of an unknown layout.
         """
         last, has_more = None, False
         values: list[range] = []
-        for key, size_bytes, _, page, _, _ in self.rows(Table.decode(table), start):
+        for key, size_bytes, _, page, _, _ in self.rows(table, start):
             if key >= stop or (has_more := bytes_max <= 0 and key.endswith(_FIRST_PIECE)):
                 break
             last, bytes_max = key, bytes_max - size_bytes - ROW_OVERHEAD_BYTES
@@ -58,9 +55,9 @@ class PageReader(Trees):
             self._read(pages.start * self._page_bytes, len(pages) * self._page_bytes)
         return last, has_more
 
-    def lost_headers(self, table: bytes) -> Iterator[tuple[int, bytes]]:
+    def lost_headers(self, table: Table) -> Iterator[tuple[int, bytes]]:
         """The offset and the right header of each large entry's first page that has zeros in its place."""
-        for cell in self.rows(Table.decode(table), b""):
+        for cell in self.rows(table, b""):
             offset = (cell.page or 0) * self._page_bytes
             if cell.page and not any(self._read(offset, self._layout.header_bytes)):
                 yield offset, self.overflow_header(cell.page, cell.size_bytes)

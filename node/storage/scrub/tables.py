@@ -84,7 +84,7 @@ class _TableCheck:
     def _table(self, name: str) -> Table:
         if name in _INTERNAL_TABLES:
             return self._trees.internal_tables()[_INTERNAL_TABLES.index(name)]
-        return Table.decode(self._txn.get(name.encode(), bytes(48)))
+        return Table.find(self._txn, name.encode())
 
     def _rows(self, table: Table, start: bytes) -> Iterator[_Row]:
         """The pieces of an entry are one row."""
