@@ -41,6 +41,7 @@ from node.session.interfaces import (
     QueueMoved,
     RequestRefused,
     ResumeReading,
+    StepBacklog,
     Write,
 )
 
@@ -298,8 +299,8 @@ class Listener:
                     client.abort()
                 case PauseReading():
                     client.pause_reading()
-                case ResumeReading():
-                    self._resume(client)
+                case ResumeReading() | StepBacklog():
+                    self._resume(client, is_step=isinstance(output, StepBacklog))
                 case LoginRefused() | RequestRefused():
                     self._log_refusal(client, output)
                 case OversizedDelivery(_, stream, offset, frame_max):
@@ -309,16 +310,17 @@ class Listener:
                 case _:
                     assert_never(output)
 
-    def _resume(self, client: ClientSocket) -> None:
+    def _resume(self, client: ClientSocket, *, is_step: bool) -> None:
         """Thousands resume together when a lease returns or an alarm ends."""
-        client.resume_reading()
+        if not is_step:
+            client.resume_reading()
         if client.paced_input is None:
-            self._handle_buffered(client)
+            self._handle_buffered(client, is_step=is_step)
         else:
-            self._pacing.pacer.run(partial(self._handle_buffered, client))
+            self._pacing.pacer.run(partial(self._handle_buffered, client, is_step=is_step))
 
-    def _handle_buffered(self, client: ClientSocket) -> None:
-        if not client.is_paused or client.paced_input is None:
+    def _handle_buffered(self, client: ClientSocket, *, is_step: bool) -> None:
+        if is_step or not client.is_paused or client.paced_input is None:
             self.received(client.conn, b"", perf_counter())
 
     def _start_auth_check(self, request: CheckLogin | CheckAccess) -> None:

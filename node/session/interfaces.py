@@ -283,6 +283,12 @@ class ResumeReading(NamedTuple):
     conn: int
 
 
+class StepBacklog(NamedTuple):
+    """Call `Frontend.receive` with b"", although the socket of `conn` stays paused. Other clients wait for that."""
+
+    conn: int
+
+
 class CheckLogin(NamedTuple):
     """Check a password or a token, then call `Frontend.login_result`. `address` is the client's, without its port.
 
@@ -402,6 +408,7 @@ Output = (
     | Abort
     | PauseReading
     | ResumeReading
+    | StepBacklog
     | CheckLogin
     | CheckAccess
     | Fault

@@ -19,7 +19,16 @@ from node.net.client_socket import READ_BYTES_MAX, WRITE_HIGH_WATER_BYTES, Clien
 from node.net.listener import OVERDRAFT_PER_PAUSE_BYTES, OVERFULL_PAUSE_S
 from node.net.sockets import listen
 from node.session.flow_control.unread_deliveries import SocketBacklog
-from node.session.interfaces import Abort, CheckLogin, Close, Fault, PauseReading, ResumeReading, Write
+from node.session.interfaces import (
+    Abort,
+    CheckLogin,
+    Close,
+    Fault,
+    PauseReading,
+    ResumeReading,
+    StepBacklog,
+    Write,
+)
 from node.system.file_descriptors import Budget
 from tests.leftovers import nothing_left_of
 from tests.net.loops import LOOPS, run
@@ -155,6 +164,22 @@ async def _paused_reading_holds_bytes_back() -> None:
     assert server.frontend.received == b""
     server.listener.execute([ResumeReading(1), ResumeReading(1)])
     await server.until(lambda: server.frontend.received == b"later")
+    writer.close()
+    server.listener.close()
+
+
+async def _busy_node_takes_the_step_of_a_backlog_later() -> None:
+    server, reads = Server(), []
+    server.frontend.receive = lambda _, data: reads.append(data)
+    await server.start([server.socket])
+    _, writer = await asyncio.open_connection("127.0.0.1", server.port)
+    await server.until(lambda: bool(server.frontend.calls))
+    server.listener._pacing.pacer.left_s = 0
+    server.listener.execute([PauseReading(1), StepBacklog(1)])
+    writer.write(b"not read")
+    assert reads == []
+    await server.until(lambda: bool(reads))
+    assert reads == [b""]
     writer.close()
     server.listener.close()
 
@@ -347,6 +372,7 @@ SCENARIOS = [
     _slow_readers_are_reported,
     _abort_closes_a_client_that_does_not_read,
     _paused_reading_holds_bytes_back,
+    _busy_node_takes_the_step_of_a_backlog_later,
     _flooding_client_yields_to_the_loop,
     _overfull_node_stops_reading_all_sockets,
     _user_beyond_its_share_pauses_longer_the_fuller_the_node_is,

@@ -41,6 +41,7 @@ from node.session.interfaces import (
     Fault,
     PauseReading,
     ResumeReading,
+    StepBacklog,
     Write,
 )
 from tests.amqp_client import AmqpClient, ClientEvent
@@ -520,8 +521,9 @@ class SimCluster:
                 world.after(2, client.drop if client.is_open else partial(self.disconnect, client))
             case PauseReading():
                 client.pause()
-            case ResumeReading():
-                client.resume()
+            case ResumeReading() | StepBacklog():
+                if isinstance(output, ResumeReading):
+                    client.resume()
                 self.cores[sim.id].frontend.receive(output.conn, b"")
                 world.wake(sim)
 

@@ -13,7 +13,7 @@ from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import FairQueue
 from node.session.flow_control.publish_rate_limit import Throttles
-from node.session.interfaces import Output, PauseReading, ResumeReading
+from node.session.interfaces import Output, StepBacklog
 
 STEP_BYTES_MAX: Final = 2 << 20
 """What one read or step may expand, unless a single batch is more. The node does nothing else meanwhile."""
@@ -113,8 +113,7 @@ class Expansions:
     def _schedule_step(self) -> None:
         if self.stepping is None and (session := self._next_client()) is not None:
             self.stepping, self._is_finishing = session, session.expanded_bytes > 0
-            self._pressure.stop(session)  # even if its backlog is gone: only that makes the pause below end
-            self._outputs += (ResumeReading(session.conn), PauseReading(session.conn))
+            self._outputs.append(StepBacklog(session.conn))
         self._pressure.is_room_awaited = self.stepping is None and bool(self._queue.owners)
 
     def _next_client(self) -> ClientConnection | None:
