@@ -27,6 +27,7 @@ from node.session.flow_control.input_budget import InputBudget
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.session.flow_control.output_budget import OutputBudget
 from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.flow_control.read_gate import ReadGate
 from node.session.flow_control.stream_names import StreamNameAdmission
 from node.session.flow_control.windows import WindowCaps
 from node.session.interfaces import NodeInterface, Output
@@ -100,6 +101,7 @@ class SessionContext:
         "expansions",
         "faults",
         "firehose",
+        "gate",
         "input_budget",
         "lag_control",
         "local_transient_groups",
@@ -153,18 +155,17 @@ class SessionContext:
             lambda: drop_leftovers(node, sessions, self.router, self.counters),
         )
         self.requests = PendingRequests(node, self.timers, options.request_timeout_ms)
-        self.pressure = BackPressure(
-            options.connection_bytes_max, options.node_bytes_max, sessions, self.outputs
-        )
+        self.gate = gate = ReadGate(sessions, self.outputs)
+        self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, sessions, gate)
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
         self.memory = MemoryGuard(self.pressure, self.requests)
         self.metadata_sync = MetadataSync(self.requests, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(
-            options.budget_bytes_max, sessions, self.pressure, self.timers, self.memory
+            options.budget_bytes_max, sessions, self.pressure, self.timers, self.memory, gate=gate
         )
-        self.throttles = Throttles(node, sessions, self.pressure, self.timers, self.input_budget)
-        self.expansions = Expansions(self.pressure, self.throttles, self.outputs)
+        self.throttles = Throttles(node, sessions, gate, self.timers, self.input_budget)
+        self.expansions = Expansions(gate, self.pressure, self.throttles, self.outputs)
         self.lag_control = LagControl(self.pressure, node.now_ms())
         self.locator = Locator(node)
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send

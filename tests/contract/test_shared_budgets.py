@@ -80,7 +80,7 @@ def begin_message(broker: Broker, size_bytes: int) -> Client:
 
 
 def is_read(broker: Broker, client: Client) -> bool:
-    paused = broker.cores[1].frontend.context.pressure.paused.values()
+    paused = broker.cores[1].frontend.context.gate.paused.values()
     return not any(each.peer.endswith(f":{client.port}") for each in paused)
 
 
@@ -196,7 +196,7 @@ def test_input_that_expands_waits_for_room_and_nothing_is_lost(start, dialect) -
     small.publish()
     assert (is_read(broker, small), is_read(broker, clients[-1])) == (True, False)
     broker.world.stall_disk(1, is_stalled=False)
-    broker.wait_until(lambda: not frontend.context.pressure.paused and not frontend.pending_bytes)
+    broker.wait_until(lambda: not frontend.context.gate.paused and not frontend.pending_bytes)
     assert broker.cores[1].queues[1].counts(store.uid)[0] == len(clients) * (1 + count)
     assert frontend.partial_bytes == 0
 
@@ -266,7 +266,7 @@ def test_connections_that_end_during_an_alarm_let_no_waiting_batch_expand(start,
         broker.wait()
     assert sum([each.submitted_bytes for each in sessions]) - before_bytes == 0
     set_alarm(broker, Health(0))
-    broker.wait_until(lambda: not frontend.context.pressure.paused and not frontend.pending_bytes)
+    broker.wait_until(lambda: not frontend.context.gate.paused and not frontend.pending_bytes)
     assert broker.cores[1].queues[1].counts(store.uid)[0] == 1 + 6, "the last client has lost nothing"
 
 

@@ -54,7 +54,7 @@ WITHOUT_A_ROW = {
         "windows",
     },
     "it has an entry for a thing that has a row, and is measured with that": {
-        *("channel_counts", "consumers", "counters", "lag_control", "router"),
+        *("channel_counts", "consumers", "counters", "gate", "lag_control", "router"),
         *("metadata_sync", "queue_creator", "queue_watchers", "readers"),
         *("stalled", "successions", "tickets", "timers", RowKind.AUDIT_MAKER),
     },

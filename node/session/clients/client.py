@@ -369,7 +369,7 @@ class ClientSession(ClientConnection):
         self.stalled.clear()
         self.held_bytes = 0
         self.set_unread_output(0)
-        self.context.pressure.remove(self)
+        self.context.gate.remove(self)
         self.context.expansions.remove(self)
         self.context.memory.remove(self)
         self.context.throttles.remove(self)

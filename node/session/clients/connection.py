@@ -77,6 +77,7 @@ class ClientConnection(ABC):
         read_ms: when it last read some of them.
         writable: it reads fast enough to be sent more.
         stalled: its consumers that wait for the socket, by id.
+        holds: why its socket is not read, as bits of `Hold`. Only `ReadGate` changes them.
         held_input: bytes that it has sent, and that wait for the metadata lease.
         throttle: its publish rate limit; None: it has none.
         has_published: ever. Only then does an alarm keep its socket from being read.
@@ -95,6 +96,7 @@ class ClientConnection(ABC):
         "has_crashed",
         "has_published",
         "held_input",
+        "holds",
         "id",
         "is_ending",
         "is_withheld",
@@ -147,7 +149,7 @@ class ClientConnection(ABC):
         self.held_input = b""
         self.has_published = False
         self.throttle: Throttle | None = None
-        self.pause_count = self.slowed_until_ms = 0
+        self.holds = self.pause_count = self.slowed_until_ms = 0
         self.bulk_detector: BulkDetector | None = None
 
     @property

@@ -20,14 +20,15 @@ A client of the HTTP API publishes one message, so to block it would only keep i
 message takes from the allowance too.
 """
 
-from collections.abc import Callable, Collection, Container, Mapping
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from typing import Final
 
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.budget import Budget
-from node.session.interfaces import HTTP_API, Output, PauseReading, ResumeReading
+from node.session.flow_control.read_gate import Hold, ReadGate
+from node.session.interfaces import HTTP_API
 
 NEWCOMER_BYTES_MAX: Final = 32 << 20
 """What the clients that connect during one block may publish together: an eighth of the disk's default reserve."""
@@ -47,13 +48,11 @@ class BackPressure:
 
     Args:
         connected: the connections whose sockets are open. Later ones have higher numbers.
-        outputs: gets PauseReading and ResumeReading.
 
     Attributes:
         submitted: the node's budget, and who holds it. A client is recorded only while more than half of it is taken,
             so that this costs nothing as long as the groups keep up. `pending_bytes` has all bytes.
-        on_backlog: gets a client that would be read but for its backlog; and None when bytes are released, as long as
-            `is_room_awaited`.
+        on_room: if it is set, it is called whenever the budget has more room.
     """
 
     __slots__ = (
@@ -61,43 +60,32 @@ class BackPressure:
         "_connected",
         "_connection_bytes_max",
         "_conns_over_share",
+        "_gate",
         "_is_full",
-        "_notified_clients",
-        "_outputs",
-        "awaiting_budget",
         "full_vhosts",
         "is_low_on_memory",
-        "is_room_awaited",
-        "on_backlog",
-        "paused",
+        "on_room",
         "pending_bytes",
         "shortage",
         "submitted",
     )  # fmt: skip
 
     def __init__(
-        self,
-        connection_bytes_max: int,
-        node_bytes_max: int,
-        connected: Collection[int],
-        outputs: list[Output],
+        self, connection_bytes_max: int, node_bytes_max: int, connected: Collection[int], gate: ReadGate
     ) -> None:
         self._connection_bytes_max = connection_bytes_max
         self.submitted: Budget[object] = Budget(node_bytes_max, connected)
         self._connected = connected
-        self._outputs = outputs
-        self.awaiting_budget: Container[ClientConnection] = ()  # `InputBudget.waiting`
-        self.on_backlog: Callable[[ClientConnection | None], None] = lambda _: None
-        self._is_full = self.is_room_awaited = False
+        self._gate = gate
+        self.on_room: Callable[[], None] | None = None
+        self._is_full = False
         self._conns_over_share: set[int] = set()  # connections that wait until it is no longer `_is_full`
-        # Clients that were notified that they are blocked.
-        self._notified_clients: dict[int, ClientConnection] = {}
         self.shortage: str | None = None
         self.is_low_on_memory = False  # on any node: each stores all queues and bindings
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
-        self.paused: dict[int, ClientConnection] = {}
+        gate.keep_while(Hold.BACK_PRESSURE, self._is_over)
 
     def charge(self, session: ClientConnection, size_bytes: int, *, published: int = 0) -> bool:
         """Count bytes as they arrive. If they are `published` messages, alarms, quotas and the publish rate apply.
@@ -127,9 +115,9 @@ class BackPressure:
         if 2 * self.pending_bytes > self.submitted.bytes_max:
             self._check_share(session)
         if block is not None:
-            self.notify(session, block.reason)
+            self._gate.notify_blocked(session, block.reason)
         if (block is not None and not is_spared) or session.pending_bytes > self._connection_bytes_max:
-            self.stop(session)
+            self._gate.hold(session, Hold.BACK_PRESSURE)
         return True
 
     def _check_share(self, session: ClientConnection) -> None:
@@ -145,7 +133,7 @@ class BackPressure:
         """While the budget is full, stop a client that holds too much with `size_bytes`, or is about to."""
         if self.is_over_share(session, size_bytes):
             self._conns_over_share.add(session.conn)
-            self.stop(session)
+            self._gate.hold(session, Hold.BACK_PRESSURE)
 
     def has_room(self, size_bytes: int) -> bool:
         """Whether the node's budget can take so much more. Up to half of it, it takes any size."""
@@ -171,23 +159,22 @@ class BackPressure:
             self.submitted.set(session, session, session.pending_bytes)
         if self._is_full and 2 * self.pending_bytes <= self.submitted.bytes_max:
             self._resume_all()
-        elif self.paused:
-            self.resume(session)
-        if self.is_room_awaited:
-            self.on_backlog(None)
+        elif session.holds:
+            self._gate.release(session, Hold.BACK_PRESSURE)
+        if self.on_room is not None:
+            self.on_room()
 
     def resize(self, node_bytes_max: int) -> None:
         self.submitted.bytes_max = node_bytes_max
         if self._is_full and 2 * self.pending_bytes <= node_bytes_max:
             self._resume_all()
-        if self.is_room_awaited:
-            self.on_backlog(None)
+        if self.on_room is not None:
+            self.on_room()
 
     def _resume_all(self) -> None:
         self._is_full = False
         self._conns_over_share.clear()
-        for paused in list(self.paused.values()):
-            self.resume(paused)
+        self._gate.release_all(Hold.BACK_PRESSURE)
 
     def set_shortage(self, reason: str | None) -> None:
         """Set the reason of a disk or memory alarm. None: there is no alarm."""
@@ -216,12 +203,10 @@ class BackPressure:
                 reason, max(self._connected, default=0)
             )
             block.reason = reason
-        for session in list(self._notified_clients.values()):
+        for session in list(self._gate.notified.values()):
             if not self.has_alarm(session):
-                del self._notified_clients[session.conn]
-                session.notify_blocked(None)
-        for session in list(self.paused.values()):
-            self.resume(session)
+                self._gate.notify_unblocked(session)
+        self._gate.release_all(Hold.BACK_PRESSURE)
 
     def has_alarm(self, session: ClientConnection) -> bool:
         """Whether this client must wait before it publishes more."""
@@ -232,20 +217,7 @@ class BackPressure:
             None if session.kind is HTTP_API else self._blocks.get(session.vhost)
         )
 
-    def notify(self, session: ClientConnection, reason: str) -> None:
-        """Notify a client once that it is blocked, if it supports that."""
-        if session.conn not in self._notified_clients and session.notify_blocked(reason):
-            self._notified_clients[session.conn] = session
-
-    def remove(self, session: ClientConnection) -> None:
-        """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""
-        was_paused = self.paused.pop(session.conn, None) is not None
-        self._notified_clients.pop(session.conn, None)
-        if was_paused and session.conn in self._connected:
-            session.core.reading_paused = False
-            self._outputs.append(ResumeReading(session.conn))
-
-    def is_over(self, session: ClientConnection) -> bool:
+    def _is_over(self, session: ClientConnection) -> bool:
         """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the budget of the node."""
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
         is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
@@ -254,43 +226,18 @@ class BackPressure:
 
     def is_blocked(self, session: ClientConnection) -> bool:
         """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""
-        if session.conn not in self.paused:
-            return self.is_notified(session)
+        if not session.holds:
+            return session.conn in self._gate.notified
         is_paced = session.throttle is not None and session.node.now_ms() < session.slowed_until_ms
         return self.has_alarm(session) if session.core.has_backlog or is_paced else not session.pause_count
-
-    def is_notified(self, session: ClientConnection) -> bool:
-        return session.conn in self._notified_clients
-
-    def stop(self, session: ClientConnection) -> None:
-        if session.conn not in self.paused and not session.ended:
-            self.paused[session.conn] = session
-            session.core.reading_paused = True
-            self._outputs.append(PauseReading(session.conn))
 
     def pause_until_released(self, session: ClientConnection) -> Callable[[], None]:
         """Stop reading the socket of a client, until the returned function is called."""
         session.pause_count += 1
-        self.stop(session)
+        self._gate.hold(session, Hold.BACK_PRESSURE)
 
         def end_pause() -> None:
             session.pause_count -= 1
-            self.resume(session)
+            self._gate.release(session, Hold.BACK_PRESSURE)
 
         return end_pause
-
-    def resume(self, session: ClientConnection) -> None:
-        """Read the socket of a client again, unless there is another reason not to."""
-        if self.is_over(session):
-            return
-        if session.core.has_backlog and session.conn in self.paused:
-            self.on_backlog(session)
-            return
-        if session in self.awaiting_budget:
-            return
-        if self._notified_clients.pop(session.conn, None) is not None:
-            session.notify_blocked(None)
-        if self.paused.get(session.conn) is session:
-            del self.paused[session.conn]
-            session.core.reading_paused = False
-            self._outputs.append(ResumeReading(session.conn))

@@ -7,12 +7,14 @@ budget drains by itself, so nobody waits for ever.
 A step is a read of nothing. The shell makes it, so it has the same checks and the same boundary for faults as any read.
 """
 
+from operator import attrgetter
 from typing import Final
 
 from node.session.clients.connection import ClientConnection
 from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import FairQueue
 from node.session.flow_control.publish_rate_limit import Throttles
+from node.session.flow_control.read_gate import Hold, ReadGate
 from node.session.interfaces import Output, StepBacklog
 
 STEP_BYTES_MAX: Final = 2 << 20
@@ -31,6 +33,7 @@ class Expansions:
 
     __slots__ = (
         "_clients_in_progress",
+        "_gate",
         "_is_finishing",
         "_outputs",
         "_pressure",
@@ -39,7 +42,10 @@ class Expansions:
         "stepping",
     )
 
-    def __init__(self, pressure: BackPressure, throttles: Throttles, outputs: list[Output]) -> None:
+    def __init__(
+        self, gate: ReadGate, pressure: BackPressure, throttles: Throttles, outputs: list[Output]
+    ) -> None:
+        self._gate = gate
         self._pressure = pressure
         self._throttles = throttles
         self._outputs = outputs
@@ -48,7 +54,8 @@ class Expansions:
         self._clients_in_progress: dict[ClientConnection, None] = {}
         self.stepping: ClientConnection | None = None
         self._is_finishing = False  # it may only go on with what it has begun
-        pressure.on_backlog = self._enqueue
+        gate.keep_while(Hold.BACKLOG, attrgetter("core.has_backlog"))
+        gate.on_still_held.append(self._enqueue)
 
     def admit(self, session: ClientConnection, size_bytes: int) -> bool:
         """See `ProtocolConnection.may_expand`. A step gets what it has waited for, unless an alarm has begun."""
@@ -73,7 +80,7 @@ class Expansions:
         """Call this after a read that has expanded something or has left a backlog, once its events are charged."""
         core = session.core
         if core.has_backlog:
-            self._pressure.stop(session)
+            self._gate.hold(session, Hold.BACKLOG)
         kept_bytes = min(core.expanded_bytes, session.expanded_bytes)
         freed_bytes, session.expanded_bytes = session.expanded_bytes - kept_bytes, kept_bytes
         if session.throttle is not None:
@@ -90,7 +97,7 @@ class Expansions:
         session.receive(b"")
         if self.stepping is session:  # or it has ended
             self.stepping = None
-            self._pressure.resume(session)
+            self._gate.release(session, Hold.BACKLOG)
             self._schedule_step()
 
     def remove(self, session: ClientConnection) -> None:
@@ -104,30 +111,29 @@ class Expansions:
             self._pressure.release(session, freed_bytes)
         self._schedule_step()
 
-    def _enqueue(self, session: ClientConnection | None) -> None:
-        """Nothing but its backlog keeps this client from being read. None: the budget has more room."""
-        if session is not None and session is not self.stepping and not session.expanded_bytes:
-            self._queue.add(session)
-        self._schedule_step()
+    def _enqueue(self, session: ClientConnection) -> None:
+        if session.core.has_backlog and not self._gate.must_wait(session):
+            if session is not self.stepping and not session.expanded_bytes:
+                self._queue.add(session)
+            self._schedule_step()
 
     def _schedule_step(self) -> None:
         if self.stepping is None and (session := self._next_client()) is not None:
             self.stepping, self._is_finishing = session, session.expanded_bytes > 0
             self._outputs.append(StepBacklog(session.conn))
-        self._pressure.is_room_awaited = self.stepping is None and bool(self._queue.owners)
+        self._pressure.on_room = self._schedule_step if self.stepping is None and self._queue.owners else None
 
     def _next_client(self) -> ClientConnection | None:
         """What is begun goes first, whatever blocks its client: others may wait for its room."""
         if self._clients_in_progress:
             del self._clients_in_progress[session := next(iter(self._clients_in_progress))]
             return session
-        pressure = self._pressure
         while self._queue.owners:
             session = next(iter(self._queue))
-            is_over = pressure.is_over(session)  # it returns when that ends
-            if not (is_over or pressure.has_room(session.core.wanted_bytes)):
+            must_wait = self._gate.must_wait(session)  # it returns when that ends
+            if not (must_wait or self._pressure.has_room(session.core.wanted_bytes)):
                 return None
             self._queue.remove(session)
-            if not is_over:
+            if not must_wait:
                 return session
         return None

@@ -21,6 +21,7 @@ from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import FAIR_SHARE_DIVISOR, Budget, FairQueue
 from node.session.flow_control.charges import WAITING_MESSAGE
 from node.session.flow_control.memory_guard import MemoryGuard
+from node.session.flow_control.read_gate import Hold, ReadGate
 
 POLL_MS: Final = 1_000
 STALL_TIMEOUT_MS: Final = 5_000
@@ -44,6 +45,7 @@ class InputBudget:
 
     __slots__ = (
         "_checked_ms",
+        "_gate",
         "_memory",
         "_pressure",
         "_room_bytes",
@@ -60,16 +62,18 @@ class InputBudget:
         pressure: BackPressure,
         timers: Timers,
         memory: MemoryGuard,
+        *,
+        gate: ReadGate,
     ) -> None:
         self.budget: Budget[ClientConnection | int] = Budget(bytes_max, sessions)
         self._room_bytes = bytes_max
+        self._gate = gate
         self._pressure = pressure
         self._timers = timers
         self._memory = memory
         self.timer_due_ms = NEVER_MS
         self._checked_ms = 0  # time of the last check; 0: nobody waited then
         self.waiting = FairQueue()
-        pressure.awaiting_budget = self.waiting.owners
 
     def set_headroom(self, room_bytes: int) -> None:
         """Follow a measurement of memory. With less room than the budget, fewer large messages arrive at once."""
@@ -118,7 +122,7 @@ class InputBudget:
                 return refusal
             other.fail(ResourceError(refusal))
         self.waiting.add(session)
-        self._pressure.stop(session)
+        self._gate.hold(session, Hold.INPUT_BUDGET)
         self._timers.after(POLL_MS, self)
         # Its reservation may be that of a message that is done. If all kept theirs, none could go on.
         self._set_reservation(session, min(session.partial_bytes, session.core.arrived_bytes - read_bytes))
@@ -135,7 +139,7 @@ class InputBudget:
         if self._room_bytes < self.budget.bytes_max:
             self._admit_holders()
         for session in self.waiting:
-            self._pressure.notify(session, "low on memory")
+            self._gate.notify_blocked(session, "low on memory")
         is_first = not self._checked_ms
         if is_first or now_ms - self._checked_ms >= STALL_TIMEOUT_MS:
             self._checked_ms = now_ms
@@ -154,9 +158,9 @@ class InputBudget:
 
     def _next_within_share(self) -> ClientConnection | None:
         """The first that waits for nothing but the budget, and whose user is within its share."""
-        pressure = self._pressure
+        gate, pressure = self._gate, self._pressure
         for session in filter(self.budget.is_within_share, self.waiting):
-            if not (pressure.is_over(session) or pressure.is_over_share(session, session.core.partial_bytes)):
+            if not (gate.must_wait(session) or pressure.is_over_share(session, session.core.partial_bytes)):
                 return session
         return None
 
@@ -167,7 +171,7 @@ class InputBudget:
 
     def _is_backpressured(self, session: ClientConnection) -> bool:
         """It has a backlog or has submitted too much, so its socket is not read, and its silence is no fault."""
-        return session.core.has_backlog or self._pressure.is_over(session)
+        return session.core.has_backlog or self._gate.must_wait(session)
 
     def _holders(self) -> list[ClientConnection]:
         return [each for each in self.budget.holders if isinstance(each, ClientConnection)]
@@ -242,7 +246,7 @@ class InputBudget:
         self._memory.release(session, WAITING_MESSAGE)
         session.received_bytes = size_bytes + BYTES_PER_CHECK_MIN
         self._set_reservation(session, size_bytes)
-        self._pressure.resume(session)
+        self._gate.release(session, Hold.INPUT_BUDGET)
 
     def _stall_error(self, session: ClientConnection) -> ResourceError:
         bytes_max = min(self.budget.bytes_max, max(self._room_bytes, self.budget.size_bytes))

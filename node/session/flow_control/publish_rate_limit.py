@@ -18,10 +18,10 @@ from node.broker.metadata.records import Scope
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection, Throttle
 from node.session.clients.timers import Timers
-from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.consumer_lag import FLOW_STATE_MS
 from node.session.flow_control.copy_limits import CopyLimits
 from node.session.flow_control.input_budget import InputBudget
+from node.session.flow_control.read_gate import Hold, ReadGate
 from node.session.interfaces import HTTP_API, NodeInterface
 from node.session.publishing.bundle import Bundle
 
@@ -36,20 +36,20 @@ class Throttles:
     """The token buckets of users and vhosts, and the clients that wait for them."""
 
     __slots__ = (
-        "_buckets", "_input_budget", "_node", "_pressure", "_sessions", "_timers", "_waiting", "copies", "timer_due_ms",
+        "_buckets", "_gate", "_input_budget", "_node", "_sessions", "_timers", "_waiting", "copies", "timer_due_ms",
     )  # fmt: skip
 
     def __init__(
         self,
         node: NodeInterface,
         sessions: Mapping[int, ClientConnection],
-        pressure: BackPressure,
+        gate: ReadGate,
         timers: Timers,
         input_budget: InputBudget,
     ) -> None:
         self._node = node
         self._sessions = sessions
-        self._pressure = pressure
+        self._gate = gate
         self._timers = timers
         self._buckets: dict[tuple[Scope, str], TokenBucket] = {}
         self._waiting: dict[int, ClientConnection] = {}  # in the order of their turns
@@ -106,7 +106,7 @@ class Throttles:
         if not throttle.is_waiting and not session.ended and throttle.is_over(self._node.now_ms()):
             throttle.is_waiting = True
             self._waiting[session.conn] = session
-            self._pressure.stop(session)
+            self._gate.hold(session, Hold.BACK_PRESSURE)
             self._timers.after(POLL_MS, self)
 
     def on_timer(self, now_ms: int) -> None:
@@ -123,7 +123,7 @@ class Throttles:
                     expected[bucket] = expected.get(bucket, 0) + throttle.count
                 del self._waiting[conn]
                 throttle.is_waiting, throttle.count = False, 0
-                self._pressure.resume(session)
+                self._gate.release(session, Hold.BACK_PRESSURE)
         if self._waiting:
             self._timers.after(POLL_MS, self)
 

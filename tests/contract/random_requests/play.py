@@ -159,7 +159,7 @@ def _held(core: NodeCore) -> dict[str, Any]:
         "open requests and waits": frontend.open_requests,
         "sessions with holders": list(context.moves.diversions.sessions),
         "commits and gets": list(context.moves.users),
-        "pauses": list(context.pressure.paused),
+        "pauses": list(context.gate.paused),
         "pending bytes": frontend.pending_bytes,
         "bytes of transactions": context.transactions.size_bytes,
         "bytes of unfinished messages": frontend.partial_bytes,

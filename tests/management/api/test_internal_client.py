@@ -52,7 +52,7 @@ def test_pause_for_a_large_message_does_not_last_as_long_as_the_alarm(api: ApiDr
     async def use(client: QueueClient) -> None:
         body = bytes(api.core.frontend.context.options.connection_bytes_max + 1)
         assert await client.publish("", "jobs", BasicProperties(), body) == (True, True)
-        assert not api.core.frontend.context.pressure.paused
+        assert not api.core.frontend.context.gate.paused
 
     api.core.frontend.set_shortage("low on disk")
     with_client(api, use)

@@ -138,7 +138,7 @@ def test_publisher_that_uses_up_the_room_is_not_read_until_that_is_measured(
     send: Callable[[Device], object],
 ) -> None:
     fleet = Fleet(1)
-    device, paused = fleet.connect(), fleet.cores[1].frontend.context.pressure.paused
+    device, paused = fleet.connect(), fleet.cores[1].frontend.context.gate.paused
     measure(fleet, 1, Room(100_000, RESERVE_BYTES))
     send(device)
     assert list(paused) == [device.socket.conn]
@@ -211,7 +211,7 @@ def test_waiting_requests_count_for_their_arguments_and_block_no_consumer() -> N
     unbind = m.QueueUnbind(queue="q", exchange="amq.direct", arguments={"a": "x" * 60_000})
     frontend = broker.frontend
     frontend.receive(client.conn, m.method_frame(1, unbind) * 3)
-    assert (frontend.pending_bytes > 120_000, frontend.context.pressure.paused) == (True, {})
+    assert (frontend.pending_bytes > 120_000, frontend.context.gate.paused) == (True, {})
     broker.tick(100)
     assert frontend.pending_bytes == 0
 

@@ -283,7 +283,7 @@ class PublishingLink(LinkChannel, ExplainingPublisher):
         credit = CREDIT_MAX - self.unconfirmed
         if (
             credit - self.wire.credit >= CREDIT_MAX // 4
-            and not self.session.context.pressure.is_notified(self.session)
+            and self.session.conn not in self.session.context.gate.notified
             and self._resolved_target is not None
         ):
             self.wire.grant(credit)

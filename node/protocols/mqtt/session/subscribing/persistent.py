@@ -329,7 +329,7 @@ class PersistentSubscriptions(Subscriptions):
         self.begin()
         if consumer.copies and not session.ended:
             session.changed = session.changed or Signal()
-            session.context.pressure.notify(session, "an alarm")
+            session.context.gate.notify_blocked(session, "an alarm")
             yield from session.script.wait(session.changed)
             yield from session.script.wait(session.service.next_turn)  # not in the middle of a delivery
 

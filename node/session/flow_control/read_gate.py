@@ -1,0 +1,109 @@
+"""The read gate decides whether a client's socket is read: it is, while no reason holds it.
+
+Each reason is a bit of `ClientConnection.holds`. The mechanism that owns it sets and clears that bit, and no other.
+"""
+
+from collections.abc import Callable, Container
+from enum import IntEnum
+from typing import Final
+
+from node.session.clients.connection import ClientConnection
+from node.session.interfaces import Output, PauseReading, ResumeReading
+
+
+class Hold(IntEnum):
+    """Why a socket is not read. It is no `IntFlag`, whose operators are calls."""
+
+    BACK_PRESSURE = 1  # see backpressure.py
+    BACKLOG = 32  # it has input that is not expanded yet (expansion.py)
+    INPUT_BUDGET = 64  # the message that it has begun does not fit (input_budget.py)
+
+
+_ONLY_NEW_INPUT: Final = Hold.BACKLOG | Hold.INPUT_BUDGET
+"""With these reasons, the node may still work on what it has taken from the client."""
+
+
+class ReadGate:
+    """The only source of PauseReading and ResumeReading. `connected` has the connections whose sockets are open.
+
+    Attributes:
+        paused: the clients that are held, by connection.
+        notified: the clients that were told that they are blocked. Those that publish by credit may still be read.
+        on_still_held: each gets a client that is still held after a `release`.
+    """
+
+    __slots__ = ("_conditions", "_connected", "_outputs", "notified", "on_still_held", "paused")
+
+    def __init__(self, connected: Container[int], outputs: list[Output]) -> None:
+        self._connected = connected
+        self._outputs = outputs
+        self._conditions: list[tuple[Hold, Callable[[ClientConnection], bool]]] = []
+        self.paused: dict[int, ClientConnection] = {}
+        self.notified: dict[int, ClientConnection] = {}
+        self.on_still_held: list[Callable[[ClientConnection], None]] = []
+
+    def keep_while(self, reason: Hold, applies: Callable[[ClientConnection], bool]) -> None:
+        """Give a reason a hysteresis: its condition pauses no socket, but keeps one paused, whatever has paused it.
+
+        Its owner calls `release` whenever the condition may have ended.
+        """
+        self._conditions.append((reason, applies))
+
+    def hold(self, session: ClientConnection, reason: Hold) -> None:
+        if session.ended:
+            return
+        if not session.holds:
+            self.paused[session.conn] = session
+            session.core.reading_paused = True
+            self._outputs.append(PauseReading(session.conn))
+        session.holds |= reason
+
+    def release(self, session: ClientConnection, reason: Hold) -> None:
+        """End a reason, if the client has it, and check the conditions. Without any reason, its socket is read."""
+        if not session.holds:
+            return
+        session.holds &= ~reason
+        session.holds = self._reasons(session)
+        if session.holds:
+            for callback in self.on_still_held:
+                callback(session)
+        else:
+            self._open(session)
+            self.notify_unblocked(session)
+
+    def release_all(self, reason: Hold) -> None:
+        for session in list(self.paused.values()):
+            self.release(session, reason)
+
+    def remove(self, session: ClientConnection) -> None:
+        """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""
+        self.notified.pop(session.conn, None)
+        session.holds = 0
+        if self.paused.get(session.conn) is session:
+            self._open(session, has_socket=session.conn in self._connected)
+
+    def notify_blocked(self, session: ClientConnection, text: str) -> None:
+        """Notify a client once that it is blocked, if it supports that. It is unblocked when its reasons end."""
+        if session.conn not in self.notified and session.notify_blocked(text):
+            self.notified[session.conn] = session
+
+    def notify_unblocked(self, session: ClientConnection) -> None:
+        if self.notified.pop(session.conn, None) is not None:
+            session.notify_blocked(None)
+
+    def must_wait(self, session: ClientConnection) -> bool:
+        """Whether the client should submit no more for now, not even from what the node has read already."""
+        return self._reasons(session) & ~_ONLY_NEW_INPUT != 0
+
+    def _reasons(self, session: ClientConnection) -> int:
+        """Its bits, with those that have a condition brought up to date."""
+        holds = session.holds
+        for reason, applies in self._conditions:
+            holds = holds | reason if applies(session) else holds & ~reason
+        return holds
+
+    def _open(self, session: ClientConnection, *, has_socket: bool = True) -> None:
+        del self.paused[session.conn]
+        if has_socket:
+            session.core.reading_paused = False
+            self._outputs.append(ResumeReading(session.conn))
