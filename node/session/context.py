@@ -158,7 +158,7 @@ class SessionContext:
         self.gate = gate = ReadGate(sessions, self.outputs)
         self.pressure = BackPressure(options.connection_bytes_max, options.node_bytes_max, sessions, gate)
         self.transactions: Budget[Any] = Budget(options.node_bytes_max, sessions)  # of `Transaction`
-        self.memory = MemoryGuard(self.pressure, self.requests)
+        self.memory = MemoryGuard(gate, self.requests)
         self.metadata_sync = MetadataSync(self.requests, sessions)
         self.channel_counts: dict[str, int] = {}  # open channels of each user
         self.input_budget = InputBudget(
@@ -166,7 +166,7 @@ class SessionContext:
         )
         self.throttles = Throttles(node, sessions, gate, self.timers, self.input_budget)
         self.expansions = Expansions(gate, self.pressure, self.throttles, self.outputs)
-        self.lag_control = LagControl(self.pressure, node.now_ms())
+        self.lag_control = LagControl(gate, node.now_ms())
         self.locator = Locator(node)
         self.dirty: dict[int, ClientConnection] = {}  # connections with something to send
         self.stalled: dict[int, ClientConnection] = {}  # connections whose deliveries go on in the next turn

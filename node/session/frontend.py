@@ -335,7 +335,7 @@ class Frontend:
 
     def set_shortage(self, reason: str | None, *, is_low_on_memory: bool = False) -> None:
         """Block publishers, because a node has a disk or memory alarm. None: unblock them."""
-        self._context.pressure.is_low_on_memory = is_low_on_memory
+        self._context.memory.has_any_alarm = is_low_on_memory
         self._context.pressure.set_shortage(reason)
         if reason is None:
             self._context.events.sender.alarm_sent_bytes = self._context.firehose.sender.alarm_sent_bytes = 0

@@ -81,7 +81,7 @@ class ClientConnection(ABC):
         held_input: bytes that it has sent, and that wait for the metadata lease.
         throttle: its publish rate limit; None: it has none.
         has_published: ever. Only then does an alarm keep its socket from being read.
-        pause_count: number of open `BackPressure.pause_until_released` calls.
+        pause_count: number of open `ReadGate.pace` calls.
         slowed_until_ms: until when the API shows the state `flow`.
         bulk_detector: counts its publishes without confirms; None: the client has done something else since.
     """

@@ -201,7 +201,7 @@ class ClientCredit:
             return
         if consumer.depth:  # it hoards no more by that, and its next peak need not end its read-ahead again
             window += window // 4
-        if window > CAPPED_WINDOW_MAX and self._session.context.pressure.is_low_on_memory:
+        if window > CAPPED_WINDOW_MAX and self._session.context.memory.has_any_alarm:
             window = CAPPED_WINDOW_MAX  # as for a consumer without a prefetch
             self._poll()
         consumer.resize(window)

@@ -63,7 +63,6 @@ class BackPressure:
         "_gate",
         "_is_full",
         "full_vhosts",
-        "is_low_on_memory",
         "on_room",
         "pending_bytes",
         "shortage",
@@ -81,7 +80,6 @@ class BackPressure:
         self._is_full = False
         self._conns_over_share: set[int] = set()  # connections that wait until it is no longer `_is_full`
         self.shortage: str | None = None
-        self.is_low_on_memory = False  # on any node: each stores all queues and bindings
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
@@ -220,7 +218,7 @@ class BackPressure:
     def _is_over(self, session: ClientConnection) -> bool:
         """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the budget of the node."""
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_paced = session.pause_count > 0 or (session.throttle is not None and session.throttle.is_waiting)
+        is_paced = session.throttle is not None and session.throttle.is_waiting
         is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
         return session.conn in self._conns_over_share or is_alarmed or is_over_bound or is_paced
 
@@ -230,14 +228,3 @@ class BackPressure:
             return session.conn in self._gate.notified
         is_paced = session.throttle is not None and session.node.now_ms() < session.slowed_until_ms
         return self.has_alarm(session) if session.core.has_backlog or is_paced else not session.pause_count
-
-    def pause_until_released(self, session: ClientConnection) -> Callable[[], None]:
-        """Stop reading the socket of a client, until the returned function is called."""
-        session.pause_count += 1
-        self._gate.hold(session, Hold.BACK_PRESSURE)
-
-        def end_pause() -> None:
-            session.pause_count -= 1
-            self._gate.release(session, Hold.BACK_PRESSURE)
-
-        return end_pause

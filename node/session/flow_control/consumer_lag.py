@@ -31,8 +31,8 @@ from node.broker.effects import QueueFlow
 from node.limits import NEVER_MS
 from node.session.clients.connection import ClientConnection
 from node.session.delivery.consumer import ClientConsumer
-from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.bulk_detector import BulkDetector
+from node.session.flow_control.read_gate import ReadGate
 from node.session.flow_control.unread_deliveries import UnreadDeliveries
 
 LAG_MS_MIN: Final = 100
@@ -274,10 +274,10 @@ class LagControl:
         throttled_uids: uids of the queues with a target depth. Call `observe` in each turn while there are any.
     """
 
-    __slots__ = ("_by_uid", "_flows", "_last_tick_ms", "_pressure", "throttled_uids", "unread")
+    __slots__ = ("_by_uid", "_flows", "_gate", "_last_tick_ms", "throttled_uids", "unread")
 
-    def __init__(self, pressure: BackPressure, now_ms: int) -> None:
-        self._pressure = pressure
+    def __init__(self, gate: ReadGate, now_ms: int) -> None:
+        self._gate = gate
         self.throttled_uids: list[int] = []
         self._by_uid: dict[int, Lag] = {}
         self._flows: dict[int, QueueFlow] = {}  # by uid, since the last tick
@@ -368,13 +368,13 @@ class LagControl:
         )
         if due_ms and not session.consumes:  # acks on the same socket would have to wait, too
             session.slowed_until_ms = due_ms + FLOW_STATE_MS
-            lag.defer(due_ms, count, self._pressure.pause_until_released(session))
+            lag.defer(due_ms, count, self._gate.pace(session))
             return False
         if session.pending_bytes > DEFERRED_BYTES_MAX:
             return False
         # The consumers must not run out of messages before the next tick.
         if is_bulk and lag.wait_ms > LAG_MS_MIN and not session.consumes:
-            lag.defer(session.node.now_ms(), count, self._pressure.pause_until_released(session))
+            lag.defer(session.node.now_ms(), count, self._gate.pace(session))
         return lag.wait_ms > DEFER_MS
 
     def release_all(self) -> None:

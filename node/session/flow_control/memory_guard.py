@@ -23,9 +23,9 @@ from cluster.cluster_time import TICK_MS
 from cluster.membership.failure_detector import REPORT_MS_MAX
 from node.errors import ResourceError
 from node.session.clients.connection import ClientConnection
-from node.session.flow_control.backpressure import BackPressure
 from node.session.flow_control.budget import Budget
 from node.session.flow_control.charges import AlarmPolicy, Charge
+from node.session.flow_control.read_gate import ReadGate
 from node.session.interfaces import HTTP_API
 from node.session.pending_requests import NoReply, PendingRequests, Script, Signal, Task
 
@@ -176,7 +176,8 @@ class MemoryGuard:
 
     Attributes:
         own_room: as last measured.
-        has_local_alarm: this node's own alarm. `BackPressure` knows whether any node has one.
+        has_local_alarm: this node's own alarm.
+        has_any_alarm: that of any node, each of which stores all queues and bindings.
         is_recovering_from_oom: the node's last process ran out of memory, so links and the readers of streams wait.
         alarm_ended: fires when no node has the alarm any more.
     """
@@ -184,19 +185,20 @@ class MemoryGuard:
     __slots__ = (
         "_accounts",
         "_accounts_by_kind",
+        "_gate",
         "_paused",
-        "_pressure",
         "_requests",
         "alarm_ended",
+        "has_any_alarm",
         "has_local_alarm",
         "is_recovering_from_oom",
         "own_room",
     )
 
-    def __init__(self, pressure: BackPressure, requests: PendingRequests) -> None:
-        self._pressure = pressure
+    def __init__(self, gate: ReadGate, requests: PendingRequests) -> None:
+        self._gate = gate
         self._requests = requests
-        self.has_local_alarm = self.is_recovering_from_oom = False
+        self.has_local_alarm = self.has_any_alarm = self.is_recovering_from_oom = False
         self.own_room = UNMEASURED_ROOM
         self.alarm_ended = Signal()
         self._paused: set[ClientConnection] = set()
@@ -278,7 +280,7 @@ class MemoryGuard:
             self._requests.run(self._pause, session, charge, session=session)
 
     def _pause(self, task: Task, session: ClientConnection, charge: Charge) -> Script:
-        end_pause = self._pressure.pause_until_released(session)
+        end_pause = self._gate.pace(session)
         self._paused.add(session)
         try:
             yield from task.wait(self._account(charge).measured)
@@ -346,4 +348,4 @@ class MemoryGuard:
         return account
 
     def _is_low(self, *, is_shared: bool) -> bool:
-        return self._pressure.is_low_on_memory if is_shared else self.has_local_alarm
+        return self.has_any_alarm if is_shared else self.has_local_alarm

@@ -15,6 +15,7 @@ class Hold(IntEnum):
     """Why a socket is not read. It is no `IntFlag`, whose operators are calls."""
 
     BACK_PRESSURE = 1  # see backpressure.py
+    PACING = 16  # a short wait for consumers, a measurement of memory or its login (`ReadGate.pace`)
     BACKLOG = 32  # it has input that is not expanded yet (expansion.py)
     INPUT_BUDGET = 64  # the message that it has begun does not fit (input_budget.py)
 
@@ -74,6 +75,18 @@ class ReadGate:
     def release_all(self, reason: Hold) -> None:
         for session in list(self.paused.values()):
             self.release(session, reason)
+
+    def pace(self, session: ClientConnection) -> Callable[[], None]:
+        """Hold a client until the returned function is called. Such pauses may overlap."""
+        session.pause_count += 1
+        self.hold(session, Hold.PACING)
+
+        def end_pause() -> None:
+            session.pause_count -= 1
+            if not session.pause_count:
+                self.release(session, Hold.PACING)
+
+        return end_pause
 
     def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""

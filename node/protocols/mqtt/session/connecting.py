@@ -120,7 +120,7 @@ def _size_of(packet: Connect) -> int:
 
 def _adds_retained_in_alarm(session: MqttClient, vhost: str, will: Will) -> Generator[None, Any, bool]:
     """Whether the will would add a retained topic during a memory alarm. That outlasts the session's reserve."""
-    if not (will.header.retain and will.payload and session.context.pressure.is_low_on_memory):
+    if not (will.header.retain and will.payload and session.context.memory.has_any_alarm):
         return False
     scan = RetainedScan(session.service, vhost, [(will.header.topic, Subscription(0))])
     while not scan.is_done:

@@ -182,7 +182,7 @@ class MqttSession(MqttClient):
                 and self._resume_reading is None
                 and mqtt.state is LOGGING_IN
             ):
-                self._resume_reading = self.context.pressure.pause_until_released(self)
+                self._resume_reading = self.context.gate.pace(self)
         if mqtt.new_alias_bytes:
             self.context.memory.pace(self, charges.ALIAS.plus(mqtt.new_alias_bytes))
             mqtt.new_alias_bytes = 0

@@ -24,7 +24,7 @@ def test_will_is_not_sent_if_the_next_connection_overtakes_the_disconnect(fleet:
 def test_disconnect_counts_that_waits_behind_back_pressure(fleet: Fleet) -> None:
     watcher, old = fleet.subscriber("state"), fleet.connect("a", node=2, will=WILL)
     frontend = fleet.cores[2].frontend
-    end_pause = frontend.context.pressure.pause_until_released(*frontend.sessions())
+    end_pause = frontend.context.gate.pace(*frontend.sessions())
     fleet.world.wake(fleet.world.nodes[2])
     fleet.wait(5)
     old.socket.hang_up(wire.publish("state", b"last"), wire.disconnect())
