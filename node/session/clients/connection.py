@@ -27,17 +27,15 @@ class Throttle:
         buckets: of its user and its vhost, where they have a limit.
         buffered: bytes that were received and are not handled yet.
         count: messages that it has published since it last waited.
-        is_waiting: its socket is not read, because it was too fast.
         resume_ms: it waits at least until then, because it outruns a copy.
     """
 
-    __slots__ = ("buckets", "buffered", "count", "is_waiting", "resume_ms")
+    __slots__ = ("buckets", "buffered", "count", "resume_ms")
 
     def __init__(self) -> None:
         self.buckets: tuple[TokenBucket, ...] = ()
         self.buffered = b""
         self.count = self.resume_ms = 0
-        self.is_waiting = False
 
     def spend(self, count: int, now_ms: int) -> None:
         self.count += count

@@ -216,11 +216,10 @@ class BackPressure:
         )
 
     def _is_over(self, session: ClientConnection) -> bool:
-        """Whether a client must wait longer: for its pending bytes, its rate, an alarm, or the budget of the node."""
+        """Whether a client must wait longer: for its pending bytes, an alarm, or the budget of the node."""
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_paced = session.throttle is not None and session.throttle.is_waiting
         is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
-        return session.conn in self._conns_over_share or is_alarmed or is_over_bound or is_paced
+        return session.conn in self._conns_over_share or is_alarmed or is_over_bound
 
     def is_blocked(self, session: ClientConnection) -> bool:
         """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""

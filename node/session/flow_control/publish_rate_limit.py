@@ -82,13 +82,13 @@ class Throttles:
         if was_buffering:
             self._input_budget.buffer(session, 0)
         while at < len(data) and not (
-            throttle.is_waiting and self._input_budget.buffer(session, len(data) - at)
+            session.conn in self._waiting and self._input_budget.buffer(session, len(data) - at)
         ):
             session.receive(data[at : at + CHUNK_BYTES])
             at += CHUNK_BYTES
             self.check(session, throttle)
         throttle.buffered = data[at:]
-        if not (throttle.buckets or throttle.is_waiting or self.copies.active):
+        if not (throttle.buckets or session.conn in self._waiting or self.copies.active):
             session.throttle = None
 
     def pace(self, session: ClientConnection, bundles: Iterable[Bundle]) -> None:
@@ -103,10 +103,9 @@ class Throttles:
 
     def check(self, session: ClientConnection, throttle: Throttle) -> None:
         """Let a client wait if it has published too fast."""
-        if not throttle.is_waiting and not session.ended and throttle.is_over(self._node.now_ms()):
-            throttle.is_waiting = True
+        if session.conn not in self._waiting and not session.ended and throttle.is_over(self._node.now_ms()):
             self._waiting[session.conn] = session
-            self._gate.hold(session, Hold.BACK_PRESSURE)
+            self._gate.hold(session, Hold.PUBLISH_RATE)
             self._timers.after(POLL_MS, self)
 
     def on_timer(self, now_ms: int) -> None:
@@ -122,8 +121,8 @@ class Throttles:
                 for bucket in throttle.buckets:
                     expected[bucket] = expected.get(bucket, 0) + throttle.count
                 del self._waiting[conn]
-                throttle.is_waiting, throttle.count = False, 0
-                self._gate.release(session, Hold.BACK_PRESSURE)
+                throttle.count = 0
+                self._gate.release(session, Hold.PUBLISH_RATE)
         if self._waiting:
             self._timers.after(POLL_MS, self)
 
@@ -131,7 +130,7 @@ class Throttles:
         """Remove a connection that has ended. What still comes from it is handled at once."""
         self._waiting.pop(session.conn, None)
         if session.throttle is not None:
-            session.throttle.is_waiting, session.throttle.buckets = False, ()
+            session.throttle.buckets = ()
 
     def _bucket(self, scope: Scope, name: str) -> TokenBucket | None:
         per_s = self._node.metadata.limits.of(scope, name).get(PUBLISH_RATE, -1)
