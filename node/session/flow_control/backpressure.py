@@ -59,7 +59,6 @@ class BackPressure:
         "_blocks",
         "_connected",
         "_connection_bytes_max",
-        "_conns_over_share",
         "_gate",
         "_is_full",
         "full_vhosts",
@@ -78,7 +77,6 @@ class BackPressure:
         self._gate = gate
         self.on_room: Callable[[], None] | None = None
         self._is_full = False
-        self._conns_over_share: set[int] = set()  # connections that wait until it is no longer `_is_full`
         self.shortage: str | None = None
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
@@ -130,8 +128,7 @@ class BackPressure:
     def stop_if_over_share(self, session: ClientConnection, size_bytes: int) -> None:
         """While the budget is full, stop a client that holds too much with `size_bytes`, or is about to."""
         if self.is_over_share(session, size_bytes):
-            self._conns_over_share.add(session.conn)
-            self._gate.hold(session, Hold.BACK_PRESSURE)
+            self._gate.hold(session, Hold.NODE_SHARE)
 
     def has_room(self, size_bytes: int) -> bool:
         """Whether the node's budget can take so much more. Up to half of it, it takes any size."""
@@ -171,8 +168,7 @@ class BackPressure:
 
     def _resume_all(self) -> None:
         self._is_full = False
-        self._conns_over_share.clear()
-        self._gate.release_all(Hold.BACK_PRESSURE)
+        self._gate.release_all(Hold.NODE_SHARE)
 
     def set_shortage(self, reason: str | None) -> None:
         """Set the reason of a disk or memory alarm. None: there is no alarm."""
@@ -216,10 +212,10 @@ class BackPressure:
         )
 
     def _is_over(self, session: ClientConnection) -> bool:
-        """Whether a client must wait longer: for its pending bytes, an alarm, or the budget of the node."""
+        """Whether a client must wait longer: for its pending bytes or an alarm."""
         is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
         is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
-        return session.conn in self._conns_over_share or is_alarmed or is_over_bound
+        return is_alarmed or is_over_bound
 
     def is_blocked(self, session: ClientConnection) -> bool:
         """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""

@@ -15,6 +15,7 @@ class Hold(IntEnum):
     """Why a socket is not read. It is no `IntFlag`, whose operators are calls."""
 
     BACK_PRESSURE = 1  # see backpressure.py
+    NODE_SHARE = 2  # the node's budget for those is full, and it is over its share (backpressure.py)
     PUBLISH_RATE = 8  # it exceeds a rate limit, or outruns a copy (publish_rate_limit.py)
     PACING = 16  # a short wait for consumers, a measurement of memory or its login (`ReadGate.pace`)
     BACKLOG = 32  # it has input that is not expanded yet (expansion.py)
