@@ -223,7 +223,7 @@ class ClientSession(ClientConnection):
             "vhost": self.vhost,
             "protocol": self.protocol,
             "auth_mechanism": handshake.mechanism,
-            "state": self._shown_state(),
+            "state": "closing" if self.core.state in ENDING_STATES else self.context.gate.state_of(self),
             "channels": 0,
             "channel_max": handshake.channel_max,
             "frame_max": handshake.frame_max,
@@ -232,13 +232,6 @@ class ClientSession(ClientConnection):
             "client_properties": shown(properties),
             **({"user_provided_name": name} if isinstance(name, str) else {}),
         }
-
-    def _shown_state(self) -> str:
-        if self.core.state in ENDING_STATES:
-            return "closing"
-        if self.context.pressure.is_blocked(self):
-            return "blocked"
-        return "flow" if self.node.now_ms() < self.slowed_until_ms else "running"
 
     @property
     def has_input(self) -> bool:

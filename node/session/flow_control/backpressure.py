@@ -81,7 +81,8 @@ class BackPressure:
         self.full_vhosts: Mapping[str, int] = {}  # storage quotas of the vhosts that have reached them
         self._blocks: dict[str | None, _PublishBlock] = {}  # by vhost; None: the alarm
         self.pending_bytes = 0
-        gate.keep_while(Hold.BACK_PRESSURE, self._is_over)
+        gate.keep_while(Hold.PENDING_BYTES, lambda each: 2 * each.pending_bytes >= self._connection_bytes_max)
+        gate.keep_while(Hold.ALARM, self._is_blocked_publisher)
 
     def charge(self, session: ClientConnection, size_bytes: int, *, published: int = 0) -> bool:
         """Count bytes as they arrive. If they are `published` messages, alarms, quotas and the publish rate apply.
@@ -112,8 +113,10 @@ class BackPressure:
             self._check_share(session)
         if block is not None:
             self._gate.notify_blocked(session, block.reason)
-        if (block is not None and not is_spared) or session.pending_bytes > self._connection_bytes_max:
-            self._gate.hold(session, Hold.BACK_PRESSURE)
+            if not is_spared:
+                self._gate.hold(session, Hold.ALARM)
+        if session.pending_bytes > self._connection_bytes_max:
+            self._gate.hold(session, Hold.PENDING_BYTES)
         return True
 
     def _check_share(self, session: ClientConnection) -> None:
@@ -154,8 +157,8 @@ class BackPressure:
             self.submitted.set(session, session, session.pending_bytes)
         if self._is_full and 2 * self.pending_bytes <= self.submitted.bytes_max:
             self._resume_all()
-        elif session.holds:
-            self._gate.release(session, Hold.BACK_PRESSURE)
+        elif session.holds and 2 * session.pending_bytes < self._connection_bytes_max:
+            self._gate.release(session, Hold.PENDING_BYTES)
         if self.on_room is not None:
             self.on_room()
 
@@ -200,7 +203,10 @@ class BackPressure:
         for session in list(self._gate.notified.values()):
             if not self.has_alarm(session):
                 self._gate.notify_unblocked(session)
-        self._gate.release_all(Hold.BACK_PRESSURE)
+        self._gate.release_all(Hold.ALARM)
+
+    def _is_blocked_publisher(self, session: ClientConnection) -> bool:
+        return (session.has_published or session.core.has_backlog) and self.has_alarm(session)
 
     def has_alarm(self, session: ClientConnection) -> bool:
         """Whether this client must wait before it publishes more."""
@@ -210,16 +216,3 @@ class BackPressure:
         return self._blocks.get(None) or (
             None if session.kind is HTTP_API else self._blocks.get(session.vhost)
         )
-
-    def _is_over(self, session: ClientConnection) -> bool:
-        """Whether a client must wait longer: for its pending bytes or an alarm."""
-        is_over_bound = session.pending_bytes * 2 >= self._connection_bytes_max
-        is_alarmed = (session.has_published or session.core.has_backlog) and self.has_alarm(session)
-        return is_alarmed or is_over_bound
-
-    def is_blocked(self, session: ClientConnection) -> bool:
-        """Whether a client gets no credit, or its socket is not read, and not just for a while or for its backlog."""
-        if not session.holds:
-            return session.conn in self._gate.notified
-        is_paced = session.throttle is not None and session.node.now_ms() < session.slowed_until_ms
-        return self.has_alarm(session) if session.core.has_backlog or is_paced else not session.pause_count

@@ -14,8 +14,9 @@ from node.session.interfaces import Output, PauseReading, ResumeReading
 class Hold(IntEnum):
     """Why a socket is not read. It is no `IntFlag`, whose operators are calls."""
 
-    BACK_PRESSURE = 1  # see backpressure.py
+    PENDING_BYTES = 1  # too many of its bytes are not applied yet (backpressure.py)
     NODE_SHARE = 2  # the node's budget for those is full, and it is over its share (backpressure.py)
+    ALARM = 4  # it publishes during an alarm, or its vhost is at its quota (backpressure.py)
     PUBLISH_RATE = 8  # it exceeds a rate limit, or outruns a copy (publish_rate_limit.py)
     PACING = 16  # a short wait for consumers, a measurement of memory or its login (`ReadGate.pace`)
     BACKLOG = 32  # it has input that is not expanded yet (expansion.py)
@@ -109,6 +110,21 @@ class ReadGate:
     def must_wait(self, session: ClientConnection) -> bool:
         """Whether the client should submit no more for now, not even from what the node has read already."""
         return self._reasons(session) & ~_ONLY_NEW_INPUT != 0
+
+    def state_of(self, session: ClientConnection) -> str:
+        """As the API shows it. The state `flow` outlasts a short pause, and late confirms cause it without one."""
+        is_slowed = session.node.now_ms() < session.slowed_until_ms
+        if not session.holds:
+            is_blocked = session.conn in self.notified
+        elif (holds := self._reasons(session)) & Hold.BACKLOG or (is_slowed and session.throttle is not None):
+            is_blocked = holds & Hold.ALARM != 0
+        else:
+            is_blocked = self.is_stopped(session)
+        return "blocked" if is_blocked else "flow" if is_slowed else "running"
+
+    def is_stopped(self, session: ClientConnection) -> bool:
+        """Whether flow control holds the client, and not just for a short wait."""
+        return session.holds != 0 and not session.holds & Hold.PACING
 
     def _reasons(self, session: ClientConnection) -> int:
         """Its bits, with those that have a condition brought up to date."""

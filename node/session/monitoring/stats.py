@@ -114,7 +114,7 @@ def _reason_for(state: str, session: ClientSession, consumer: ClientConsumer, no
         return None
     if state == IDLE:
         return "no_credit" if consumer.state is NO_CREDIT or consumer.read_ahead.count else None
-    if session.conn in session.context.gate.paused and not session.pause_count:
+    if session.context.gate.is_stopped(session):
         return "blocked"
     if not session.writable or (session.unread_bytes and now_ms - session.read_ms >= SLOW_HOLD_MS):
         return "not_reading"
