@@ -117,7 +117,7 @@ class Frontend:
         self._fanouts = Fanouts(self._context.consumers)
         self._withheld_output = WithheldOutput()
         self._lease = node.lease
-        self._held = HeldInput(self._sessions, self._context.gate.paused, self._context.outputs)
+        self._held = HeldInput(self._sessions, self._context.gate)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.effect_handlers: dict[type, Callable[[Any], None]] = {

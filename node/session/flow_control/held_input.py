@@ -6,29 +6,25 @@ before they were sent. Without the lease, the node keeps one read of each client
 A client that has not named its user yet goes on, because its login waits for the lease (metadata_sync.py).
 """
 
-from collections.abc import Container, Mapping
+from collections.abc import Container
 
 from node.session.clients.connection import ClientConnection
-from node.session.interfaces import Output, PauseReading, ResumeReading
+from node.session.flow_control.read_gate import Hold, ReadGate
 
 
 class HeldInput:
     """Args:
     connected: the connections whose sockets are open.
-    paused: those that back-pressure does not read. They get their bytes when that ends.
 
     Attributes:
     waiting: the connections whose sockets are not read for the lease.
     """
 
-    __slots__ = ("_connected", "_outputs", "_paused", "waiting")
+    __slots__ = ("_connected", "_gate", "waiting")
 
-    def __init__(
-        self, connected: Mapping[int, ClientConnection], paused: Container[int], outputs: list[Output]
-    ) -> None:
+    def __init__(self, connected: Container[int], gate: ReadGate) -> None:
         self._connected = connected
-        self._paused = paused
-        self._outputs = outputs
+        self._gate = gate
         self.waiting: dict[int, ClientConnection] = {}
 
     def exchange(self, session: ClientConnection, data: bytes, *, is_leased: bool) -> bytes:
@@ -37,9 +33,8 @@ class HeldInput:
             data, session.held_input = session.held_input + data, b""
             return data
         session.held_input += data
-        session.core.reading_paused = True
         self.waiting[session.conn] = session
-        self._outputs.append(PauseReading(session.conn))
+        self._gate.hold(session, Hold.LEASE)
         return b""
 
     def release(self, *, is_leased: bool) -> None:
@@ -47,6 +42,4 @@ class HeldInput:
         for conn, session in list(self.waiting.items()):
             if is_leased or session.ended or conn not in self._connected:
                 del self.waiting[conn]
-                if conn not in self._paused:
-                    session.core.reading_paused = False
-                    self._outputs.append(ResumeReading(conn))
+                self._gate.release(session, Hold.LEASE)

@@ -21,9 +21,12 @@ class Hold(IntEnum):
     PACING = 16  # a short wait for consumers, a measurement of memory or its login (`ReadGate.pace`)
     BACKLOG = 32  # it has input that is not expanded yet (expansion.py)
     INPUT_BUDGET = 64  # the message that it has begun does not fit (input_budget.py)
+    LEASE = 128  # the node lacks the metadata lease (held_input.py)
 
 
-_ONLY_NEW_INPUT: Final = Hold.BACKLOG | Hold.INPUT_BUDGET
+_FLOW_CONTROL: Final = ~Hold.LEASE
+"""The reasons that a client causes. Only they have a hysteresis, show in the API, and end with its session."""
+_ONLY_NEW_INPUT: Final = Hold.BACKLOG | Hold.INPUT_BUDGET | Hold.LEASE
 """With these reasons, the node may still work on what it has taken from the client."""
 
 
@@ -33,7 +36,7 @@ class ReadGate:
     Attributes:
         paused: the clients that are held, by connection.
         notified: the clients that were told that they are blocked. Those that publish by credit may still be read.
-        on_still_held: each gets a client that is still held after a `release`.
+        on_still_held: each gets a client that flow control still holds after a `release`.
     """
 
     __slots__ = ("_conditions", "_connected", "_outputs", "notified", "on_still_held", "paused")
@@ -64,15 +67,16 @@ class ReadGate:
 
     def release(self, session: ClientConnection, reason: Hold) -> None:
         """End a reason, if the client has it, and check the conditions. Without any reason, its socket is read."""
-        if not session.holds:
-            return
+        before = session.holds
         session.holds &= ~reason
-        session.holds = self._reasons(session)
-        if session.holds:
+        if before & _FLOW_CONTROL:
+            session.holds = self._reasons(session)
+        if before and not session.holds:
+            self._open(session)
+        if session.holds & _FLOW_CONTROL:
             for callback in self.on_still_held:
                 callback(session)
-        else:
-            self._open(session)
+        elif before & _FLOW_CONTROL:
             self.notify_unblocked(session)
 
     def release_all(self, reason: Hold) -> None:
@@ -94,8 +98,8 @@ class ReadGate:
     def remove(self, session: ClientConnection) -> None:
         """Remove a connection that has ended. If its socket is still open, read on for the closing handshake."""
         self.notified.pop(session.conn, None)
-        session.holds = 0
-        if self.paused.get(session.conn) is session:
+        session.holds &= ~_FLOW_CONTROL
+        if not session.holds and self.paused.get(session.conn) is session:
             self._open(session, has_socket=session.conn in self._connected)
 
     def notify_blocked(self, session: ClientConnection, text: str) -> None:
@@ -114,7 +118,7 @@ class ReadGate:
     def state_of(self, session: ClientConnection) -> str:
         """As the API shows it. The state `flow` outlasts a short pause, and late confirms cause it without one."""
         is_slowed = session.node.now_ms() < session.slowed_until_ms
-        if not session.holds:
+        if not session.holds & _FLOW_CONTROL:
             is_blocked = session.conn in self.notified
         elif (holds := self._reasons(session)) & Hold.BACKLOG or (is_slowed and session.throttle is not None):
             is_blocked = holds & Hold.ALARM != 0
@@ -124,7 +128,7 @@ class ReadGate:
 
     def is_stopped(self, session: ClientConnection) -> bool:
         """Whether flow control holds the client, and not just for a short wait."""
-        return session.holds != 0 and not session.holds & Hold.PACING
+        return session.holds & _FLOW_CONTROL != 0 and not session.holds & Hold.PACING
 
     def _reasons(self, session: ClientConnection) -> int:
         """Its bits, with those that have a condition brought up to date."""
