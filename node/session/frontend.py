@@ -117,7 +117,7 @@ class Frontend:
         self._fanouts = Fanouts(self._context.consumers)
         self._withheld_output = WithheldOutput()
         self._lease = node.lease
-        self._held = HeldInput(self._sessions, self._context.gate)
+        self._held = HeldInput(self._sessions, self._context.gate, self._context.input_budget)
         self.lag_control = self._context.lag_control
         self.moves = self._context.moves
         self.effect_handlers: dict[type, Callable[[Any], None]] = {
@@ -212,8 +212,6 @@ class Frontend:
                     session.touch()
             if session.throttle is not None:
                 self._context.throttles.receive(session, session.throttle, data)
-                if session.has_hung_up:
-                    session.touch()
             elif conn in self._undecided_clients:
                 self._receive_protocol_header(session, data)
             elif data:
@@ -245,12 +243,7 @@ class Frontend:
     def answer_ping(self, conn: int, data: bytes) -> bytes:
         """The answer to a read that is just a ping, which needs no turn. With b"", `receive` must get the bytes."""
         session = self._sessions.get(conn)
-        if (
-            session is None
-            or not session.writable
-            or session.held_input
-            or (session.throttle is not None and session.throttle.buffered)
-        ):
+        if session is None or not session.writable or session.held_input:
             return b""
         return session.answer_ping(data)
 

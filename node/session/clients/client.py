@@ -236,8 +236,7 @@ class ClientSession(ClientConnection):
     @property
     def has_input(self) -> bool:
         """Whether bytes of the client wait for its login, its publish rate, the metadata lease or a later turn."""
-        is_throttled = self.throttle is not None and self.throttle.buffered
-        is_held = bool(self.held_input or is_throttled or self.core.has_backlog)
+        is_held = bool(self.held_input or self.core.has_backlog)
         return not self.ended and (is_held or (self.core.state is LOGGING_IN and self.core.partial_bytes > 0))
 
     def login_result(self, answer: Identity | str) -> None:

@@ -25,16 +25,14 @@ class Throttle:
 
     Attributes:
         buckets: of its user and its vhost, where they have a limit.
-        buffered: bytes that were received and are not handled yet.
         count: messages that it has published since it last waited.
         resume_ms: it waits at least until then, because it outruns a copy.
     """
 
-    __slots__ = ("buckets", "buffered", "count", "resume_ms")
+    __slots__ = ("buckets", "count", "resume_ms")
 
     def __init__(self) -> None:
         self.buckets: tuple[TokenBucket, ...] = ()
-        self.buffered = b""
         self.count = self.resume_ms = 0
 
     def spend(self, count: int, now_ms: int) -> None:
@@ -76,7 +74,7 @@ class ClientConnection(ABC):
         writable: it reads fast enough to be sent more.
         stalled: its consumers that wait for the socket, by id.
         holds: why its socket is not read, as bits of `Hold`. Only `ReadGate` changes them.
-        held_input: bytes that it has sent, and that wait for the metadata lease.
+        held_input: bytes that it has sent, and that wait for its publish rate or the metadata lease.
         throttle: its publish rate limit; None: it has none.
         has_published: ever. Only then does an alarm keep its socket from being read.
         pause_count: number of open `ReadGate.pace` calls.

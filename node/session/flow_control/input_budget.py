@@ -39,7 +39,7 @@ class InputBudget:
         bytes_max: the bound for all clients together.
 
     Attributes:
-        budget: its holders are the clients with an unfinished message, and the numbers of those with a `buffer`.
+        budget: its holders are the clients with an unfinished message, and the numbers of those whose input it holds.
         waiting: clients that are not read until their message fits.
     """
 
@@ -96,23 +96,24 @@ class InputBudget:
         elif refusal := self._make_wait(session):
             session.fail(ResourceError(refusal))
 
-    def buffer(self, session: ClientConnection, size_bytes: int) -> bool:
-        """Count what a client has sent, and what the node would rather handle later. False: it must do that now."""
-        budget = self.budget
-        if size_bytes and (
-            session.ended or (budget.size_bytes + size_bytes) * FAIR_SHARE_DIVISOR > budget.bytes_max
-        ):
+    def hold(self, session: ClientConnection, data: memoryview) -> bool:
+        """Keep and count input that the node would rather handle later. False: it must do that now."""
+        if session.ended or (self.budget.size_bytes + len(data)) * FAIR_SHARE_DIVISOR > self.budget.bytes_max:
             return False
-        budget.set(session.conn, session, size_bytes)
-        if not size_bytes and self.waiting.owners:
-            self._admit_waiting()
+        session.held_input += data
+        self.budget.set(session.conn, session, len(session.held_input))
         return True
+
+    def release_held(self, session: ClientConnection) -> None:
+        self.budget.set(session.conn, session, 0)
+        if self.waiting.owners:
+            self._admit_waiting()
 
     def remove(self, session: ClientConnection) -> None:
         """Free what a connection has held. It has ended."""
         self.waiting.remove(session)
         self._set_reservation(session, 0)
-        self.buffer(session, 0)
+        self.release_held(session)
 
     def _make_wait(self, session: ClientConnection) -> str:
         """Returns why it may not. If the node has no room for the beginning of its message, a larger user gives way."""

@@ -76,18 +76,12 @@ class Throttles:
                 self.apply_limits(session)
 
     def receive(self, session: ClientConnection, throttle: Throttle, data: bytes) -> None:
-        """Handle bytes of a client that has a throttle, as far as its rate allows. With b"", resume with the buffer."""
-        at, was_buffering = 0, bool(throttle.buffered)
-        data, throttle.buffered = throttle.buffered + data, b""
-        if was_buffering:
-            self._input_budget.buffer(session, 0)
-        while at < len(data) and not (
-            session.conn in self._waiting and self._input_budget.buffer(session, len(data) - at)
-        ):
+        """Handle bytes of a client that has a throttle, as far as its rate allows. The rest is held."""
+        for at in range(0, len(data), CHUNK_BYTES):
+            if session.conn in self._waiting and self._input_budget.hold(session, memoryview(data)[at:]):
+                break
             session.receive(data[at : at + CHUNK_BYTES])
-            at += CHUNK_BYTES
             self.check(session, throttle)
-        throttle.buffered = data[at:]
         if not (throttle.buckets or session.conn in self._waiting or self.copies.active):
             session.throttle = None
 
