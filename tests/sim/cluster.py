@@ -49,6 +49,7 @@ from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of
 from tests.sim.checks.history import Violation
 from tests.sim.checks.metadata import MetadataChecks
+from tests.sim.checks.read_gate import ReadGateChecks
 from tests.sim.disk import Disk
 from tests.sim.limits import Limits
 from tests.sim.pace import Pace
@@ -220,6 +221,7 @@ class SimCluster:
         self.on_removed: list[Callable[[SimNode], None]] = []
         self.on_resync: list[Callable[[SimNode], None]] = []
         self.metadata_checks = MetadataChecks(self)
+        self._gate_checks: dict[int, ReadGateChecks] = {}
         self.world = World(seed, nodes, self._start)
         self.world.on_flush.append(lambda sim, _: self.metadata_checks.check(sim))
         self.world.dials = lambda sim, other: other.id in self.cores[sim.id].host.peers
@@ -300,6 +302,7 @@ class SimCluster:
         core.metadata_checks = self.metadata_checks  # type: ignore[attr-defined]
         self.metadata_checks.watch(core)
         self.cores[sim.id] = core
+        self._gate_checks[sim.id] = ReadGateChecks(core)
         sim.turn_ms = lambda: pace.turn_ms() if core.host.budget.is_behind else 0
         sim.reached = lambda: core.host.upgrade.reached
         core.host.membership.register(self.profiles[sim.id])
@@ -492,6 +495,7 @@ class SimCluster:
     def _on_turn(self, sim: SimNode, turn: Turn) -> None:
         if turn.roster is not None:
             self._follow_roster(sim, turn.roster)
+        self._gate_checks[sim.id].check(turn.outputs, self.world.now_ms)
         for output in turn.outputs:
             self._carry_out(sim, output)
         if turn.later_boot:
