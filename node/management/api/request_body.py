@@ -1,6 +1,7 @@
 """Reads the body of a request, within the limits of its caller and its resource, and within the node's memory."""
 
 import asyncio
+from collections.abc import Callable
 from typing import Any, Final
 
 from aiohttp import StreamReader, web
@@ -20,7 +21,7 @@ from node.management.api.parsing.multipart import uploaded_file
 from node.management.api.request import NO_JSON, ApiRequest, Tag
 from node.management.api.resource import Resource
 from node.management.definitions.files import record_repeated_keys
-from node.session.flow_control.budget import Budget, Tenant
+from node.session.flow_control.budget import NO_TENANT, Budget, FairQueue, Tenant
 from node.session.flow_control.input_budget import STALL_TIMEOUT_MS
 
 BULK_BYTES_PER_VALUE: Final = 50
@@ -40,16 +41,21 @@ class Bodies:
 
     def __init__(self, bytes_max: int) -> None:
         self._budget: Budget[StreamReader] = Budget(bytes_max, ())
-        self._lock = asyncio.Lock()
-        self._freed = asyncio.Event()
+        self._waiting: FairQueue[StreamReader] = FairQueue()
+        self._changed = asyncio.Event()
 
     async def reserve(self, body: StreamReader, user: Tenant, size_bytes: int) -> None:
         """Wait for room. Meanwhile, requests whose bodies come too slowly are refused."""
         budget = self._budget
         if not budget.is_within_share(user, size_bytes):
-            async with self._lock:
+            self._waiting.add(body, NO_TENANT)
+            try:
+                await self._until(lambda: self._waiting.first() is body)
                 while not self._fits(size_bytes):
                     await self._await_room(size_bytes)
+            finally:
+                self._waiting.remove(body)
+                self._changed.set()
         budget.set(body, user, size_bytes)
 
     def _fits(self, size_bytes: int) -> bool:
@@ -60,26 +66,29 @@ class Bodies:
         due = {each: each.total_bytes + budget.held_by(each) // STALL_CHECKS_MAX for each in budget.holders}
         try:
             async with asyncio.timeout(STALL_TIMEOUT_MS / 1000):
-                while not self._fits(size_bytes):
-                    self._freed.clear()
-                    await self._freed.wait()
+                await self._until(lambda: self._fits(size_bytes))
         except TimeoutError:
             for body, due_bytes in due.items():
                 if body.total_bytes < due_bytes and not body.is_eof():
                     body.set_exception(TimeoutError())
+
+    async def _until(self, is_reached: Callable[[], bool]) -> None:
+        while not is_reached():
+            self._changed.clear()
+            await self._changed.wait()
 
     def weigh(self, body: StreamReader, user: Tenant, raw: bytearray, free_bytes: int) -> None:
         """Count a body at the size of its text. Raises 503 unless the texts and their values fit."""
         is_ascii = raw.isascii() and rb"\u" not in raw
         width_bytes = 1 if is_ascii else 4 if any(start in raw for start in FOUR_BYTE_CHAR_PREFIXES) else 2
         self._budget.set(body, user, len(raw) * width_bytes)
-        self._freed.set()
+        self._changed.set()
         if 2 * self._budget.size_bytes > free_bytes and not self._budget.is_within_share(user):
             raise ResourceError("low on memory: no room for so large a body now; try again, or send less")
 
     def remove(self, body: StreamReader) -> None:
         self._budget.remove(body)
-        self._freed.set()
+        self._changed.set()
 
 
 async def read_content(http: web.Request, resource: Resource, request: ApiRequest, bodies: Bodies) -> Any:

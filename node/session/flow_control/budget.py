@@ -4,6 +4,7 @@ Bytes are counted by vhost, and by user within it, so more connections do not gi
 up, it pushes back on whoever holds most. A quarter of it is shared out equally, and a client within its share goes on.
 """
 
+from collections import OrderedDict
 from collections.abc import Hashable, Iterator, Sized
 from typing import Final, Generic, NamedTuple, TypeVar
 
@@ -20,6 +21,10 @@ class Tenant(NamedTuple):
 
     vhost: str
     user: str = ""
+
+
+NO_TENANT: Final = Tenant("")
+"""For what belongs to no user. All who wait under it go in the order of their arrival."""
 
 
 class Budget(Generic[Holder]):
@@ -73,7 +78,7 @@ class Budget(Generic[Holder]):
 
     def remove(self, holder: Holder) -> None:
         if holder in self.holders:
-            self.set(holder, Tenant(""), 0)
+            self.set(holder, NO_TENANT, 0)
 
     def held_by(self, holder: Holder) -> int:
         return self.holders[holder][2] if holder in self.holders else 0
@@ -102,38 +107,43 @@ class Budget(Generic[Holder]):
         return max(own, key=own.__getitem__)
 
 
-class FairQueue:
-    """Clients that wait for a budget. The vhosts take turns, as do the users of each; a user's clients go in order."""
+class FairQueue(Generic[Holder]):
+    """Those who wait for a budget. The vhosts take turns, as do the users of each; a user's clients go in order."""
 
     __slots__ = ("_by_user", "owners")
 
     def __init__(self) -> None:
-        self.owners: dict[ClientConnection, tuple[str, str]] = {}  # the vhost and the user of each that waits
-        self._by_user: dict[str, dict[str, dict[ClientConnection, None]]] = {}
+        self.owners: dict[Holder, tuple[str, str]] = {}  # the vhost and the user of each that waits
+        self._by_user: dict[str, dict[str, OrderedDict[Holder, None]]] = {}
 
-    def __iter__(self) -> Iterator[ClientConnection]:
-        """The first is the one whose turn it is."""
+    def __iter__(self) -> Iterator[Holder]:
         return (each for users in self._by_user.values() for own in users.values() for each in own)
 
-    def add(self, session: ClientConnection) -> None:
-        """One that waits already keeps its place."""
-        vhost, user = self.owners.setdefault(session, (session.vhost, session.user))
-        self._by_user.setdefault(vhost, {}).setdefault(user, {})[session] = None
+    def first(self) -> Holder:
+        """The one whose turn it is. There must be one."""
+        users = next(iter(self._by_user.values()))
+        return next(iter(next(iter(users.values()))))
 
-    def eviction_candidate(self, session: ClientConnection) -> ClientConnection | None:
+    def add(self, waiter: Holder, session: ClientConnection | Tenant) -> None:
+        """One that waits already keeps its place."""
+        vhost, user = self.owners.setdefault(waiter, (session.vhost, session.user))
+        self._by_user.setdefault(vhost, {}).setdefault(user, OrderedDict())[waiter] = None
+
+    def eviction_candidate(self, session: ClientConnection) -> Holder | None:
         """The newest client of the user with most of them, if that user has more than this client's would have."""
         users = self._by_user
-        longest = max((own for each in users.values() for own in each.values()), key=len, default={})
+        lines: list[dict[Holder, None]] = [own for each in users.values() for own in each.values()]
+        longest = max(lines, key=len) if lines else {}
         own_count = len(users.get(session.vhost, {}).get(session.user, ()))
         return next(reversed(longest)) if len(longest) > own_count + 1 else None
 
-    def remove(self, session: ClientConnection) -> None:
+    def remove(self, waiter: Holder) -> None:
         """If it has waited, its user and its vhost have had their turn."""
-        if session in self.owners:
-            vhost, user = self.owners.pop(session)
+        if waiter in self.owners:
+            vhost, user = self.owners.pop(waiter)
             users = self._by_user.pop(vhost)
             own = users.pop(user)
-            del own[session]
+            del own[waiter]
             if own:
                 users[user] = own
             if users:

@@ -49,7 +49,7 @@ class Expansions:
         self._pressure = pressure
         self._throttles = throttles
         self._outputs = outputs
-        self._queue = FairQueue()
+        self._queue: FairQueue[ClientConnection] = FairQueue()
         # In the middle of something that they have room for.
         self._clients_in_progress: dict[ClientConnection, None] = {}
         self.stepping: ClientConnection | None = None
@@ -114,7 +114,7 @@ class Expansions:
     def _enqueue(self, session: ClientConnection) -> None:
         if session.core.has_backlog and not self._gate.must_wait(session):
             if session is not self.stepping and not session.expanded_bytes:
-                self._queue.add(session)
+                self._queue.add(session, session)
             self._schedule_step()
 
     def _schedule_step(self) -> None:
@@ -129,7 +129,7 @@ class Expansions:
             del self._clients_in_progress[session := next(iter(self._clients_in_progress))]
             return session
         while self._queue.owners:
-            session = next(iter(self._queue))
+            session = self._queue.first()
             must_wait = self._gate.must_wait(session)  # it returns when that ends
             if not (must_wait or self._pressure.has_room(session.core.wanted_bytes)):
                 return None

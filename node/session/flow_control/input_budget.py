@@ -73,7 +73,7 @@ class InputBudget:
         self._memory = memory
         self.timer_due_ms = NEVER_MS
         self._checked_ms = 0  # time of the last check; 0: nobody waited then
-        self.waiting = FairQueue()
+        self.waiting: FairQueue[ClientConnection] = FairQueue()
 
     def set_headroom(self, room_bytes: int) -> None:
         """Follow a measurement of memory. With less room than the budget, fewer large messages arrive at once."""
@@ -122,7 +122,7 @@ class InputBudget:
             if (other := self.waiting.eviction_candidate(session)) is None:
                 return refusal
             other.fail(ResourceError(refusal))
-        self.waiting.add(session)
+        self.waiting.add(session, session)
         self._gate.hold(session, Hold.INPUT_BUDGET)
         self._timers.after(POLL_MS, self)
         # Its reservation may be that of a message that is done. If all kept theirs, none could go on.
@@ -225,7 +225,7 @@ class InputBudget:
     def _admit_waiting(self) -> None:
         """Resume the clients whose messages fit now, in the order of their turns."""
         while self.waiting.owners:
-            session = next(iter(self.waiting))
+            session = self.waiting.first()
             size_bytes = session.core.partial_bytes
             if not (
                 self._fits(session, size_bytes, self._room_bytes)

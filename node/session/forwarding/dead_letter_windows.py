@@ -7,12 +7,12 @@ A group that does not answer holds up only those that send to it. The exception 
 share one window, because a sender that waited for two could starve or block others for good.
 """
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Final
 
 from cluster.types import METADATA_GROUP
+from node.session.flow_control.budget import NO_TENANT, Budget, FairQueue
 from node.session.pending_requests import Script
 
 WINDOW_BYTES = 4 << 20
@@ -29,8 +29,8 @@ class DeadLetterWindows:
     """The windows of one node. An idle one takes no memory."""
 
     def __init__(self) -> None:
-        self._in_flight_bytes: dict[int, int] = {}
-        self._waiters: dict[int, OrderedDict[object, None]] = {}
+        self._in_flight: Budget[int] = Budget(WINDOW_BYTES, ())  # the bound is that of each window
+        self._waiters: dict[int, FairQueue[object]] = {}
 
     def is_open(self, window: int, *, has_waited: bool) -> bool:
         """Whether a batch may begin. `has_waited`: the sender's `wait` has just ended, so it goes before all others."""
@@ -38,26 +38,25 @@ class DeadLetterWindows:
 
     def wait(self, window: int, next_turn: Callable[[], Script]) -> Script:
         """Wait until the window has room, and all that began to wait earlier have gone."""
-        waiters, ticket = self._waiters.setdefault(window, OrderedDict()), object()
-        waiters[ticket] = None
+        waiters, ticket = self._waiters.setdefault(window, FairQueue()), object()
+        waiters.add(ticket, NO_TENANT)
         try:
             yield from next_turn()
-            while not (self._has_room(window) and next(iter(waiters)) is ticket):
+            while not (self._has_room(window) and waiters.first() is ticket):
                 yield from next_turn()
         finally:
-            del waiters[ticket]
-            if not waiters:
+            waiters.remove(ticket)
+            if not waiters.owners:
                 del self._waiters[window]
 
     @contextmanager
     def in_flight(self, window: int, size_bytes: int) -> Iterator[None]:
         """Count a batch until its targets have answered, even if its sender has given it up: it is still on its way."""
-        self._in_flight_bytes[window] = self._in_flight_bytes.get(window, 0) + size_bytes
+        self._in_flight.add(window, NO_TENANT, size_bytes)
         try:
             yield
         finally:
-            if left_bytes := self._in_flight_bytes.pop(window, 0) - size_bytes:
-                self._in_flight_bytes[window] = left_bytes
+            self._in_flight.add(window, NO_TENANT, -size_bytes)
 
     def _has_room(self, window: int) -> bool:
-        return self._in_flight_bytes.get(window, 0) < WINDOW_BYTES
+        return self._in_flight.held_by(window) < self._in_flight.bytes_max

@@ -48,10 +48,10 @@ def test_bytes_follow_a_client_that_logs_in_and_leave_nothing_behind() -> None:
 def test_vhosts_and_their_users_take_turns() -> None:
     queue, order = FairQueue(), []
     for vhost, user in ["ax", "ax", "ax", "ay", "bx"]:
-        queue.add(client(vhost, user))
+        queue.add(session := client(vhost, user), session)
     assert queue.eviction_candidate(client("a", "x")) is None
     assert queue.eviction_candidate(client("b", "x")) is list(queue)[2]
     while queue.owners:
-        queue.remove(first := next(iter(queue)))
+        queue.remove(first := queue.first())
         order.append(first.vhost + first.user)
     assert order == ["ax", "bx", "ay", "ax", "ax"]
