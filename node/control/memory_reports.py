@@ -1,5 +1,7 @@
 """Tells the memory guards of all nodes how much room this one has: each keeps what the clients of the others cause."""
 
+from collections.abc import Callable
+
 from cluster.membership.failure_detector import FailureDetector
 from cluster.multiraft.send_windows import SendWindows
 from cluster.replication.envelope import MemoryReport
@@ -27,23 +29,23 @@ class MemoryReports:
         self._messenger = messenger
         self._frontend = frontend
         self._headroom_by_node: dict[int, Room] = {}
+        self.cache_limits: list[Callable[[int], None]] = []  # they resize the caches outside the core
         messenger.on(MemoryReport, self._receive)
 
-    def report(self, free_bytes: int, reserve_bytes: int) -> None:
-        """Call this after each measurement. Nodes that join or leave do not count, as for the alarm."""
+    def report(
+        self, free_bytes: int, reserve_bytes: int, input_bytes: int = UNMEASURED_ROOM.free_bytes
+    ) -> None:
+        """Hand a new measurement to all that follow it. Nodes that join or leave do not count, as for the alarm."""
         own = Room(free_bytes, reserve_bytes)
         contacts = [node for node in self._detector.contacts if node in self._detector.peers]
         self._headroom_by_node = {
             node: self._headroom_by_node[node] for node in contacts if node in self._headroom_by_node
         }
-        self._frontend.set_headroom(
-            own,
-            [
-                self._headroom_by_node.get(node, own)
-                for node in contacts
-                if self._detector.peers[node].is_active
-            ],
-        )
+        active = [node for node in contacts if self._detector.peers[node].is_active]
+        of_peers = [self._headroom_by_node.get(node, own) for node in active]
+        self._frontend.set_headroom(own, of_peers, input_bytes)
+        for limit in self.cache_limits:
+            limit(own.budget_bytes)
         least_bytes = min([room.budget_bytes for room in (own, *self._headroom_by_node.values())])
         self._windows.resize(least_bytes // (len(contacts) + 1))
         if self._metadata.version >= Capability.USAGE_REPORTS:

@@ -49,6 +49,7 @@ class ResourceAlarms:
         self._memory_holders = holders
         self._store = store
         self._memory_reports = core.memory_reports
+        self._memory_reports.cache_limits.append(store.limit_cache)
         self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
         self._host = core.host
         self._environment = store.environment
@@ -87,10 +88,8 @@ class ResourceAlarms:
         if shortage and not self._memory_alarm_text:
             self._memory_holders.restart()
         self._memory_alarm_text = shortage
-        self._memory_reports.report(self._memory_alarm.free_bytes, self._memory_alarm.reserve_bytes)
-        context = self._core.frontend.context
-        context.input_budget.set_headroom(self._memory_alarm.input_bytes)
-        self._store.limit_cache(context.memory.own_room.budget_bytes)
+        alarm, context = self._memory_alarm, self._core.frontend.context
+        self._memory_reports.report(alarm.free_bytes, alarm.reserve_bytes, alarm.input_bytes)
         self._report_shortage()
         if self._oom_recovery.poll(context.memory, shortage and self._memory_holders.recent()):
             self._thread.submit(self._oom_recovery.write)

@@ -52,7 +52,7 @@ from node.session.delivery.fanouts import Fanouts
 from node.session.delivery.surplus import return_surplus
 from node.session.flow_control import charges
 from node.session.flow_control.held_input import HeldInput
-from node.session.flow_control.memory_guard import Room
+from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from node.session.flow_control.unread_deliveries import SocketBacklog
 from node.session.interfaces import (
     NETWORK,
@@ -335,12 +335,15 @@ class Frontend:
         if not is_low_on_memory:
             self._context.memory.alarm_ended.fire()
 
-    def set_headroom(self, own: Room, of_peers: list[Room]) -> None:
+    def set_headroom(
+        self, own: Room, of_peers: list[Room], input_bytes: int = UNMEASURED_ROOM.free_bytes
+    ) -> None:
         """Follow a measurement of memory. The budgets shrink with the room: they are shares of the whole limit."""
         context, options = self._context, self._context.options
         context.memory.set_headroom(own, of_peers)
         context.output_budget.resize(min(options.budget_bytes_max, own.budget_bytes))
         context.pressure.resize(min(options.node_bytes_max, own.budget_bytes))
+        context.input_budget.set_headroom(input_bytes)
 
     def set_alarms(self, *, disk: bool, memory: bool) -> None:
         """Record this node's own alarms. Each change is published as an event."""
