@@ -18,7 +18,7 @@ FIRST_READ_BYTES: Final = 256 << 10
 """So much of a message may have come with its size: one read of a socket."""
 
 
-class Budget:
+class LinkMemory:
     """`borrow` says whether so many bytes more may be held.
 
     Attributes:
@@ -89,7 +89,7 @@ class Intake:
         "is_reading",
     )
 
-    def __init__(self, budget: Budget, on_change: Callable[[], None]) -> None:
+    def __init__(self, budget: LinkMemory, on_change: Callable[[], None]) -> None:
         self._budget = budget
         self._on_change = on_change
         self._wants_to_read = self._needs_answers = self.is_reading = True

@@ -13,7 +13,7 @@ from node.broker.metadata.records import LinkProgress
 from node.core import NodeCore
 from node.errors import InternalError
 from node.links import permissions
-from node.links.budget import Budget
+from node.links.budget import LinkMemory
 from node.links.catalog import DesiredLink
 from node.links.guard import Guard
 from node.links.interfaces import Dialer, LinkContext, RunningLink, State, Status, StopReason
@@ -50,7 +50,7 @@ class LinkEnvironment:
     report: Callable[[Report], None]
     cluster_name: Callable[[], str]
     message_bytes_max: int
-    budget: Budget
+    budget: LinkMemory
     check_lease: Callable[[], None]
     link_stopped: Signal = field(default_factory=Signal)
 

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from enum import Enum, StrEnum, auto
 from typing import Protocol
 
-from node.links.budget import Budget
+from node.links.budget import LinkMemory
 from node.links.uri import Uri
 
 
@@ -58,7 +58,7 @@ class LinkContext:
     random_bytes: Callable[[int], bytes]
     local_login: Callable[[], tuple[str, str]]
     message_bytes_max: int = 128 << 20
-    budget: Budget = field(default_factory=Budget)
+    budget: LinkMemory = field(default_factory=LinkMemory)
     has_lease: Callable[[], bool] = lambda: True
     is_limited: Callable[[str, str], bool] = lambda _vhost, _name: False
     on_stopped: Callable[[], None] = lambda: None

@@ -13,7 +13,7 @@ from typing import Final
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
 from node.links import permissions
-from node.links.budget import Budget
+from node.links.budget import LinkMemory
 from node.links.catalog import Catalog, DesiredLink, LinkId
 from node.links.instance import Instance, LinkEnvironment, Report
 from node.links.interfaces import Dialer, State, Status, StopReason
@@ -42,7 +42,7 @@ MEMORY_WAIT_WARNING_MS: Final = 10_000
 
 @dataclass(slots=True, frozen=True)
 class ManagerOptions:
-    """`cluster_name` counts until the global parameter of that name is set. For the others see `Budget` and `Guard`."""
+    """`cluster_name` counts until the global parameter of that name is set. See also `LinkMemory` and `Guard`."""
 
     cluster_name: str
     message_bytes_max: int = 128 << 20
@@ -59,7 +59,7 @@ class LinkManager:
         self._core = core
         self._options = options
         self._memory_guard = core.frontend.context.memory
-        self.budget = budget = Budget(options.held_bytes_max, self._borrow)
+        self.budget = budget = LinkMemory(options.held_bytes_max, self._borrow)
         core.frontend.context.output_budget.links_await_memory = lambda: budget.is_short
         self._budget_ok_ms = core.now_ms()  # when no link last waited for it
         self._node = LinkEnvironment(

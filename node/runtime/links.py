@@ -29,7 +29,7 @@ logger = logging.getLogger(__name__)
 SHUTDOWN_WAIT_S: Final = 3.0
 """At shutdown, the longest wait for the links' confirms. Docker kills a container 10 s after its signal."""
 HELD_BYTES_MAX: Final = 64 << 20
-"""The `Budget` of all links, unless that is more than a sixteenth of the process's memory."""
+"""The `LinkMemory` of all links, unless that is more than a sixteenth of the process's memory."""
 NODE_TICKS_PER_LINK_TICK: Final = TICK_MS // NODE_TICK_MS
 ALARM_CHECK_MS: Final = 8 * TICK_MS
 LOG_PERIOD_S: Final = 60.0

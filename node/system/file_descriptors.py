@@ -26,7 +26,7 @@ REMEDY: Final = (
 )
 
 
-class Budget(NamedTuple):
+class DescriptorShares(NamedTuple):
     """The shares of a limit of open files.
 
     Args:
@@ -40,15 +40,15 @@ class Budget(NamedTuple):
     reserve_from: int
 
 
-def split_limit(limit: int) -> Budget:
+def split_limit(limit: int) -> DescriptorShares:
     """Divide a limit. The reserve is complete from a limit of 256 on; below that it is half of the limit."""
     http = min(max(limit // 8, HTTP_CONNECTIONS_MIN), HTTP_CONNECTIONS_MAX)
     metrics = min(max(limit // 32, HTTP_CONNECTIONS_MIN), HTTP_CONNECTIONS_MAX)
     reserve = INTERNAL_FDS_MAX + http + metrics + incoming_connections_max(limit)
-    return Budget(limit, http, metrics, limit - min(reserve, limit // 2))
+    return DescriptorShares(limit, http, metrics, limit - min(reserve, limit // 2))
 
 
-def budget() -> Budget:
+def budget() -> DescriptorShares:
     """The shares of the limit that this process has now. An operator may change it while the node runs."""
     return split_limit(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
 

@@ -29,7 +29,7 @@ from node.session.interfaces import (
     StepBacklog,
     Write,
 )
-from node.system.file_descriptors import Budget
+from node.system.file_descriptors import DescriptorShares
 from tests.leftovers import nothing_left_of
 from tests.net.loops import LOOPS, run
 from tests.net.recording_server import Server
@@ -212,7 +212,7 @@ async def _reserve_is_kept_from_clients() -> None:
     server = Server()
     await server.start([High(fileno=server.socket.detach())])
     first, second, third = [socket.socket() for _ in range(3)]
-    shares = Budget(999, 8, 8, reserve_from=lowest + 1)
+    shares = DescriptorShares(999, 8, 8, reserve_from=lowest + 1)
     with first, second, third, pytest.MonkeyPatch.context() as patch:
         patch.setattr(acceptor, "budget", lambda: shares)
         first.connect(("127.0.0.1", server.port))

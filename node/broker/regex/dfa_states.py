@@ -41,7 +41,7 @@ class DfaBuilder:
 
     def __init__(self, nfa: Nfa) -> None:
         self._nfa = nfa
-        self._spend_work_budget = _Budget().spend
+        self._spend_work_budget = _WorkLimit().spend
         self._formulas = Formulas(self._spend_work_budget)
         self._lookbehind_index_by_goal = {
             goal: index for index, (_, goal) in enumerate(nfa.lookbehinds.values())
@@ -179,7 +179,7 @@ class DfaBuilder:
         return self._variable_by_thread[node, goal]
 
 
-class _Budget:
+class _WorkLimit:
     """Apart from the builder, because its formulas spend too: a cycle would keep all their tables in memory."""
 
     def __init__(self) -> None:

@@ -14,7 +14,7 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, cast
 
-from node.links.budget import FIRST_READ_BYTES, Budget
+from node.links.budget import FIRST_READ_BYTES, LinkMemory
 from node.links.ends import Message, SourceEvents
 from node.links.link import HELD_BYTES_MAX, MESSAGE_OVERHEAD_BYTES
 from node.links.mqtt.client import MqttClient
@@ -41,7 +41,7 @@ class MqttSource:
     is_limited = False
     wait_reason = ""
 
-    def __init__(self, budget: Budget, notices: Notices) -> None:
+    def __init__(self, budget: LinkMemory, notices: Notices) -> None:
         self.is_consuming = False
         self.inbox: list[Message] = []  # not yet with the link
         self._budget = budget

@@ -29,7 +29,7 @@ from node.management.partial_results import check_shards_reachable
 from node.net.layer import ProtocolFactory
 from node.net.tls.transport import TlsWrapper
 from node.system.cooperative import map_cooperatively, yield_to_loop
-from node.system.file_descriptors import Budget, budget
+from node.system.file_descriptors import DescriptorShares, budget
 
 PROBE_PATHS: Final = frozenset({"/health/live", "/health/ready", "/health/stoppable"})
 STATUS_QUEUES_DEFAULT: Final = 1000
@@ -40,7 +40,7 @@ CLIENT_WAIT_S_MAX: Final = 30.0
 BYTES_PER_S_MIN: Final = 32 << 10
 """So many bytes of a body or an answer make up for a second of waiting."""
 SWEEP_S: Final = 1.0
-CONNECTION_LIMIT_KEY: Final = web.AppKey[Callable[[Budget], int]]("share")
+CONNECTION_LIMIT_KEY: Final = web.AppKey[Callable[[DescriptorShares], int]]("share")
 """Selects an application's connection limit from the file descriptor budget."""
 BODY_BYTES_MAX: Final = 32 << 20
 """Allows for a message published over HTTP, which base64 enlarges by a third."""

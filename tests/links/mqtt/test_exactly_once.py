@@ -8,7 +8,7 @@ import pytest
 
 from node.broker.version import NEWEST
 from node.limits import MQTT_BRIDGE_PACKET_IDS
-from node.links.budget import Budget
+from node.links.budget import LinkMemory
 from node.links.interfaces import State, StopReason
 from node.links.mqtt import settings
 from node.protocols.mqtt.session.delivery.stale_ids import ATTEMPTS_MAX
@@ -223,7 +223,7 @@ def test_a_message_behind_a_refused_one_is_completed():
 def test_a_release_behind_a_large_message_that_has_no_room_is_reached(monkeypatch):
     monkeypatch.setattr(pair, "READ_BYTES_MAX", 50_000)
     sites, sent = Sites(), numbers(8, 100_000)
-    sites.context = sites.a.context(budget=Budget(150_000, lambda _: False))
+    sites.context = sites.a.context(budget=LinkMemory(150_000, lambda _: False))
     sites.start()
     sites.near.publish("t", *sent, qos=2)
     sites.wait(15)

@@ -12,7 +12,7 @@ VOTERS_MIN = 3
 """A group with fewer voters does not survive the loss of one."""
 
 
-class Budget:
+class FaultBudget:
     """One store at a time, and only while every group has enough voters, and will keep them.
 
     Attributes:

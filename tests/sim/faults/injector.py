@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING
 
 from cluster.replication.envelope import Health
 from tests.sim.disk import Copy
-from tests.sim.faults.budget import Budget
+from tests.sim.faults.budget import FaultBudget
 from tests.sim.faults.disks import DiskFaults
 from tests.sim.faults.members import MemberFaults
 from tests.sim.faults.slowness import Slowness
@@ -29,7 +29,7 @@ class Faults:
         self.copies: dict[int, Copy] = {}  # older contents of disks
         self._chance = random.Random(run.seed)  # of what happens in every seed
         self.world.on_damage = self._replace_disk
-        self.budget = Budget(run)
+        self.budget = FaultBudget(run)
         self.members = None if run.has_fixed_members else MemberFaults(self)
         self._disks = None
         self._slowness: Slowness | None = None
