@@ -28,7 +28,7 @@ from node.config.rabbitmq_plugins import running_plugins
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.administration import Administration
-from node.management.alarms import LocalAlarm
+from node.management.alarms.replicas import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.disks import DiskUse, answer_disk_use

@@ -14,7 +14,7 @@ from integration.harness import HOST, Cluster, Node, wait_for
 from integration.links.shovels import WAIT_S_MAX, await_link, fill, shovel
 from integration.nothing_lost import connected
 from node.cli.main import main
-from node.management.link_alarm import STALLED_S_MAX
+from node.management.alarms.links import STALLED_S_MAX
 from node.net.tls.ca import CertificateAuthority
 
 PAGE = Path(__file__).parents[2] / "docs/operations/links.md"

@@ -12,7 +12,7 @@ from node.cli.output import Item, printable, table
 from node.cli.standby_report import role_line
 from node.cli.times import format_span
 from node.cli.waiting import send_and_wait
-from node.management.alarm_table import ALARMS, Severity
+from node.management.alarms.table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50

@@ -10,9 +10,9 @@ from cluster.replication.envelope import Health
 from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
 from node.control.alarms import blocking_shortages
+from node.management.alarms.availability import StallAlarms
+from node.management.alarms.context import ConditionStartTimes
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import ConditionStartTimes
-from node.management.stall_alarms import StallAlarms
 
 LINK_GRACE_MS = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""

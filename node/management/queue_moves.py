@@ -8,9 +8,9 @@ from cluster.roster import node_name_of
 from cluster.types import Query
 from node.control.queue_moves.transfers import Activity, Transfer
 from node.core import NodeCore
-from node.management import membership_alarms
+from node.management.alarms import members as membership_alarms
+from node.management.alarms.context import ConditionStartTimes
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import ConditionStartTimes
 from node.management.queries import Queries
 
 Row = dict[str, Any]

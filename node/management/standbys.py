@@ -8,8 +8,8 @@ from node.broker.metadata.sites import Retirement, Standby
 from node.config.settings import Config
 from node.control.standby_reports import UNSAVED_MS_MAX
 from node.core import NodeCore
+from node.management.alarms.context import ConditionStartTimes
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import ConditionStartTimes
 from node.management.queries import Queries
 
 

@@ -19,7 +19,8 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.version import Capability
 from node.config.settings import Config
 from node.core import NodeCore
-from node.management.alarms import Alarms, LocalAlarm
+from node.management.alarms.members import MembershipAlarms
+from node.management.alarms.replicas import Alarms, LocalAlarm
 from node.management.health import ClusterHealth
 from node.management.interfaces import (
     AlarmStatus,
@@ -32,7 +33,6 @@ from node.management.interfaces import (
     WarningStatus,
 )
 from node.management.members import Members
-from node.management.membership_alarms import MembershipAlarms
 from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas

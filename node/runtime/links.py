@@ -17,7 +17,7 @@ from node.config.link_targets import LinkTargets
 from node.config.settings import Config
 from node.core import NodeCore
 from node.links.manager import TICK_MS, LinkManager, ManagerOptions, Report
-from node.management.link_alarm import stalled_text
+from node.management.alarms.links import stalled_text
 from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
 from node.runtime.protocols import internal_session_factory

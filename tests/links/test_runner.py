@@ -9,7 +9,7 @@ from cluster.rate_limited_log import WARNINGS_MAX
 from cluster.types import METADATA_GROUP
 from node.broker.metadata.records import LinkAction
 from node.config.settings import Config
-from node.management.link_alarm import STALLED_S_MAX
+from node.management.alarms.links import STALLED_S_MAX
 from node.management.links import LinkChanges
 from node.runtime import links
 from tests.links.pair import Network

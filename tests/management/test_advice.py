@@ -11,7 +11,8 @@ from cluster.membership import roster_changes
 from cluster.replication.envelope import Health
 from cluster.roster import Profile, State
 from node.cli.status import render
-from node.management import alarms, membership_alarms
+from node.management.alarms import members as membership_alarms
+from node.management.alarms import replicas as alarms
 from node.protocols.amqp091.wire.methods import QueueDelete
 from tests.management.advice import advice_of, command_in, named_after
 from tests.management.api.simulated import apis_of

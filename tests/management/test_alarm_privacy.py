@@ -7,11 +7,11 @@ from unittest.mock import MagicMock
 
 import pytest
 
-from node.management.alarm_privacy import with_visible_alarms
-from node.management.alarms import Alarms
-from node.management.disk_advice import _KINDS, DiskAdvice
+from node.management.alarms.disk_advice import _KINDS, DiskAdvice
+from node.management.alarms.legacy import with_visible_alarms
+from node.management.alarms.links import stalled_text
+from node.management.alarms.replicas import Alarms
 from node.management.interfaces import AlarmStatus
-from node.management.link_alarm import stalled_text
 from node.management.memory_holders import HolderUsage
 from node.sizes import Holder
 from tests.management.api.client import ApiDriver

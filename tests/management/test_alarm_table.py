@@ -3,7 +3,7 @@
 import re
 from pathlib import Path
 
-from node.management.alarm_table import ALARMS, Severity
+from node.management.alarms.table import ALARMS, Severity
 from tests.compatibility import declared
 
 ROOT = Path(__file__).parents[2]

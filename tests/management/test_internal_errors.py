@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.management import alarms
+from node.management.alarms import replicas as alarms
 from node.session.pending_requests import Task
 from tests.management.api.simulated import apis_of
 from tests.management.watched import Watched

@@ -8,7 +8,7 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.roster import Profile
-from node.management import membership_alarms
+from node.management.alarms import members as membership_alarms
 from tests.management.watched import Watched
 from tests.sim.limits import Limits
 

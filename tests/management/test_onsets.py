@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import Any, cast
 
-from node.management.onsets import ConditionStartTimes
+from node.management.alarms.context import ConditionStartTimes
 
 
 def test_condition_keeps_its_date_until_a_round_misses_it() -> None:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from node.management.alarms import LEADERLESS_MS_MAX, SKEW_DURATION_MS_MAX, Alarms
+from node.management.alarms.replicas import LEADERLESS_MS_MAX, SKEW_DURATION_MS_MAX, Alarms
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import BAD_CREDENTIALS, NOT_LOOPBACK
 from tests.management.simulated_status import HOUR, DamagedMessage, status_of

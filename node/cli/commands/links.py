@@ -8,7 +8,7 @@ from node.cli.commands.new_links import COMPONENT_BY_KIND, add_create_commands, 
 from node.cli.http_client import RequestError
 from node.cli.listing import list_entities
 from node.cli.output import Item, print_line, print_note, show_item, show_json, show_list
-from node.management.link_alarm import is_stalled
+from node.management.alarms.links import is_stalled
 
 _COLUMNS = {
     "LINK": "name",

@@ -7,8 +7,8 @@ from typing import Final
 
 from node.links.interfaces import State
 from node.links.manager import LinkManager
+from node.management.alarms.links import is_stalled
 from node.management.interfaces import Metric, samples_by_label
-from node.management.link_alarm import is_stalled
 from node.management.metrics.exposition import Column, Parts, label, series
 from node.session.clients.client import Row
 

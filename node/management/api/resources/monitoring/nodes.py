@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 from cluster.roster import node_name_of
-from node.management.alarm_privacy import with_visible_alarms
+from node.management.alarms.legacy import with_visible_alarms
 from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.rate_details import SampleRange

@@ -6,8 +6,8 @@ from cluster.membership.stall_detector import LATE_MS
 from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.replication.envelope import Health, HealthReport
 from cluster.roster import node_name_of
+from node.management.alarms.context import ConditionStartTimes
 from node.management.interfaces import AlarmStatus
-from node.management.onsets import ConditionStartTimes
 
 REPORT_AGE_MS_MAX = 60_000
 """A starved node is seldom in contact, so its last report counts for so long."""

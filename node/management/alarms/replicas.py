@@ -11,8 +11,8 @@ from cluster.replication.envelope import Health
 from cluster.timeouts import FAILOVER_MS_MAX
 from cluster.types import METADATA_GROUP
 from node.core import NodeCore
-from node.management.dedup_alarm import early_eviction_text
-from node.management.disk_advice import DiskAdvice
+from node.management.alarms.clients import early_eviction_text
+from node.management.alarms.disk_advice import DiskAdvice
 from node.management.health import ClusterHealth
 from node.management.interfaces import AlarmStatus
 
