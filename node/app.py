@@ -28,7 +28,8 @@ from node.config.rabbitmq_plugins import running_plugins
 from node.config.settings import Config, ConfigError
 from node.control.processes import ProcessReconciler
 from node.management.administration import Administration
-from node.management.alarms.replicas import LocalAlarm
+from node.management.alarms.finding import Text
+from node.management.alarms.table import LocalAlarm
 from node.management.api.request import ManagedNode, OpenPort
 from node.management.backups import Backups
 from node.management.disks import DiskUse, answer_disk_use
@@ -178,9 +179,7 @@ class Node:
         try:
             await self._run()
         except MemoryError as error:  # once the node runs, `_fail` gets it
-            raise StartupError(
-                f"{self._out_of_memory.fail(lambda: '')}: give the node more memory"
-            ) from error
+            raise StartupError(f"{self._out_of_memory.fail(Text)}: give the node more memory") from error
         finally:
             self._out_of_memory.close()
 

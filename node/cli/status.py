@@ -8,11 +8,11 @@ from typing import cast
 
 from node.cli.api_client import DEFAULT_URL, URL_VARIABLE
 from node.cli.http_client import RequestError, Target, Unavailable, send_request
+from node.cli.mild_alarms import MILD_ALARMS
 from node.cli.output import Item, printable, table
 from node.cli.standby_report import role_line
 from node.cli.times import format_span
 from node.cli.waiting import send_and_wait
-from node.management.alarms.table import ALARMS, Severity
 
 TIMEOUT_S = 10.0
 QUEUES_SHOWN_MAX = 50
@@ -179,7 +179,7 @@ def _alarm_section(status: Json) -> list[str]:
     alarms = _list_field(status, "alarms")
     if not alarms:
         return down or ["no alarms"]
-    mild = [each for each in alarms if ALARMS.get(str(each["name"]), Severity.CRITICAL) != Severity.CRITICAL]
+    mild = [each for each in alarms if each["name"] in MILD_ALARMS]
     critical = [each for each in alarms if each not in mild]
     return [*([] if critical else down), "alarms", *_alarm_lines(critical + mild)]
 

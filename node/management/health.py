@@ -1,21 +1,20 @@
-"""Describes the cluster's health for operators: readiness, whether this node may stop, and alarms about peers."""
+"""Describes the cluster's health for operators: readiness, whether this node may stop, and which nodes stall."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Mapping
 
 from cluster.membership.availability import Readiness
 from cluster.membership.manager import MembershipManager
 from cluster.membership.outage import Outage, collapse_process_names
+from cluster.membership.stall_detector import LATE_MS
 from cluster.multiraft.health_monitor import HealthMonitor
-from cluster.replication.envelope import Health
+from cluster.replication.envelope import Health, HealthReport
 from cluster.replication.group import Handle
 from cluster.roster import State, node_name_of
-from node.control.alarms import blocking_shortages
-from node.management.alarms.availability import StallAlarms
-from node.management.alarms.context import ConditionStartTimes
-from node.management.interfaces import AlarmStatus
 
 LINK_GRACE_MS = 30_000
 """The links of a node that joins or leaves come and go at different times. Only after so long is one broken."""
+REPORT_AGE_MS_MAX = 60_000
+"""A starved node is seldom in contact, so its last report counts for so long."""
 
 
 def own_processes(membership: MembershipManager) -> list[int]:
@@ -45,10 +44,6 @@ class ClusterHealth:
         self._membership = membership
         self._handles = handles
         self._names = names
-        self.onsets = ConditionStartTimes(health.clock)
-        self.stalls = StallAlarms(
-            health, names, self.onsets, can_drain=lambda nodes: self.outage().can_drain(nodes)
-        )
 
     @property
     def is_established(self) -> bool:
@@ -65,12 +60,16 @@ class ClusterHealth:
 
     def unready_reason(self) -> str | None:
         """None if this node can serve clients; else the reason, phrased to follow "this node"."""
-        if reason := self.stalls.unready_reason():
-            return reason
+        detector = self._health.detector
+        is_isolated = self._health.availability.readiness.is_cut_off and self.is_isolated_by_stall
+        if is_isolated or detector.is_stuck(detector.node):
+            return (
+                "is starved of processor time" if Health.STARVED in detector.health else "has a stalled disk"
+            )
         if self._health.availability.readiness is Readiness.SERVING:
             return None
         if not self._health.availability.has_majority:
-            return f"has no majority: it does not reach {self._join_names(self._unreachable())}"
+            return f"has no majority: it does not reach {self.join_names(self.unreachable())}"
         groups = ", ".join(map(str, sorted(self._health.leases.lapsed)))
         if not groups and self._health.availability.readiness is Readiness.NO_LEADER:
             return "has no lease on the metadata: it lags behind the others, or they lack a leader"
@@ -87,7 +86,7 @@ class ClusterHealth:
         }
         if not groups:
             return None
-        causes = [f"{self._names[node]} is away" for node in self._unreachable()]
+        causes = [f"{self._names[node]} is away" for node in self.unreachable()]
         causes += [
             f"{self._names[node]} recovers its data"
             for node in self._health.detector.contacts
@@ -104,74 +103,48 @@ class ClusterHealth:
     def partitions(self) -> list[str]:
         """The nodes that are alive and that this one does not reach."""
         own = self._membership.node
-        return [self._names[a if b == own else b] for a, b in self._broken_links() if own in (a, b)]
+        return [self._names[a if b == own else b] for a, b in self.broken_links() if own in (a, b)]
 
-    def _broken_links(self) -> dict[tuple[int, int], int]:
+    def broken_links(self) -> dict[tuple[int, int], int]:
         active = set(self._membership.roster.ids(State.ACTIVE))
         return {
             pair: since_ms
             for pair, since_ms in self._health.detector.broken.items()
             if active.issuperset(pair) or self._health.clock.now_ms - since_ms > LINK_GRACE_MS
-            if not any(map(self.stalls.was_recently_stalled, pair))
+            if not any(map(self.was_recently_stalled, pair))
         }
 
-    def alarms(self) -> Iterator[AlarmStatus]:
-        yield from self.stalls.active()
-        if self.is_established and not self.stalls.explains_isolation:
-            yield from self._readiness_alarms()
-        if broken := self._broken_links():
-            links = ", ".join([f"{self._names[a]} and {self._names[b]}" for a, b in broken])
-            text = f"nodes are alive but do not reach each other: {links}; check the network and DNS"
-            yield AlarmStatus("partition", text, min(broken.values()))
-        if short := self._peer_shortage_text(Health.LOW_ON_DISK, "disk space"):
-            yield self.onsets.alarm("peer_disk", short)
-        if short := self._peer_shortage_text(Health.LOW_ON_MEMORY, "memory"):
-            yield self.onsets.alarm("peer_memory", short)
+    @property
+    def is_isolated_by_stall(self) -> bool:
+        """Whether it is this node's own slowness if it lacks contacts and leaders: a majority is still heard."""
+        detector = self._health.detector
+        if Health.STALLED in detector.health:
+            return True
+        return Health.STARVED in detector.health and self._health.usual_ms() is not None
 
-    def _readiness_alarms(self) -> Iterator[AlarmStatus]:
-        availability = self._health.availability
-        text = f"this node {self.unready_reason()}; it disconnects its clients"
-        if availability.readiness is Readiness.NO_MAJORITY:
-            yield AlarmStatus(
-                "no_majority", f"{text}; {self._recovery_advice()}", availability.since_ms, self.down()
-            )
-        elif availability.readiness is Readiness.NO_LEADER:
-            yield AlarmStatus("cut_off", f"{text}; {self._recovery_advice()}", availability.since_ms)
+    def is_starved(self, node: int) -> bool:
+        """Whether a node that is not in contact may still run."""
+        report = self.reports().get(node)
+        return report is not None and Health.STARVED in report.health
 
-    def _recovery_advice(self) -> str:
-        """What lets this node serve again. Peers that others still reach need no start."""
-        outage = self.outage()
-        if running := [node for node in self._unreachable() if node not in outage.down]:
-            return f"repair its links to {self._join_names(running)}"
-        if not self._health.availability.has_majority and (remedy := outage.remedy()):
-            return remedy
-        if Health.LOW_ON_DISK in self._health.shortage:
-            return "make room on its disk"
-        return "wait until it has caught up"
+    def was_recently_stalled(self, node: int) -> bool:
+        """Whether a node has been behind lately. Then its links seem broken, and its clock seems wrong."""
+        report = self.reports().get(node)
+        return report is not None and (report.pause_ms >= LATE_MS or Health.STARVED in report.health)
 
-    def _peer_shortage_text(self, resource: Health, name: str) -> str | None:
-        """The text of the alarm, if it is active."""
-        shortages = self._health.detector.shortages()
-        nodes = [node for node, shortage in shortages.items() if shortage & resource]
-        if not nodes:
-            return None
-        blocking = blocking_shortages(self._health, self._membership)
-        if needed := [node for node in nodes if resource in blocking.get(node, Health(0))]:
-            text = f"publishers are blocked because {name} is low on {self._join_names(needed)}: "
-            if resource == Health.LOW_ON_DISK:
-                text += (
-                    "consume or purge messages, or add disk space there; the alarm there names the streams and "
-                    "retained messages that take space"
-                )
-            else:
-                text += "follow the alarm there, which names what holds it, or add memory there"
-        else:
-            text = (
-                f"{name} is low on {self._join_names(nodes)}, and the shards do without it: add {name} there"
-            )
-        return text
+    def reports(self) -> dict[int, HealthReport]:
+        """This node's own state, and the last report of each peer that may still run."""
+        detector = self._health.detector
+        own = HealthReport(0, (), detector.health, (), detector.write_ms, detector.pause_ms)
+        return {detector.node: own} | {
+            node: peer.report
+            for node, peer in detector.peers.items()
+            if peer.report is not None
+            and not peer.ended
+            and self._health.clock.now_ms - peer.heard_ms <= REPORT_AGE_MS_MAX
+        }
 
-    def _unreachable(self) -> list[int]:
+    def unreachable(self) -> list[int]:
         contacts = self._health.detector.contacts
         return [
             node
@@ -182,5 +155,5 @@ class ClusterHealth:
     def _is_joining(self, node: int) -> bool:
         return self._membership.roster.members[node].state is State.JOINING
 
-    def _join_names(self, nodes: Iterable[int]) -> str:
+    def join_names(self, nodes: Iterable[int]) -> str:
         return ", ".join(collapse_process_names([self._names[node] for node in nodes]))

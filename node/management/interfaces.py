@@ -10,6 +10,7 @@ from typing import Any, Literal, NamedTuple, Protocol
 
 from cluster.replication.histogram import Histogram
 from node.broker.metadata.changes import Parts
+from node.management.alarms.finding import Subject
 from node.session.access.remote_grant import RemoteGrant
 from node.session.access.token_scopes import Grant, Identity
 
@@ -148,6 +149,7 @@ class AlarmStatus:
     text: str
     since_ms: int
     down: tuple[str, ...] = ()
+    subjects: tuple[Subject, ...] = ()  # only for `with_visible_alarms`, through which each answer must go
 
 
 @dataclass(slots=True, frozen=True)

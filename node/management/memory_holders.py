@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 from cluster.types import Query
 from node.control.memory_survey import Survey
 from node.core import NodeCore
+from node.management.alarms.finding import Finding, Text, join_with_commas, mention
 from node.management.interfaces import Metric
 from node.sizes import Holder
 from node.system import memory
@@ -93,12 +94,13 @@ class HolderUsage(NamedTuple):
     queue: str | None = None
     queue_bytes: int = 0
 
-    def __str__(self) -> str:
+    def describe(self) -> Text:
         text = f"{self.name} ({_format_mib(self.bytes)}"
         if self.queue is None or self.vhost is None:
-            return f"{text})"
+            return Text(f"{text})")
         where = f"queue {self.queue[:NAME_SIZE_MAX]!r} of vhost {self.vhost[:NAME_SIZE_MAX]!r}"
-        return f"{text}, {self.queue_bytes * 100 // self.bytes} % of it in {where})"
+        text += f", {self.queue_bytes * 100 // self.bytes} % of it in "
+        return text + mention("queue", where, vhost=self.vhost, name=self.queue) + ")"
 
 
 class MemoryStatus(NamedTuple):
@@ -126,13 +128,13 @@ class MemoryStatus(NamedTuple):
             if each.bytes * LISTED_SIZE_RATIO_MAX >= self.holders[0].bytes
         ]
 
-    def holders_text(self) -> str:
+    def holders_text(self) -> Text:
         """It follows "most is held by"."""
         rest = (
             f"the program takes {_format_mib(self.program_bytes)}, and "
             f"{_format_mib(self.unexplained_bytes)} are unexplained"
         )
-        return f"{', '.join(map(str, self.largest))}; {rest}"
+        return join_with_commas([each.describe() for each in self.largest]) + f"; {rest}"
 
     def advice(self) -> str:
         advice = [each.advice for each in self.largest]
@@ -214,21 +216,20 @@ class MemoryHolders:
             [({"holder": holder}, size_bytes) for holder, size_bytes in sizes.items()],
         )
 
-    def alarm(self, shortage: str) -> str:
-        """The text of the memory alarm, which begins with `shortage`."""
+    def alarm(self, shortage: str) -> Finding:
+        """The memory alarm, which begins with `shortage`."""
         self.refresh()
         if self.last is None:
-            return (
-                f"{shortage}; the node is still counting what holds it, see `warren status`; {GENERAL_ADVICE}"
-            )
-        return f"{shortage}; most is held by {self.last.holders_text()}; {self.last.advice()}"
+            problem = f"{shortage}; the node is still counting what holds it, see `warren status`;"
+            return Finding(problem, GENERAL_ADVICE)
+        return Finding(f"{shortage}; most is held by " + self.last.holders_text() + ";", self.last.advice())
 
-    def recent(self) -> str:
+    def recent(self) -> Text:
         """What holds most, by the last survey."""
         self.refresh()
-        return "what the node is still counting" if self.last is None else self.last.holders_text()
+        return Text("what the node is still counting") if self.last is None else self.last.holders_text()
 
-    def present(self) -> str:
+    def present(self) -> Text:
         """Like `recent`, after a survey without pauses, if there is memory left for one."""
         with suppress(OSError, MemoryError):
             for _ in self._survey_steps():

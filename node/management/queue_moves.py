@@ -8,9 +8,6 @@ from cluster.roster import node_name_of
 from cluster.types import Query
 from node.control.queue_moves.transfers import Activity, Transfer
 from node.core import NodeCore
-from node.management.alarms import members as membership_alarms
-from node.management.alarms.context import ConditionStartTimes
-from node.management.interfaces import AlarmStatus
 from node.management.queries import Queries
 
 Row = dict[str, Any]
@@ -31,9 +28,6 @@ WAIT_REASONS: Final = {
 }
 """Phrased to follow "waiting because"."""
 QUEUED_REASON: Final = "other queues of its shard are copied first"
-_STUCK_MOVE_ADVICE: Final = (
-    "`warren nodes` names the queue, and `warren queues move QUEUE --cancel` ends its move"
-)
 NO_LEADER_REASON: Final = "no leader of its shard answers"
 
 
@@ -75,24 +69,6 @@ async def describe_moves(core: NodeCore, queries: Queries, uids: Iterable[int]) 
     ]
 
 
-def stuck_move_alarms(core: NodeCore, onsets: ConditionStartTimes) -> Iterator[AlarmStatus]:
-    """An alarm for the oldest of those that this node leads."""
-    stuck = []
-    for transfer in core.loops.moves.transfers.running.values():
-        if transfer.activity is Activity.AWAITS_GROUP:
-            continue  # the copy of another queue may take hours, and has its own alarm
-        plan, waits_for = transfer.plan, _progress(core, transfer)["waits_for"]
-        since_ms = onsets.note("queue move", plan.id, transfer.sender.copied_bytes)
-        limit_ms = (
-            membership_alarms.MOVE_WAITING_MS_MAX if waits_for else membership_alarms.MOVE_STALLED_MS_MAX
-        )
-        if core.host.clock.now_ms - since_ms > limit_ms:
-            state = f"waits because {waits_for}" if waits_for else "makes no progress"
-            stuck.append((since_ms, f"the move of a queue from shard {plan.source} to {plan.target} {state}"))
-    for since_ms, text in sorted(stuck)[:1]:
-        yield AlarmStatus("move_stuck", f"{text}; {_STUCK_MOVE_ADVICE}", since_ms)
-
-
 def _waiting_row(waits_for: str) -> Row:
     return {"state": "waiting", "percent": None, "copied_bytes": None, "waits_for": waits_for}
 
@@ -102,12 +78,12 @@ def _progress_rows(core: NodeCore) -> Iterator[tuple[int, Row]]:
     busy = {transfer.plan.source for transfer in running.values()}
     for uid, plan in list(core.metadata.moves.plans.items()):
         if uid in running and running[uid].plan.id == plan.id:
-            yield plan.id, _progress(core, running[uid])
+            yield plan.id, progress_of(core, running[uid])
         elif plan.source in busy:
             yield plan.id, _waiting_row(QUEUED_REASON)
 
 
-def _progress(core: NodeCore, transfer: Transfer) -> Row:
+def progress_of(core: NodeCore, transfer: Transfer) -> Row:
     detector, target = core.host.health.detector, core.host.handles.get(transfer.plan.target)
     down = sorted({node_name_of(core.names[node]) for node in detector.peers.keys() - set(detector.contacts)})
     waits_for = WAIT_REASONS[transfer.activity].format(

@@ -7,6 +7,7 @@ from typing import Any, NamedTuple
 
 from cluster.roster import node_name_of
 from cluster.types import Query
+from node.management.alarms.finding import Finding
 from node.management.interfaces import Metric
 from node.management.processes import by_node
 from node.management.queries import Queries, read_row
@@ -48,14 +49,17 @@ class ScrubStatus(NamedTuple):
         ended = time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(self.ended_ms / 1000))
         return f"the scrub that ended at {ended} has found {self.outcome}"
 
-    def damage_alarm(self) -> str | None:
-        return f"{self._findings_text}: {self.damage}" if self.unrepaired else None
+    def damage_alarm(self) -> Finding | None:
+        return Finding(f"{self._findings_text}:", str(self.damage)) if self.unrepaired else None
 
-    def scrub_alarm(self) -> str | None:
+    def scrub_alarm(self) -> Finding | None:
         if self.error:
-            return f"the scrub cannot go on ({self.error}): mend that, and run `warren disks scrub`"
+            return Finding(
+                f"the scrub cannot go on ({self.error}):", "mend that, and run `warren disks scrub`"
+            )
         if self.found and not self.unrepaired:
-            return f"{self._findings_text}: check the disk, and run `warren disks scrub`; a clean pass ends this alarm"
+            remedy = "check the disk, and run `warren disks scrub`; a clean pass ends this alarm"
+            return Finding(f"{self._findings_text}:", remedy)
         return None
 
     def metrics(self) -> list[Metric]:

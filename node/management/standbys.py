@@ -8,8 +8,7 @@ from node.broker.metadata.sites import Retirement, Standby
 from node.config.settings import Config
 from node.control.standby_reports import UNSAVED_MS_MAX
 from node.core import NodeCore
-from node.management.alarms.context import ConditionStartTimes
-from node.management.interfaces import AlarmStatus
+from node.management.alarms.finding import Finding
 from node.management.queries import Queries
 
 
@@ -39,12 +38,11 @@ async def share_instants(queries: Queries, core: NodeCore) -> None:
 
 
 class StandbyStatus:
-    def __init__(self, config: Config, core: NodeCore, onsets: ConditionStartTimes, cluster_id: str) -> None:
+    def __init__(self, config: Config, core: NodeCore, cluster_id: str) -> None:
         """`cluster_id` is that of backups and rounds. Clients see only a hash of it."""
         self._cluster_id = cluster_id
         self._config = config
         self._core = core
-        self._start_times = onsets
         self._started_ms = core.now_ms()
 
     def describe(self) -> dict[str, Any]:
@@ -72,33 +70,34 @@ class StandbyStatus:
             "replicas": replicas,
         }
 
-    def alarms(self) -> Iterator[AlarmStatus]:
-        """A retired cluster expects no more reports."""
+    def check_retirement(self) -> Iterator[Finding]:
         if (retirement := self._core.metadata.standbys.retirement) is not None:
-            text = f"this cluster {retirement.text}: {_retirement_advice(retirement)}"
-            yield AlarmStatus("retired", text, retirement.since_ms)
-        elif old := [each for each in self._core.standby_reports.standbys() if self._is_too_old(each)]:
+            problem = f"this cluster {retirement.text}:"
+            yield Finding(problem, _retirement_advice(retirement), retirement.since_ms)
+
+    def check_ages(self) -> Iterator[Finding]:
+        """A retired cluster expects no more reports."""
+        old = [each for each in self._core.standby_reports.standbys() if self._is_too_old(each)]
+        if old and self._core.metadata.standbys.retirement is None:
             ages = ", ".join([f"{each.name!r} is over {each.age_ms_max // 1000} s behind" for each in old])
-            text = (
-                f"the standby {ages}: `warren standby status` there says why; "
-                f"if it is gone for good, run `warren standby forget {old[0].name}`"
-            )
-            yield AlarmStatus(
-                "standby_behind", text, min([each.instant_ms + each.age_ms_max for each in old])
+            yield Finding(
+                f"the standby {ages}:",
+                "`warren standby status` there says why; "
+                f"if it is gone for good, run `warren standby forget {old[0].name}`",
+                min([each.instant_ms + each.age_ms_max for each in old]),
             )
 
-    def promotion_alarms(self) -> Iterator[AlarmStatus]:
+    def check_copies(self) -> Iterator[Finding]:
         """A promoted cluster begins as the one node that had the copy."""
         if self._core.metadata.standbys.predecessor is None:
             return
         replicas = self._replicas()
         if lacking := replicas["groups"] - replicas["groups_complete"]:
-            text = (
+            yield Finding(
                 f"this cluster was promoted, and {lacking} of {replicas['groups']} groups have as few as "
-                f"{replicas['least']} of their {replicas['wanted']} replicas, so a lost disk can lose messages: "
-                "keep all nodes running until they have copied them"
+                f"{replicas['least']} of their {replicas['wanted']} replicas, so a lost disk can lose messages:",
+                "keep all nodes running until they have copied them",
             )
-            yield self._start_times.alarm("few_replicas", text)
 
     def _replicas(self) -> dict[str, int]:
         """The nodes in `peers` count before they have joined."""

@@ -19,13 +19,15 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.version import Capability
 from node.config.settings import Config
 from node.core import NodeCore
-from node.management.alarms.members import MembershipAlarms
-from node.management.alarms.replicas import Alarms, LocalAlarm
+from node.management.alarms.context import AlarmContext, ConditionStartTimes
+from node.management.alarms.replicas import describe_divergence
+from node.management.alarms.table import LocalAlarm, poll_alarms
 from node.management.health import ClusterHealth
 from node.management.interfaces import (
     AlarmStatus,
     HistogramMetric,
     Metric,
+    MoveStatus,
     NodeStatus,
     QueueStatus,
     ReplicaStatus,
@@ -37,7 +39,6 @@ from node.management.memory_holders import MemoryHolders, MemoryUse
 from node.management.metrics.core import CoreMetrics
 from node.management.processes import fold_replicas
 from node.management.queries import read_row
-from node.management.queue_moves import stuck_move_alarms
 from node.management.queue_order import first_queues
 from node.management.scrubs import Scrub, ScrubStatus, fold_scrubs
 from node.management.standbys import StandbyStatus, share_instants
@@ -118,11 +119,9 @@ class CoreStatus:
         self._health = ClusterHealth(
             core.host.health, core.host.membership, core.host.handles, self._member_names, refusals
         )
-        self._alarms = Alarms(core, self._member_names, self._health, local_alarms)
-        self._membership_alarms = MembershipAlarms(
-            core.host.membership, core.host.health, self._members, self._health
-        )
-        self._standbys = StandbyStatus(config, core, self._health.onsets, cluster_id)
+        self._local_alarms = local_alarms
+        self._onsets = ConditionStartTimes(core.host.clock)
+        self._standbys = StandbyStatus(config, core, cluster_id)
         self.serving = False
         stats.queries.serve(
             LogSizes, lambda query: [(gid, log_bytes(gid)) for gid in query.shards if gid in core.shards]
@@ -216,15 +215,14 @@ class CoreStatus:
         return ReplicaStatus(name, "voter" if is_voter else "learner", lag, is_up)
 
     def alarms(self) -> list[AlarmStatus]:
-        self._health.onsets.begin_round()
-        alarms = [*self._alarms.active(), *self._membership_alarms.active(), *self._standbys.alarms()]
-        alarms += stuck_move_alarms(self._core, self._health.onsets)
-        if all(alarm.name != "few_replicas" for alarm in alarms):
-            alarms += self._standbys.promotion_alarms()
-        return sorted(alarms, key=lambda alarm: alarm.name != "nodes_down")  # a cause before its effects
+        return poll_alarms(self._alarm_context(self._members.moves()), self._local_alarms)
 
     def format_divergence(self, divergence: Divergence) -> str:
-        return self._alarms.format_divergence(divergence)
+        return describe_divergence(self._alarm_context(()), divergence).text.full
+
+    def _alarm_context(self, moves: Sequence[MoveStatus]) -> AlarmContext:
+        core = self._core
+        return AlarmContext(core, self._health, self._standbys, self._onsets, moves, core.host.clock.now_ms)
 
     def attention(self) -> dict[str, Any]:
         """This node's alarms, partitions and lagging replicas, for its row in `/api/nodes`."""

@@ -19,6 +19,7 @@ from cluster.transport.join import JOIN_UNSUPPORTED_TEXT, JoinReply
 from cluster.transport.seeds import NO_ADDRESS_TEXT, NO_ANSWER_TEXT, Answers, Seed, Seeds
 from node.config.addresses import Address
 from node.config.settings import Config
+from node.management.alarms.finding import Finding
 from node.runtime.address_book import advertised_address, is_loopback, source_ip
 from node.runtime.local_roster import LocalRoster
 from node.storage.data_directory import DirectoryHistory
@@ -262,7 +263,7 @@ class Discoverer:
         return f"waits for {self._local.name_of(1)} to bootstrap the cluster"
 
 
-def no_seeds_alarm(config: Config, roster: Roster) -> str | None:
+def no_seeds_alarm(config: Config, roster: Roster) -> Finding | None:
     """For a member that would ask no other node after losing its disk, and so bootstrap a second cluster."""
     if len(config.peers) > 1 or config.standby_of or not config.may_bootstrap:
         return None
@@ -272,10 +273,9 @@ def no_seeds_alarm(config: Config, roster: Roster) -> str | None:
     ]
     if not others or not own.issuperset(config.seeds):
         return None
-    return (
-        f"{config.name} would create a second cluster if it lost its disk: {'remove peers, ' if config.peers else ''}"
-        f'set seeds = "{",".join(others[:LOGGED_SEEDS_MAX])}", and restart it'
-    )
+    remedy = f'set seeds = "{",".join(others[:LOGGED_SEEDS_MAX])}", and restart it'
+    problem = f"{config.name} would create a second cluster if it lost its disk:"
+    return Finding(problem, f"remove peers, {remedy}" if config.peers else remedy)
 
 
 def own_profile(config: Config, address: Address, store: str) -> Profile:

@@ -17,7 +17,8 @@ from node.config.link_targets import LinkTargets
 from node.config.settings import Config
 from node.core import NodeCore
 from node.links.manager import TICK_MS, LinkManager, ManagerOptions, Report
-from node.management.alarms.links import stalled_text
+from node.management.alarms.finding import Finding
+from node.management.alarms.links import check_links
 from node.net.listener import Listener
 from node.net.outbound.dialer import NetworkDialer
 from node.runtime.protocols import internal_session_factory
@@ -58,7 +59,7 @@ class LinkRunner:
         self._faults = core.frontend.context.faults
         self._is_running = False
         self._alarm_ticks = count(step=TICK_MS)
-        self.alarm: str | None = None
+        self.alarm: Finding | None = None
         self.manager = LinkManager(core, self._dialer, options, self._log)
 
     def start(self) -> None:
@@ -89,7 +90,7 @@ class LinkRunner:
         self._dialer.close()
 
     def _check_alarm(self) -> None:
-        self.alarm = stalled_text(self.manager.rows())
+        self.alarm = check_links(self.manager.rows())
 
     def _abort(self) -> None:
         self._is_running = False

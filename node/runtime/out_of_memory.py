@@ -13,10 +13,12 @@ import logging
 import os
 import time
 from collections.abc import Callable
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
+from node.management.alarms.finding import Finding, Text
+from node.management.alarms.privacy import read_text
 from node.session.flow_control.charges import LINK
 from node.session.flow_control.memory_guard import MemoryGuard
 from node.system.memory import oom_kills
@@ -43,7 +45,7 @@ class _Marker:
     boot: str = ""
     kills: int = 0
     cause: str = ""
-    holders: str = ""
+    holders: Text = field(default_factory=Text)
     ends: int = 0
 
 
@@ -64,61 +66,60 @@ class OomRecovery:
         self._marker = _Marker(boot, count, ends=last.ends + 1 if cause else 0)
         self._hold_s = min(HOLD_S_MIN << min(last.ends, HOLD_S_MAX), HOLD_S_MAX)
         self._hold_until_s: float | None = None  # of the hold
-        self._last_crash_text = f"the last process of this node {cause}" if cause else ""
+        self._last_crash_text: Text | None = None
         if cause:
-            self._last_crash_text += f", {self._marker.ends} times in a row" * (last.ends > 0)
-            self._last_crash_text += f"; most was held by {last.holders}" * bool(last.holders)
-            logger.warning("%s", self._last_crash_text)
+            relapses = f", {self._marker.ends} times in a row" * (last.ends > 0)
+            held = "; most was held by " * bool(last.holders.full) + last.holders
+            self._last_crash_text = f"the last process of this node {cause}{relapses}" + held
+            logger.warning("%s", self._last_crash_text.full)
         self.write()
 
     def serve(self) -> None:
         """Call this when the node takes clients: the time of the hold counts from then."""
         self._hold_until_s = self._clock() + self._hold_s
 
-    def alarm(self, holders: Callable[[], str]) -> str | None:
+    def alarm(self, holders: Callable[[], Text]) -> Finding | None:
         if not self._last_crash_text:
             return None
-        return (
-            f"{self._last_crash_text}; most is now held by {holders()}. Its links wait, and "
-            "the readers of streams get one "
-            f"message at a time, for {self._hold_s} s and until it has room: pause or delete what holds most, "
-            "or give the node more memory"
-        )
+        problem = self._last_crash_text + "; most is now held by " + holders()
+        problem += ". Its links wait, and the readers of streams get one message at a time, "
+        problem += f"for {self._hold_s} s and until it has room:"
+        return Finding(problem, "pause or delete what holds most, or give the node more memory")
 
-    def poll(self, guard: MemoryGuard, holders: str | None) -> bool:
+    def poll(self, guard: MemoryGuard, holders: Text | None) -> bool:
         """Call this after each measurement, with `holders` during a memory alarm. True: the note needs a `write`."""
         before, past_s = (
             self._marker,
             -1 if self._hold_until_s is None else self._clock() - self._hold_until_s,
         )
         if self._last_crash_text and past_s >= 0 and guard.available(LINK):
-            self._last_crash_text, self._hold_until_s, past_s = "", self._clock(), 0
+            self._last_crash_text, self._hold_until_s, past_s = None, self._clock(), 0
         guard.is_recovering_from_oom = bool(self._last_crash_text)
         if before.cause != CAUSE_ALLOCATION_FAILED:
             ends = 0 if past_s >= STABLE_S and not self._last_crash_text else before.ends
-            self._marker = replace(
-                before, cause="" if holders is None else CAUSE_MEMORY_ALARM, holders=holders or "", ends=ends
-            )
+            cause = "" if holders is None else CAUSE_MEMORY_ALARM
+            self._marker = replace(before, cause=cause, holders=holders or Text(), ends=ends)
         return self._marker != before
 
-    def fail(self, holders: Callable[[], str]) -> str:
+    def fail(self, holders: Callable[[], Text]) -> str:
         """An allocation has failed, and the process ends. Returns the cause, for the log."""
         self._marker = replace(self._marker, cause=CAUSE_ALLOCATION_FAILED)
         self.write()
         with contextlib.suppress(MemoryError):
             self._marker = replace(self._marker, holders=holders())
             self.write()
-        held = f"; most is held by {self._marker.holders}" * bool(self._marker.holders)
+        held = f"; most is held by {self._marker.holders.full}" * bool(self._marker.holders.full)
         return f"out of memory{held}; the next start holds back links and the readers of streams"
 
     def write(self) -> None:
         """It may wait for the disk. A node runs without its note, too."""
+        marker = self._marker
+        fields = asdict(marker) | {"holders": marker.holders.full, "subjects": marker.holders.subjects}
+        note = json.dumps(fields, ensure_ascii=False).encode(errors="surrogatepass").ljust(MARKER_BYTES)
         with contextlib.suppress(OSError):
             file = os.open(self._marker_path, os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o640)
             try:
-                os.write(
-                    file, json.dumps(asdict(self._marker), ensure_ascii=False).encode().ljust(MARKER_BYTES)
-                )
+                os.ftruncate(file, os.write(file, note))  # the last one may have been longer
             finally:
                 os.close(file)
 
@@ -131,5 +132,6 @@ class OomRecovery:
         with contextlib.suppress(OSError, ValueError, TypeError, KeyError):
             stored = json.loads(self._marker_path.read_bytes())
             kills, ends = int(stored["kills"]), max(int(stored["ends"]), 0)
-            return _Marker(str(stored["boot"]), kills, str(stored["cause"]), str(stored["holders"]), ends)
+            holders = read_text(str(stored["holders"]), stored.get("subjects"))
+            return _Marker(str(stored["boot"]), kills, str(stored["cause"]), holders, ends)
         return _Marker()

@@ -11,6 +11,8 @@ from cluster.replication.group import Group
 from node.config.settings import Config
 from node.control.alarms import blocking_shortages
 from node.core import NodeCore
+from node.management.alarms.disk_advice import DiskAdvice
+from node.management.alarms.finding import Finding
 from node.management.memory_holders import MemoryHolders
 from node.runtime.out_of_memory import OomRecovery
 from node.storage.environment import Environment
@@ -28,11 +30,7 @@ CLEAR_MARGIN_PERCENT, CLEAR_MS = 10, 5_000
 
 
 class ResourceAlarms:
-    """Blocks publishers early enough that consuming and deleting, which write too, still work.
-
-    Attributes:
-        disk: the text of the alarm; None while it is off.
-    """
+    """Blocks publishers early enough that consuming and deleting, which write too, still work."""
 
     def __init__(
         self,
@@ -51,6 +49,7 @@ class ResourceAlarms:
         self._memory_reports = core.memory_reports
         self._memory_reports.cache_limits.append(store.limit_cache)
         self._disk_alarm = DiskAlarm(store.environment, config.disk_free_bytes_min)
+        self._disk_advice = DiskAdvice(core)
         self._host = core.host
         self._environment = store.environment
         self._writer = writer
@@ -60,13 +59,13 @@ class ResourceAlarms:
         # Measuring fills the reserve up, and that waits for a disk that stalls.
         self._thread = ThreadPoolExecutor(1, "disk-space")
         self._disk_measurement: asyncio.Future[str | None] | None = None
-        self.disk: str | None = None
-        self._memory_alarm_text: str | None = None  # of memory
+        self._disk_shortage: str | None = None
+        self._memory_shortage: str | None = None
 
     def start(self, driver: Driver) -> None:
         """Measure now, and then every `POLL_MS`. A node that sleeps does so whenever it has a tick."""
         self._driver = driver
-        self.disk = self._disk_alarm.poll(self._host.clock.now_ms)
+        self._disk_shortage = self._disk_alarm.poll(self._host.clock.now_ms)
         self._memory_holders.start()
         self._poll()
         driver.repeat(POLL_MS, self._poll)
@@ -85,31 +84,35 @@ class ResourceAlarms:
             )
             self._disk_measurement.add_done_callback(self._on_measured)
         shortage = self._memory_alarm.poll()
-        if shortage and not self._memory_alarm_text:
+        if shortage and not self._memory_shortage:
             self._memory_holders.restart()
-        self._memory_alarm_text = shortage
+        self._memory_shortage = shortage
         alarm, context = self._memory_alarm, self._core.frontend.context
         self._memory_reports.report(alarm.free_bytes, alarm.reserve_bytes, alarm.input_bytes)
         self._report_shortage()
-        if self._oom_recovery.poll(context.memory, shortage and self._memory_holders.recent()):
+        if self._oom_recovery.poll(context.memory, self._memory_holders.recent() if shortage else None):
             self._thread.submit(self._oom_recovery.write)
 
     @property
-    def memory(self) -> str | None:
-        """The text of the alarm; None while it is off."""
-        return self._memory_alarm_text and self._memory_holders.alarm(self._memory_alarm_text)
+    def disk(self) -> Finding | None:
+        remedy = "consume or purge the longest queues, truncate streams, delete other files, or grow the disk"
+        return (
+            Finding(self._disk_shortage, remedy + self._disk_advice.text()) if self._disk_shortage else None
+        )
+
+    @property
+    def memory(self) -> Finding | None:
+        return self._memory_holders.alarm(self._memory_shortage) if self._memory_shortage else None
 
     def _on_measured(self, measured: "asyncio.Future[str | None]") -> None:
         self._disk_measurement = None
-        self.disk = measured.result()
+        self._disk_shortage = measured.result()
         self._report_shortage()
 
     def _report_shortage(self) -> None:
-        shortage = Health.LOW_ON_DISK if self.disk else Health(0)
-        self._host.health.set_shortage(
-            shortage | Health.LOW_ON_MEMORY if self._memory_alarm_text else shortage
-        )
-        if (self.disk or self._memory_alarm_text) and self._driver is not None:
+        shortage = Health.LOW_ON_DISK if self._disk_shortage else Health(0)
+        self._host.health.set_shortage(shortage | Health.LOW_ON_MEMORY if self._memory_shortage else shortage)
+        if (self._disk_shortage or self._memory_shortage) and self._driver is not None:
             self._driver.rouse()
 
     def stop(self) -> None:
@@ -125,10 +128,10 @@ class ResourceAlarms:
         """
         self._writer.flush_deletions()
         self._store.prune_cache(partial(is_entry_needed, self._host.groups))
-        if self._memory_alarm_text is not None:
+        if self._memory_shortage is not None:
             reclaim_memory(self._store, self._writer)
         blocking = blocking_shortages(self._host.health, self._host.membership).values()
-        if self.disk is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
+        if self._disk_shortage is not None or any(shortage & Health.LOW_ON_DISK for shortage in blocking):
             reclaim_disk_space(self._host.groups.values(), self._environment, self._writer)
 
 
@@ -153,7 +156,7 @@ class DiskAlarm:
 
 
 def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
-    """The text of the disk alarm; None if the store has enough space."""
+    """The problem that the disk alarm reports; None if the store has enough space."""
     free, space = environment.free_bytes(), environment.space
     required = max(free_bytes_min, space.low_bytes)
     if free >= required:
@@ -164,9 +167,7 @@ def disk_alarm(environment: Environment, free_bytes_min: int) -> str | None:
     elif space.is_full:
         text += "; this node does not catch up until queues are emptied or its disk has space"
     text += "".join(f"; {directory} takes space, too" for directory in quarantined(environment.path))
-    return (
-        f"{text}; consume or purge the longest queues, truncate streams, delete other files, or grow the disk"
-    )
+    return f"{text};"
 
 
 def is_entry_needed(groups: Mapping[int, Group], gid: int, index: int) -> bool:

@@ -1,6 +1,7 @@
 """The pages of docs/reference/ agree with the code. `make reference` rewrites their generated parts."""
 
 import re
+import textwrap
 import urllib.request
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
@@ -12,6 +13,7 @@ from integration.harness import HOST, Cluster, Node, wait_for
 from node.broker.metadata.policies.definition import OPERATOR_POLICY_KEYS
 from node.broker.queue_arguments import QUEUE_ARGUMENTS
 from node.cli.main import _parser
+from node.management.alarms.table import ALARMS, Severity
 from tests.docs import reference
 
 REFERENCE = Path(__file__).parents[2] / "docs/reference"
@@ -54,6 +56,16 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
         message = {"routing_key": "orders", "payload": "", "payload_encoding": "string", "properties": {}}
         cluster.nodes[0].api("POST", "exchanges/%2F/amq.default/publish", message)
         yield cluster
+
+
+def test_mild_alarms_of_the_command_line(request: pytest.FixtureRequest) -> None:
+    file = REFERENCE.parents[1] / "node/cli/mild_alarms.py"
+    names = sorted({f'"{row.name}",' for row in ALARMS if row.severity is not Severity.CRITICAL})
+    lines = textwrap.indent(textwrap.fill(" ".join(names), 106), "    ")
+    expected = f"{file.read_text().splitlines()[0]}\n\nMILD_ALARMS = (\n{lines}\n)  # fmt: skip\n"
+    if request.config.getoption("--rewrite", default=False):
+        file.write_text(expected)
+    assert file.read_text() == expected, "run `make reference`"
 
 
 def test_configuration(request: pytest.FixtureRequest) -> None:

@@ -4,12 +4,16 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
+from node.management.alarms.finding import Finding
+
 Wait = Callable[[Callable[[], object]], object]
 """Lets time pass until a condition holds."""
 
 
 @contextmanager
-def advice_of(name: str, text: Callable[[], str | None], wait: Wait = lambda _: None) -> Iterator[str]:
+def advice_of(
+    name: str, text: Callable[[], Finding | str | None], wait: Wait = lambda _: None
+) -> Iterator[str]:
     """Yield the text of an alarm. After the block, the alarm must end. `text` is None while it is off.
 
     test_alarm_table.py looks for a call with each alarm's name.
@@ -17,7 +21,7 @@ def advice_of(name: str, text: Callable[[], str | None], wait: Wait = lambda _: 
     wait(text)
     raised = text()
     assert raised, f"the alarm {name} does not come"
-    yield raised
+    yield raised.text.full if isinstance(raised, Finding) else raised
     wait(lambda: not text())
     assert not text(), f"the alarm {name} stays"
 

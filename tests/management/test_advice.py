@@ -11,8 +11,7 @@ from cluster.membership import roster_changes
 from cluster.replication.envelope import Health
 from cluster.roster import Profile, State
 from node.cli.status import render
-from node.management.alarms import members as membership_alarms
-from node.management.alarms import replicas as alarms
+from node.management.alarms import members, replicas
 from node.protocols.amqp091.wire.methods import QueueDelete
 from tests.management.advice import advice_of, command_in, named_after
 from tests.management.api.simulated import apis_of
@@ -27,8 +26,8 @@ Remedy = Callable[[Watched, str], None]
 
 @pytest.fixture(autouse=True)
 def impatient(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership_alarms, "DOWN_MS_MAX", 6_000)
-    monkeypatch.setattr(membership_alarms, "MOVE_WAITING_MS_MAX", 2_000)
+    monkeypatch.setattr(members, "DOWN_MS_MAX", 6_000)
+    monkeypatch.setattr(members, "MOVE_WAITING_MS_MAX", 2_000)
     monkeypatch.setattr("tests.management.watched.STEP_MS", 250)
 
 
@@ -252,8 +251,8 @@ def test_too_few_replicas(adds_a_node: bool) -> None:
             assert "add nodes" in text
             watched.cluster.join("n4")
         else:
-            (replicas,) = command_in(text, "replicas")
-            watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=int(replicas)))
+            (count,) = command_in(text, "replicas")
+            watched.cluster.request(1, partial(roster_changes.set_replicas, replicas=int(count)))
     watched.settle()
     assert watched.alarms() == {}
 
@@ -312,7 +311,7 @@ def test_clock_is_wrong() -> None:
         wait(watched.cluster, 10)
         watched.cluster.world.nodes[1].wall_ms = 0
         watched.cluster.world.start(1)
-        watched.run(2 * alarms.SKEW_DURATION_MS_MAX)
+        watched.run(2 * replicas.SKEW_DURATION_MS_MAX)
     assert_well(watched)
 
 
@@ -398,12 +397,12 @@ def test_message_is_damaged_on_all_nodes_that_have_their_data() -> None:
 
 
 def test_message_is_lost(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(alarms, "LOSS_ALARM_MS", 8_000)
+    monkeypatch.setattr(replicas, "LOSS_ALARM_MS", 8_000)
     damaged = DamagedMessage(1, 2, 3)
     damaged.run(15_000)
     with advice_of("lost_messages", damage_alarm(damaged, "lost_messages")) as text:
         assert text.endswith("this alarm ends after a day")
-        damaged.run(alarms.LOSS_ALARM_MS)
+        damaged.run(replicas.LOSS_ALARM_MS)
 
 
 def test_status_does_not_say_no_alarms_beside_a_node_that_has_just_died() -> None:

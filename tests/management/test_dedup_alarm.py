@@ -32,6 +32,6 @@ def test_cap_evicts_ids_before_their_window_ends(flag: str, monkeypatch: pytest.
         if flag == "durable":
             assert apis[1]("PATCH", "queues/%2F/q", {"arguments": {"x-dedup-max": 100}}).status < 300
         else:  # it also ends by itself
-            monkeypatch.setattr("node.management.alarms.clients.ALARM_DURATION_MS", 3_000)
+            monkeypatch.setattr("node.management.alarms.clients.EVICTION_ALARM_MS", 3_000)
     watched.run(6_000)
     assert apis[2]("GET", "queues/%2F/q").json["deduplication"]["ids"] == 0

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.management.alarms import replicas as alarms
+from node.management.alarms import clients
 from node.session.pending_requests import Task
 from tests.management.api.simulated import apis_of
 from tests.management.watched import Watched
@@ -37,7 +37,7 @@ def test_request_gets_500_and_the_next_one_works(watched, monkeypatch):
 
 
 def test_alarm_names_the_place_and_ends_by_itself(watched, monkeypatch):
-    monkeypatch.setattr(alarms, "FAULT_ALARM_MS", 2_000)
+    monkeypatch.setattr(clients, "FAULT_ALARM_MS", 2_000)
 
     def broken(task):
         yield from task.sleep(100)

@@ -8,7 +8,6 @@ import pytest
 
 from cluster.membership import roster_changes
 from cluster.roster import Profile
-from node.management.alarms import members as membership_alarms
 from tests.management.watched import Watched
 from tests.sim.limits import Limits
 
@@ -75,7 +74,7 @@ def test_node_stays_ready_when_a_shard_that_it_copies_loses_its_leader(
 
 
 def test_drain_that_waits_names_the_node_and_becomes_an_alarm(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(membership_alarms, "MOVE_WAITING_MS_MAX", 5_000)
+    monkeypatch.setattr("node.management.alarms.members.MOVE_WAITING_MS_MAX", 5_000)
     watched = Watched(4)
     watched.cluster.crash(2)
     watched.drain("n4")

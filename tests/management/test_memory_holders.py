@@ -60,14 +60,14 @@ def test_empty_queue_is_blamed_for_its_ids_until_they_are_dropped(api: ApiDriver
 
 def test_alarm_names_the_largest_holders_and_ends_with_their_advice(api: ApiDriver) -> None:
     holders = MemoryHolders(api.core)
-    assert holders.alarm("low").endswith(GENERAL_ADVICE)
+    assert holders.alarm("low").text.full.endswith(GENERAL_ADVICE)
     shares = [
         HolderUsage(Holder.DEDUP_IDS, "ids", 60 * MIB, "drop them", "/", "jobs", 15 * MIB),
         HolderUsage(Holder.QUEUES, "queues", 7 * MIB, "delete them"),
         HolderUsage(Holder.LINKS, "links", MIB, "pause them"),
     ]
     holders.last = MemoryStatus("n1", 150 * MIB, 70 * MIB, 0, 12 * MIB, shares)
-    assert holders.alarm("low") == (
+    assert holders.alarm("low").text.full == (
         "low; most is held by ids (60 MiB, 25 % of it in queue 'jobs' of vhost '/'), queues (7.0 MiB); "
         "the program takes 70 MiB, and 12 MiB are unexplained; drop them; delete them; or give the node more memory"
     )
@@ -129,7 +129,7 @@ def test_alarm_that_comes_again_keeps_a_recent_survey_but_no_old_one(api: ApiDri
     holders = MemoryHolders(api.core)
     holders.present()
     holders.restart()
-    assert "still counting" not in holders.alarm("low")
+    assert "still counting" not in holders.alarm("low").text.full
     monkeypatch.setattr("node.management.memory_holders.SURVEY_AGE_S_MAX", -1)
     holders.restart()
-    assert "still counting" in holders.alarm("low")
+    assert "still counting" in holders.alarm("low").text.full

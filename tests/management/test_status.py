@@ -4,7 +4,9 @@ import asyncio
 
 import pytest
 
-from node.management.alarms.replicas import LEADERLESS_MS_MAX, SKEW_DURATION_MS_MAX, Alarms
+from node.management.alarms import replicas
+from node.management.alarms.availability import LEADERLESS_MS_MAX
+from node.management.alarms.replicas import SKEW_DURATION_MS_MAX
 from node.session.access.token_scopes import Identity
 from node.session.interfaces import BAD_CREDENTIALS, NOT_LOOPBACK
 from tests.management.simulated_status import HOUR, DamagedMessage, status_of
@@ -92,11 +94,11 @@ def test_queues_are_searched_once_for_a_damaged_entry(monkeypatch: pytest.Monkey
     """Also if no queue has messages in the entry: the search goes through all messages of the group."""
     searched: list[tuple[int, int]] = []
 
-    def holding(_: Alarms, group: int, index: int) -> dict[int, int]:
+    def holding(_: object, group: int, index: int) -> dict[int, int]:
         searched.append((group, index))
         return {}
 
-    monkeypatch.setattr(Alarms, "_count_messages", holding)
+    monkeypatch.setattr(replicas, "_count_messages", holding)
     damaged = DamagedMessage(1, 2, 3)
     damaged.run(5_000)
     assert damaged.status.alarms() and damaged.status.alarms()

@@ -1,9 +1,11 @@
 """A node that has run out of memory says so, holds back links and readers, and lets them go when it has room."""
 
+import json
 from pathlib import Path
 
 import pytest
 
+from node.management.alarms.finding import Text, mention
 from node.runtime.out_of_memory import HOLD_S_MIN, MARKER_FILE, STABLE_S, OomRecovery
 from node.session.flow_control.memory_guard import UNMEASURED_ROOM, Room
 from tests.management.advice import advice_of
@@ -28,16 +30,17 @@ class Machine:
 
     def wait(self, seconds: float, holders: str | None = None) -> None:
         self.now_s += seconds
-        if self.process.poll(self.broker.frontend.context.memory, holders):
+        if self.process.poll(self.broker.frontend.context.memory, Text(holders) if holders else None):
             self.process.write()
 
     def fail(self) -> None:
-        self.process.fail(lambda: "the links")
+        self.process.fail(lambda: Text("the links"))
         self.process.close()
         self.start()
 
     def alarm(self) -> str | None:
-        return self.process.alarm(lambda: "the queues")
+        found = self.process.alarm(lambda: Text("the queues"))
+        return found.text.full if found else None
 
 
 @pytest.fixture
@@ -117,3 +120,22 @@ def test_damaged_note_is_ignored(machine: Machine, text: str) -> None:
     (machine.directory / MARKER_FILE).write_text(text)
     machine.start()
     assert machine.alarm() is None
+
+
+@pytest.mark.parametrize("name", ["jobs", "\udcff", "\x01" * 1000], ids=["plain", "no UTF-8", "long"])
+def test_note_keeps_the_subjects(machine: Machine, name: str) -> None:
+    machine.process.fail(lambda: mention("queue", "a secret", vhost="shop", name=name))
+    machine.start()
+    text = machine.process.alarm(Text).text
+    assert "held by a secret;" in text.render(["shop"])
+    assert "held by a queue of another vhost;" in text.render(["/"])
+    machine.fail()
+    assert "2 times in a row" in machine.alarm(), "a short note replaces a long one"
+
+
+def test_note_of_an_older_release_is_filtered(machine: Machine) -> None:
+    note = {"boot": "", "kills": 0, "cause": "ended", "holders": "queue 'jobs' of vhost 'shop'", "ends": 0}
+    (machine.directory / MARKER_FILE).write_text(json.dumps(note))
+    machine.start()
+    text = machine.process.alarm(Text).text
+    assert "jobs" in text.render(["shop"]) and "jobs" not in text.render(["/"])

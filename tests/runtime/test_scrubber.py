@@ -77,7 +77,7 @@ async def test_failure_that_is_not_the_disks_is_no_damage(filled: Harness, monke
     with monkeypatch.context() as patch:
         patch.setattr("os.preadv", fail)
         await run_pass(scrubber)
-    assert "Too many open files" in scrubber.status().scrub_alarm()
+    assert "Too many open files" in scrubber.status().scrub_alarm().problem
     await run_pass(scrubber)
     assert (scrubber.status().state, scrubber.status().found) == ("idle", 0)
     await scrubber.stop()

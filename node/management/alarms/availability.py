@@ -1,107 +1,106 @@
-"""Alarms about nodes that answer but make little progress: a slow disk, or a process that stands still."""
+"""Checks of what keeps nodes from serving: a slow disk or process, a broken network, and a lack of leaders or data."""
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Iterator
 
+from cluster.membership.availability import Readiness
+from cluster.membership.outage import groups_lack_text
 from cluster.membership.stall_detector import LATE_MS
-from cluster.multiraft.health_monitor import HealthMonitor
-from cluster.replication.envelope import Health, HealthReport
+from cluster.replication.envelope import Health
 from cluster.roster import node_name_of
-from node.management.alarms.context import ConditionStartTimes
-from node.management.interfaces import AlarmStatus
+from cluster.timeouts import FAILOVER_MS_MAX
+from node.management.alarms.context import AlarmContext
+from node.management.alarms.finding import Finding
 
-REPORT_AGE_MS_MAX = 60_000
-"""A starved node is seldom in contact, so its last report counts for so long."""
+LEADERLESS_MS_MAX = FAILOVER_MS_MAX + 1_000
+"""A group without a leader for this long is an alarm, not an election."""
 
-_DISK_ADVICE = "repair the disk or lift its limit of IO, and thaw its file system if that is frozen"
-_PROCESSOR_ADVICE = "raise its limit of CPU, or take load off its machine and keep that from swapping"
+_STALLS = {
+    Health.SLOW_DISK: (
+        "the disk of {name} is slow or stalled: writes wait for up to {delay}",
+        "repair the disk or lift its limit of IO, and thaw its file system if that is frozen",
+    ),
+    Health.STARVED: (
+        "{name} is starved of processor time: it falls behind by up to {delay}",
+        "raise its limit of CPU, or take load off its machine and keep that from swapping",
+    ),
+}
 
 
-class StallAlarms:
-    """`names`: of all nodes, by id."""
-
-    def __init__(
-        self,
-        health: HealthMonitor,
-        names: Mapping[int, str],
-        onsets: ConditionStartTimes,
-        *,
-        can_drain: Callable[[list[str]], bool],
-    ) -> None:
-        self._can_drain = can_drain
-        self._health = health
-        self._names = names
-        self._start_times = onsets
-
-    @property
-    def explains_isolation(self) -> bool:
-        """Whether it is this node's own slowness if it lacks contacts and leaders: a majority is still heard."""
-        detector = self._health.detector
-        if Health.STALLED in detector.health:
-            return True
-        return Health.STARVED in detector.health and self._health.usual_ms() is not None
-
-    def is_starved(self, node: int) -> bool:
-        """Whether a node that is not in contact may still run."""
-        report = self._reports().get(node)
-        return report is not None and Health.STARVED in report.health
-
-    def was_recently_stalled(self, node: int) -> bool:
-        """Whether a node has been behind lately. Then its links seem broken, and its clock seems wrong."""
-        report = self._reports().get(node)
-        return report is not None and (report.pause_ms >= LATE_MS or Health.STARVED in report.health)
-
-    def unready_reason(self) -> str | None:
-        """Phrased to follow "this node"; None if it is ready, or if the cause is another."""
-        detector = self._health.detector
-        is_isolated = self._health.availability.readiness.is_cut_off and self.explains_isolation
-        if not (is_isolated or detector.is_stuck(detector.node)):
-            return None
-        return "is starved of processor time" if Health.STARVED in detector.health else "has a stalled disk"
-
-    def active(self) -> Iterator[AlarmStatus]:
-        for node, report in self._reports().items():
-            for cause in (Health.SLOW_DISK, Health.STARVED):
-                if cause in report.health:
-                    yield self._alarm(node, cause, report)
-
-    def _alarm(self, node: int, cause: Health, report: HealthReport) -> AlarmStatus:
-        is_own, since_ms = node == self._health.detector.node, self._start_times.note("stall", node, cause)
-        name = f"this node ({self._names[node]})" if is_own else self._names[node]
-        effect, drain = "no majority of the nodes would do better, so it stays in service", ""
+def check_stalls(cause: Health, context: AlarmContext, *, is_own: bool = False) -> Iterator[Finding]:
+    for node, report in context.health.reports().items():
+        if cause not in report.health or is_own != (node == context.core.node_id):
+            continue
+        name, (fact, remedy) = context.core.names[node], _STALLS[cause]
+        # An alarm outlasts the figure by a moment, and then names the least that can have raised it.
+        delay_ms = max(report.write_ms if cause is Health.SLOW_DISK else report.pause_ms, LATE_MS)
+        fact = fact.format(name=f"this node ({name})" if is_own else name, delay=f"{delay_ms / 1000:.1f} s")
+        effect = "no majority of the nodes would do better, so it stays in service"
         if Health.DEGRADED in report.health:
             effect = "it gives up its leaderships"
             effect += " and disconnects its clients" if Health.STALLED in report.health else ""
-            if self._can_drain([node_name := node_name_of(self._names[node])]):
-                drain = f"; or take it out with `warren drain {node_name}`"
-        if cause is Health.SLOW_DISK:
-            fact = f"the disk of {name} is slow or stalled: writes wait for up to {_format_delay(report.write_ms)}"
-            text = f"{fact}; {effect}; {_DISK_ADVICE}{drain}"
-            return (
-                AlarmStatus("slow_disk", text, since_ms)
-                if is_own
-                else AlarmStatus("peer_slow_disk", text, since_ms)
-            )
-        fact = (
-            f"{name} is starved of processor time: it falls behind by up to {_format_delay(report.pause_ms)}"
-        )
-        text = f"{fact}; {effect}; {_PROCESSOR_ADVICE}{drain}"
-        return (
-            AlarmStatus("starved", text, since_ms) if is_own else AlarmStatus("peer_starved", text, since_ms)
-        )
-
-    def _reports(self) -> dict[int, HealthReport]:
-        """This node's own state, and the last report of each peer that may still run."""
-        detector = self._health.detector
-        own = HealthReport(0, (), detector.health, (), detector.write_ms, detector.pause_ms)
-        return {detector.node: own} | {
-            node: peer.report
-            for node, peer in detector.peers.items()
-            if peer.report is not None
-            and not peer.ended
-            and self._health.clock.now_ms - peer.heard_ms <= REPORT_AGE_MS_MAX
-        }
+            if context.health.outage().can_drain([node_name_of(name)]):
+                remedy += f"; or take it out with `warren drain {node_name_of(name)}`"
+        yield Finding(f"{fact}; {effect};", remedy, context.onsets.note("stall", node, cause))
 
 
-def _format_delay(delay_ms: int) -> str:
-    """An alarm outlasts the figure by a moment, and then names the least that can have raised it."""
-    return f"{max(delay_ms, LATE_MS) / 1000:.1f} s"
+def check_readiness(readiness: Readiness, context: AlarmContext) -> Iterator[Finding]:
+    health, availability = context.health, context.core.host.health.availability
+    if availability.readiness is readiness and health.is_established and not health.is_isolated_by_stall:
+        problem = f"this node {health.unready_reason()}; it disconnects its clients;"
+        down = health.down() if readiness is Readiness.NO_MAJORITY else ()
+        yield Finding(problem, _readiness_remedy(context), availability.since_ms, down)
+
+
+def _readiness_remedy(context: AlarmContext) -> str:
+    """What lets this node serve again. Peers that others still reach need no start."""
+    outage, monitor = context.health.outage(), context.core.host.health
+    if running := [node for node in context.health.unreachable() if node not in outage.down]:
+        return f"repair its links to {context.health.join_names(running)}"
+    if not monitor.availability.has_majority and (remedy := outage.remedy()):
+        return remedy
+    if Health.LOW_ON_DISK in monitor.shortage:
+        return "make room on its disk"
+    return "wait until it has caught up"
+
+
+def check_partition(context: AlarmContext) -> Iterator[Finding]:
+    if broken := context.health.broken_links():
+        links = ", ".join([context.list_nodes(pair, " and ") for pair in broken])
+        problem = f"nodes are alive but do not reach each other: {links};"
+        yield Finding(problem, "check the network and DNS", min(broken.values()))
+
+
+def check_leaders(context: AlarmContext) -> Iterator[Finding]:
+    """One finding for all groups that lack the same voters."""
+    host, health = context.core.host, context.health
+    if not health.is_established or health.is_isolated_by_stall:
+        return
+    contacts = host.health.detector.contacts
+    by_absent: dict[str, list[int]] = {}
+    for gid, group in host.handles.items():
+        if not group.leader and context.now_ms - context.onsets.note("no leader", gid) > LEADERLESS_MS_MAX:
+            down = [
+                each for each in group.configuration.voters if each in host.peers and each not in contacts
+            ]
+            by_absent.setdefault(context.list_nodes(down) or "none", []).append(gid)
+    for absent, gids in by_absent.items():
+        outage = health.outage()
+        is_stopped = any(gid in outage.stopped for gid in gids)
+        remedy = outage.remedy() if is_stopped else "a majority runs: check its network and its disks"
+        problem = f"{groups_lack_text(gids, 'leader')}; voters that cannot be reached: {absent};"
+        since_ms = min([context.onsets.note("no leader", gid) for gid in gids])
+        is_outage = any(node in outage.down for gid in gids for node in outage.stopped.get(gid, ()))
+        yield Finding(problem, remedy, since_ms, health.down() if is_outage else ())
+
+
+def check_recovery(context: AlarmContext) -> Iterator[Finding]:
+    host = context.core.host
+    if context.health.is_established and host.replicas.is_recovering:  # a copy for a planned move is no alarm
+        recovering = sum(group.raft.recovering for group in host.groups.values())
+        problem = f"{recovering} of {len(host.groups)} groups are recovering lost data from the peers"
+        outage = context.health.outage()
+        # After a start, it takes a moment to reach the peers that run.
+        if outage.stopped and context.now_ms - context.onsets.note("healing") > LEADERLESS_MS_MAX:
+            yield Finding(f"{problem};", outage.explain(list(outage.stopped)))
+        else:
+            yield Finding(f"{problem}:", "wait, and keep the other nodes running")

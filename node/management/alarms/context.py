@@ -1,9 +1,13 @@
-"""Dates the conditions behind alarms, which are polled."""
+"""What the checks of alarms read, and what they remember from one poll to the next."""
 
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable, Iterable, Sequence
+from typing import Any, NamedTuple
 
 from cluster.cluster_time import Clock
-from node.management.interfaces import AlarmStatus
+from node.core import NodeCore
+from node.management.health import ClusterHealth
+from node.management.interfaces import MoveStatus
+from node.management.standbys import StandbyStatus
 
 
 class ConditionStartTimes:
@@ -11,18 +15,33 @@ class ConditionStartTimes:
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
-        self._previous_round: dict[Hashable, int] = {}
-        self._current_round: dict[Hashable, int] = {}
+        self._previous_round: dict[Hashable, Any] = {}
+        self._current_round: dict[Hashable, Any] = {}
 
     def begin_round(self) -> None:
         self._previous_round, self._current_round = self._current_round, {}
 
     def note(self, *condition: Hashable) -> int:
         """Note that a condition holds. Returns since when, in milliseconds since the epoch."""
+        return int(self.keep(condition, lambda: self._clock.now_ms))
+
+    def keep(self, condition: Hashable, measure: Callable[[], Any]) -> Any:
+        """Like `note`, but returns what was measured when the condition began."""
+        known = self._current_round if condition in self._current_round else self._previous_round
         return self._current_round.setdefault(
-            condition, self._previous_round.get(condition, self._clock.now_ms)
+            condition, known[condition] if condition in known else measure()
         )
 
-    def alarm(self, name: str, text: str) -> AlarmStatus:
-        """For an alarm that is on as long as its one condition holds."""
-        return AlarmStatus(name, text, self.note(name))
+
+class AlarmContext(NamedTuple):
+    """The node, as one poll sees it."""
+
+    core: NodeCore
+    health: ClusterHealth
+    standbys: StandbyStatus
+    onsets: ConditionStartTimes
+    moves: Sequence[MoveStatus]
+    now_ms: int
+
+    def list_nodes(self, nodes: Iterable[int], separator: str = ", ") -> str:
+        return separator.join([self.core.names[node] for node in nodes])

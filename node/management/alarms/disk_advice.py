@@ -9,6 +9,7 @@ from node.broker.metadata.records import QueueRecord
 from node.broker.queues.levels import read_queue_counts
 from node.broker.queues.machine import QueueMachine
 from node.core import NodeCore
+from node.management.alarms.finding import Text, join_with_commas, mention
 
 LISTED_QUEUES_MAX: Final = 3
 """Queues of each kind."""
@@ -49,11 +50,11 @@ _KINDS: Final = (
 class DiskAdvice:
     def __init__(self, core: NodeCore) -> None:
         self._core = core
-        self._text = ""
+        self._text = Text()
         self._refresh_due_ms = 0
 
-    def text(self) -> str:
-        """It continues the text of the disk alarm. Empty: this node stores no such messages."""
+    def text(self) -> Text:
+        """It continues the remedy of the disk alarm. Empty: this node stores no such messages."""
         if (now_ms := self._core.host.clock.now_ms) >= self._refresh_due_ms:
             machines = self._core.shards.values()
             queues = [
@@ -63,21 +64,22 @@ class DiskAdvice:
                 for uid in uids
                 if each.has_queue(uid)
             ]
-            self._text = "".join([self._advise(kind, queues) for kind in _KINDS])
+            self._text = sum([self._advise(kind, queues) for kind in _KINDS], Text())
             self._refresh_due_ms = now_ms + REFRESH_MS
         return self._text
 
-    def _advise(self, kind: _UsageKind, queues: list[tuple[QueueMachine, int]]) -> str:
+    def _advise(self, kind: _UsageKind, queues: list[tuple[QueueMachine, int]]) -> Text:
         found = [(amount, uid) for machine, uid in queues if (amount := kind.measure(machine, uid))]
         named = [
-            f"`warren {kind.command} {_arguments(record)}` ({amount:,} {kind.unit})"
+            _mention_command(kind.command, record) + f" ({amount:,} {kind.unit})"
             for amount, uid in heapq.nlargest(LISTED_QUEUES_MAX, found)
             if (record := self._core.metadata.topology.queue_by_uid(uid)) is not None
         ]
         others = f", and {len(found) - LISTED_QUEUES_MAX} more" if len(found) > LISTED_QUEUES_MAX else ""
-        return f"; or {kind.title}: {', '.join(named)}{others}" if named else ""
+        return f"; or {kind.title}: " + join_with_commas(named) + others if named else Text()
 
 
-def _arguments(record: QueueRecord) -> str:
+def _mention_command(command: str, record: QueueRecord) -> Text:
     vhost = [] if record.vhost == "/" else [f"--vhost={record.vhost}"]
-    return shlex.join([*vhost, *(["--"] if record.name.startswith("-") else []), record.name])
+    arguments = shlex.join([*vhost, *(["--"] if record.name.startswith("-") else []), record.name])
+    return mention("queue", f"`warren {command} {arguments}`", vhost=record.vhost, name=record.name)

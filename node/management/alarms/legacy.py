@@ -1,14 +1,12 @@
-"""Takes out of an alarm what it says about virtual hosts that its reader may not enter.
+"""Finds the subjects in the texts of releases up to 1.1.0, which send and store nothing else."""
 
-It works on the text, because that is all that a peer of release 1.0 sends, or that a process leaves when it runs out of
-memory. So an alarm names a tenant's things only in the forms below, which tests/management/test_alarm_privacy.py takes
-from the alarms themselves.
-"""
-
+import ast
 import re
 import shlex
-from collections.abc import Collection
-from typing import Any, Final
+from contextlib import suppress
+from typing import Final
+
+from node.management.alarms.finding import Text, mention
 
 _QUOTED_STRING: Final = r"""(?:'(?:[^'\\]|\\.)*'|"(?:[^"\\]|\\.)*")"""
 _VHOST_MENTION: Final = re.compile(
@@ -21,24 +19,19 @@ _VHOST_MENTION: Final = re.compile(
 _VHOST_FLAG: Final = "--vhost="
 
 
-def with_visible_alarms(row: dict[str, Any], vhosts: Collection[str] | None) -> dict[str, Any]:
-    """The status or the row of a node, for a reader of these virtual hosts. None: of all."""
-    if vhosts is None or not row.get("alarms"):
-        return row
-    quoted = set(map(repr, vhosts))
-    alarms = [
-        alarm | {"text": _VHOST_MENTION.sub(lambda mention: _redact_mention(mention, quoted), alarm["text"])}
-        for alarm in row["alarms"]
-    ]
-    return row | {"alarms": alarms}
+def parse_text(full: str) -> Text:
+    text = Text()
+    for match in _VHOST_MENTION.finditer(full):
+        kind = "link" if match["link"] else "user" if match["user"] else "queue"
+        text += full[len(text.full) : match.start()]
+        text += mention(kind, match[0], vhost=_vhost_of(match, kind), name="", public=match["stall"] or "")
+    return text + full[len(text.full) :]
 
 
-def _redact_mention(mention: re.Match[str], quoted_vhosts: Collection[str]) -> str:
-    if mention["command"] is not None:
-        *flags, _queue = shlex.split(mention["command"])
-        named = [flag.removeprefix(_VHOST_FLAG) for flag in flags if flag.startswith(_VHOST_FLAG)]
-        kind, vhost = "queue", repr(named[0] if named else "/")
-    else:
-        kind = next(each for each in ("link", "queue", "user") if mention[each])
-        vhost = mention[kind]
-    return mention[0] if vhost in quoted_vhosts else f"a {kind} of another vhost{mention['stall'] or ''}"
+def _vhost_of(match: re.Match[str], kind: str) -> str:
+    with suppress(SyntaxError, ValueError):
+        if match["command"] is None:
+            return str(ast.literal_eval(match[kind]))
+        *flags, _queue = shlex.split(match["command"])
+        return next((flag.removeprefix(_VHOST_FLAG) for flag in flags if flag.startswith(_VHOST_FLAG)), "/")
+    return ""  # which nobody may enter

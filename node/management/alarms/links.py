@@ -3,6 +3,8 @@
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
+from node.management.alarms.finding import Finding, mention
+
 STALLED_S_MAX: Final = 60
 """Longer than a failover, or the restart of another broker, with the backoff after it."""
 
@@ -12,15 +14,15 @@ def is_stalled(row: Mapping[str, Any]) -> bool:
     return row["state"] != "paused" and (row["stalled_s"] or 0) >= STALLED_S_MAX
 
 
-def stalled_text(rows: Iterable[Mapping[str, Any]]) -> str | None:
+def check_links(rows: Iterable[Mapping[str, Any]]) -> Finding | None:
     """None: no link is stalled."""
     stalled = list(filter(is_stalled, rows))
     if not stalled:
         return None
     first = min(stalled, key=lambda row: (row["vhost"], row["name"]))
     others = f", like {len(stalled) - 1} more" if len(stalled) > 1 else ""
-    return (
-        f"the link {first['name']!r} of vhost {first['vhost']!r} has carried nothing for over {STALLED_S_MAX} s"
-        f"{others} ({first['reason'] or 'messages wait at its source'}): "
-        "see `warren links`, then remove the cause or pause the link"
-    )
+    vhost, name, reason = first["vhost"], first["name"], first["reason"] or "messages wait at its source"
+    stall = f" has carried nothing for over {STALLED_S_MAX} s{others}"
+    phrase = f"the link {name!r} of vhost {vhost!r}{stall} ({reason})"
+    problem = mention("link", phrase, vhost=vhost, name=name, public=stall)
+    return Finding(problem + ":", "see `warren links`, then remove the cause or pause the link")

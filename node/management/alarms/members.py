@@ -1,15 +1,14 @@
-"""Alarms about the members: some that are down, a move that is stuck, too few replicas, and a poor spread."""
+"""Checks of the members: some that are down, a move that is stuck, too few replicas, and a poor spread."""
 
 from collections import Counter
 from collections.abc import Iterator
 
-from cluster.membership.manager import MembershipManager
-from cluster.multiraft.health_monitor import HealthMonitor
 from cluster.roster import LeaveReason, Member, State
-from node.management.health import ClusterHealth
-from node.management.interfaces import AlarmStatus, MoveStatus
-from node.management.members import Members
+from node.control.queue_moves.transfers import Activity
+from node.management.alarms.context import AlarmContext
+from node.management.alarms.finding import Finding
 from node.management.processes import by_node
+from node.management.queue_moves import progress_of
 
 DOWN_MS_MAX = 15_000
 """A member that is silent for so long is not just restarting."""
@@ -21,111 +20,92 @@ DOMAINS_MIN = {"host": 2, "zone": 3}
 """With fewer, sharing is intended: all nodes on one machine, or two zones, of which one has the majority anyway."""
 
 _MOVE_NOUNS = {"join": "join", "drain": "drain", "replace": "replacement", "rebalance": "rebalance"}
-_SLOW_COPY_ADVICE = "look for the cause in the logs of the nodes that copy"
 
 
-class MembershipAlarms:
-    """Poll `active`, once in each round of the `ConditionStartTimes`."""
-
-    def __init__(
-        self, membership: MembershipManager, monitor: HealthMonitor, members: Members, health: ClusterHealth
-    ) -> None:
-        self._health = health
-        self._membership = membership
-        self._monitor = monitor
-        self._members = members
-        self._start_times = health.onsets
-
-    def active(self) -> Iterator[AlarmStatus]:
-        moves = self._members.moves()
-        yield from self._nodes_down()
-        yield from self._stuck_moves(moves)
-        # A move may be the remedy.
-        if not moves and (text := self._few_replicas_text()):
-            yield self._start_times.alarm("few_replicas", text)
-        if not moves and (text := self._describe_shared_failure_domain()):
-            yield self._start_times.alarm("placement", text)
-
-    def _active_members(self) -> list[Member]:
-        return [member for member in self._membership.roster.members.values() if member.state is State.ACTIVE]
-
-    def _nodes_down(self) -> Iterator[AlarmStatus]:
-        """Without a majority, the alarm `no_majority` has the advice."""
-        members = self._active_members()
-        silent_ms = {
-            name: min(
-                [
-                    self._membership.lifecycle.silent_ms(each.id, self._monitor.clock.now_ms)
-                    for each in processes
-                ]
-            )
-            for name, processes in by_node((each.name, each) for each in members).items()
-            if not any(self._health.stalls.is_starved(each.id) for each in processes)
-        }
-        down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
-        if not down or not self._monitor.availability.has_majority:
-            return
-        outage = self._health.outage()
+def check_nodes_down(context: AlarmContext) -> Iterator[Finding]:
+    """Without a majority, the alarm `no_majority` has the advice."""
+    host, health = context.core.host, context.health
+    silent_ms = {
+        name: min([host.membership.lifecycle.silent_ms(each, context.now_ms) for each in processes])
+        for name, processes in by_node((each.name, each.id) for each in _active_members(context)).items()
+        if not any(map(health.is_starved, processes))
+    }
+    down = [name for name, ms in silent_ms.items() if ms > DOWN_MS_MAX]
+    if down and host.health.availability.has_majority:
+        outage = health.outage()
         state = "is down, but still a member" if len(down) == 1 else "are down, but still members"
-        advice = f"; {outage.explain(list(outage.stopped))}" if outage.stopped else f": {outage.remedy()}"
-        text = f"{', '.join(down)} {state}{advice}"
-        since_ms = self._monitor.clock.now_ms - min([silent_ms[name] for name in down])
-        yield AlarmStatus("nodes_down", text, since_ms, self._health.down())
-
-    def _stuck_moves(self, moves: list[MoveStatus]) -> Iterator[AlarmStatus]:
-        now_ms = self._monitor.clock.now_ms
-        for move in moves:
-            progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
-            since_ms = self._start_times.note("move", move.kind, move.node, progress)
-            name = f"the {_MOVE_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
-            if move.waits_for and now_ms - since_ms > MOVE_WAITING_MS_MAX:
-                yield AlarmStatus(
-                    "move_stuck",
-                    f"{name} waits because {move.waits_for}; {_stuck_move_advice(move)}",
-                    since_ms,
-                )
-            elif move.groups_done is not None and now_ms - since_ms > MOVE_STALLED_MS_MAX:
-                text = f"{name} makes no progress: {move.groups_done} of {move.groups} groups are done"
-                yield AlarmStatus("move_stuck", f"{text}; {_SLOW_COPY_ADVICE}", since_ms)
-
-    def _few_replicas_text(self) -> str:
-        """A cluster that was founded with fewer nodes than replicas is meant to be so."""
-        roster, nodes = (
-            self._membership.roster,
-            len({each.profile.node_name for each in self._active_members()}),
+        mark, remedy = (
+            (";", outage.explain(list(outage.stopped))) if outage.stopped else (":", outage.remedy())
         )
-        has_lost_nodes = any(each.departure is LeaveReason.LOST for each in roster.tombstones)
-        if nodes >= roster.replicas or not (has_lost_nodes or roster.replicas > roster.formation.replicas):
-            return ""
-        return (
-            f"the shards have {nodes} of the {roster.replicas} replicas that they should have: "
-            f"add nodes, or accept it with `warren replicas {nodes}`"
-        )
+        since_ms = context.now_ms - min([silent_ms[name] for name in down])
+        yield Finding(f"{', '.join(down)} {state}{mark}", remedy, since_ms, health.down())
 
-    def _describe_shared_failure_domain(self) -> str:
-        """Name a host or zone whose failure would stop groups that could survive the failure of a node."""
-        members, placements = self._active_members(), self._membership.roster.placements
-        for kind, count_min in DOMAINS_MIN.items():
-            domains: dict[int, str] = {each.id: getattr(each.profile, kind) for each in members}
-            if not all(domains.values()) or len(set(domains.values())) < count_min:
-                continue
-            critical = Counter(
-                domain
-                for voters, _ in placements
-                for domain, count in Counter([domains[node] for node in voters]).items()
-                if count > 1 and len(voters) > 2 and 2 * count >= len(voters)
+
+def check_moves(context: AlarmContext) -> Iterator[Finding]:
+    for move in context.moves:
+        progress = (move.groups_done, bool(move.waits_for), None if move.waits_for else move.copied_bytes)
+        since_ms = context.onsets.note("move", move.kind, move.node, progress)
+        name = f"the {_MOVE_NOUNS[move.kind]}" + (f" of {move.node}" if move.node else "")
+        if move.waits_for and context.now_ms - since_ms > MOVE_WAITING_MS_MAX:
+            cancel = f", or cancel it with `warren undrain {move.node}`" if move.kind == "drain" else ""
+            yield Finding(f"{name} waits because {move.waits_for};", f"remove that cause{cancel}", since_ms)
+        elif move.groups_done is not None and context.now_ms - since_ms > MOVE_STALLED_MS_MAX:
+            problem = f"{name} makes no progress: {move.groups_done} of {move.groups} groups are done;"
+            yield Finding(problem, "look for the cause in the logs of the nodes that copy", since_ms)
+
+
+def check_queue_moves(context: AlarmContext) -> Iterator[Finding]:
+    """Find the oldest stuck move of those that this node leads."""
+    stuck = []
+    for transfer in context.core.loops.moves.transfers.running.values():
+        if transfer.activity is Activity.AWAITS_GROUP:
+            continue  # the copy of another queue may take hours, and has its own alarm
+        plan, waits_for = transfer.plan, progress_of(context.core, transfer)["waits_for"]
+        since_ms = context.onsets.note("queue move", plan.id, transfer.sender.copied_bytes)
+        if context.now_ms - since_ms > (MOVE_WAITING_MS_MAX if waits_for else MOVE_STALLED_MS_MAX):
+            state = f"waits because {waits_for}" if waits_for else "makes no progress"
+            stuck.append((since_ms, f"the move of a queue from shard {plan.source} to {plan.target} {state}"))
+    for since_ms, problem in sorted(stuck)[:1]:
+        remedy = "`warren nodes` names the queue, and `warren queues move QUEUE --cancel` ends its move"
+        yield Finding(f"{problem};", remedy, since_ms)
+
+
+def check_replica_count(context: AlarmContext) -> Iterator[Finding]:
+    """A cluster that was founded with fewer nodes than replicas is meant to be so. A move may be the remedy."""
+    roster = context.core.host.membership.roster
+    nodes = len({each.profile.node_name for each in _active_members(context)})
+    has_lost_nodes = any(each.departure is LeaveReason.LOST for each in roster.tombstones)
+    is_unintended = has_lost_nodes or roster.replicas > roster.formation.replicas
+    if nodes < roster.replicas and is_unintended and not context.moves:
+        problem = f"the shards have {nodes} of the {roster.replicas} replicas that they should have:"
+        yield Finding(problem, f"add nodes, or accept it with `warren replicas {nodes}`")
+
+
+def check_failure_domains(context: AlarmContext) -> Iterator[Finding]:
+    """Find a host or zone whose failure would stop groups that could survive the failure of a node."""
+    if context.moves:  # one may be the remedy
+        return
+    members, placements = _active_members(context), context.core.host.membership.roster.placements
+    for kind, count_min in DOMAINS_MIN.items():
+        domains: dict[int, str] = {each.id: getattr(each.profile, kind) for each in members}
+        if not all(domains.values()) or len(set(domains.values())) < count_min:
+            continue
+        critical = Counter(
+            domain
+            for voters, _ in placements
+            for domain, count in Counter([domains[node] for node in voters]).items()
+            if count > 1 and len(voters) > 2 and 2 * count >= len(voters)
+        )
+        for domain, groups in critical.most_common(1):
+            names = ", ".join(
+                {each.profile.node_name: None for each in members if domains[each.id] == domain}
             )
-            for domain, groups in critical.most_common(1):
-                names = ", ".join(
-                    {each.profile.node_name: None for each in members if domains[each.id] == domain}
-                )
-                return (
-                    f"{names} share the {kind} {domain!r}, without which {groups} of {len(placements)} groups "
-                    f"have no majority: add a node on another {kind}"
-                )
-        return ""
+            risk = f"without which {groups} of {len(placements)} groups have no majority"
+            yield Finding(f"{names} share the {kind} {domain!r}, {risk}:", f"add a node on another {kind}")
+            return
 
 
-def _stuck_move_advice(move: MoveStatus) -> str:
-    cancel = f", or cancel it with `warren undrain {move.node}`" if move.kind == "drain" else ""
-    return f"remove that cause{cancel}"
+def _active_members(context: AlarmContext) -> list[Member]:
+    return [
+        each for each in context.core.host.membership.roster.members.values() if each.state is State.ACTIVE
+    ]

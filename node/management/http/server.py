@@ -15,7 +15,7 @@ from aiohttp import web
 from node.auth.failed_logins import FailedLoginLog, RejectionLog
 from node.config.addresses import Address
 from node.errors import drop_traceback
-from node.management.alarms.legacy import with_visible_alarms
+from node.management.alarms.privacy import with_visible_alarms
 from node.management.api.request import ManagedNode
 from node.management.api.responses.json_writer import encode_json
 from node.management.api.server import LIFT_TIME_LIMIT_KEY, Api

@@ -10,6 +10,7 @@ from cluster.roster import node_name_of
 from cluster.types import Query, transient_group_of
 from node.config.addresses import Address
 from node.core import NodeCore
+from node.management.alarms.privacy import with_visible_alarms
 from node.management.name_search import matches_search
 from node.management.queries import Queries, read_row
 from node.management.stats import deliveries, replicas
@@ -114,6 +115,8 @@ class LogLines(Query, about="log"):
 class NodeInfo(Query, about="node"):
     """One row, with the statistics of the process and its machine."""
 
+    has_subjects: bool = False  # of alarms; an older release would pass them on to any reader
+
 
 class OwnTotals(Query, about="totals"):
     """One row, with the node's share of the next row of the history."""
@@ -175,7 +178,7 @@ class LocalStats:
         queries.serve(Traffic, self._traffic_rows)
         queries.serve(OwnSamples, self._sample_deltas)
         queries.serve(LogLines, self._log_lines)
-        queries.serve(NodeInfo, lambda _: [self._node()])
+        queries.serve(NodeInfo, self._node_rows)
         queries.serve(OwnTotals, self._totals)
         queries.serve(HistoryRows, lambda _: [(self.name, *row) for row in self.history.rows()])
         replicas.register_queries(queries, self.core, self.samples, self.levels)
@@ -188,11 +191,12 @@ class LocalStats:
             return []
         return [{"node": self.name, **line} for line in self.lines.find(read_row(LogQuery, query.wanted))]
 
-    def _node(self) -> Row:
+    def _node_rows(self, query: NodeInfo) -> list[Row]:
         rates = self.samples.rates(("node", self.name))
         details = {f"{name}_details": {"rate": round(rates.get(name, 0.0), 2)} for name in PROCESS_COLUMNS}
         churn = self.core.frontend.counters.churn.counted(self.core.now_ms())
-        return self.describe() | details | churn_rates(churn)
+        row = self.describe() | details | churn_rates(churn)
+        return [row if query.has_subjects else with_visible_alarms(row, None)]
 
     def _sample_deltas(self, query: OwnSamples) -> Iterator[Any]:
         for number, (kind, name) in enumerate(query.keys):

@@ -57,10 +57,10 @@ class StandbyStatus(BootstrapStatus):
         alarms, scrub = self._alarms(site["following"]), scrub_of(self.holder)
         if scrub is not None:
             since_ms = now_ms() - (scrub.began_ago_ms or 0)
-            if text := scrub.damage_alarm():
-                alarms.append(AlarmStatus("damaged_store", text, since_ms))
-            if text := scrub.scrub_alarm():
-                alarms.append(AlarmStatus("scrub", text, since_ms))
+            if found := scrub.damage_alarm():
+                alarms.append(AlarmStatus("damaged_store", found.text.full, since_ms))
+            if found := scrub.scrub_alarm():
+                alarms.append(AlarmStatus("scrub", found.text.full, since_ms))
             status = replace(status, scrub=scrub.row(self.holder.state.node))
         return replace(status, alarms=alarms, warnings=warnings, standby=site)
 

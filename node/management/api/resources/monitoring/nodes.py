@@ -4,7 +4,7 @@ import asyncio
 from typing import Any
 
 from cluster.roster import node_name_of
-from node.management.alarms.legacy import with_visible_alarms
+from node.management.alarms.privacy import with_visible_alarms
 from node.management.api import errors
 from node.management.api.parsing.models import takes
 from node.management.api.rate_details import SampleRange
@@ -97,7 +97,7 @@ async def visible_memory(request: ApiRequest, rows: list[Row]) -> list[Row]:
 async def visible_alarms(request: ApiRequest, rows: list[Row]) -> list[Row]:
     """As `visible_memory`, for rows with `alarms`."""
     if request.has_tag(Tag.ADMINISTRATOR) or not any(row.get("alarms") for row in rows):
-        return rows
+        return [with_visible_alarms(row, None) for row in rows]
     try:
         vhosts = await request.decided(request.accessible_vhosts)
     except errors.ApiError:
@@ -115,7 +115,7 @@ def _health_result(row: Row) -> dict[str, Any]:
 
 
 async def _nodes(request: ApiRequest) -> list[Row]:
-    reported = await request.node.queries.ask_all(NodeInfo())
+    reported = await request.node.queries.ask_all(NodeInfo(has_subjects=True))
     samples = SampleRange(request, "node_stats")
     await samples.load([("node", row["name"]) for row in reported.rows], rows=len(reported.rows))
     rows = []
