@@ -14,6 +14,7 @@ from tests.contract.drivers import main_dialects
 from tests.contract.drivers.stream import OF_PUBLISHER
 from tests.contract.situations import TRANSACTIONAL, set_alarm
 from tests.management.simulated_status import status_of
+from tests.node.parts import context_of, pressure_of, transaction_budget_of
 from tests.protocols.mqtt import client as mqtt
 from tests.protocols.stream import frames as stream
 
@@ -52,7 +53,7 @@ def test_transactions_of_many_small_connections_give_way_to_a_larger_one_of_anot
     refused = [each for each in holders if each.outcome is REFUSED or each.commit() is REFUSED]
     assert (len(refused), len(subscriber.messages)) == (4, 8)
     sees("open transactions fill their budget, and its user holds most", refused[0])
-    assert broker.cores[1].frontend.context.transactions.holders == {}
+    assert transaction_budget_of(broker.cores[1]).holders == {}
 
 
 @TRANSACTIONAL
@@ -80,7 +81,7 @@ def begin_message(broker: Broker, size_bytes: int) -> Client:
 
 
 def is_read(broker: Broker, client: Client) -> bool:
-    paused = broker.cores[1].frontend.context.gate.paused.values()
+    paused = context_of(broker.cores[1]).gate.paused.values()
     return not any(each.peer.endswith(f":{client.port}") for each in paused)
 
 
@@ -103,7 +104,7 @@ def test_small_user_is_read_while_many_connections_fill_the_node(start, sees, vh
     broker.wait(500)
     assert all(each.is_open and is_read(broker, each) for each in large) and small.outcome is DONE
     sees("messages that are not stored yet fill their budget", large[-1])
-    assert broker.cores[1].frontend.context.pressure.submitted.holders == {}
+    assert pressure_of(broker.cores[1]).submitted.holders == {}
 
 
 @MAIN
@@ -196,7 +197,7 @@ def test_input_that_expands_waits_for_room_and_nothing_is_lost(start, dialect) -
     small.publish()
     assert (is_read(broker, small), is_read(broker, clients[-1])) == (True, False)
     broker.world.stall_disk(1, is_stalled=False)
-    broker.wait_until(lambda: not frontend.context.gate.paused and not frontend.pending_bytes)
+    broker.wait_until(lambda: not context_of(frontend).gate.paused and not frontend.pending_bytes)
     assert broker.cores[1].queues[1].counts(store.uid)[0] == len(clients) * (1 + count)
     assert frontend.partial_bytes == 0
 
@@ -266,7 +267,7 @@ def test_connections_that_end_during_an_alarm_let_no_waiting_batch_expand(start,
         broker.wait()
     assert sum([each.submitted_bytes for each in sessions]) - before_bytes == 0
     set_alarm(broker, Health(0))
-    broker.wait_until(lambda: not frontend.context.gate.paused and not frontend.pending_bytes)
+    broker.wait_until(lambda: not context_of(frontend).gate.paused and not frontend.pending_bytes)
     assert broker.cores[1].queues[1].counts(store.uid)[0] == 1 + 6, "the last client has lost nothing"
 
 

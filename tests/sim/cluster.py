@@ -35,16 +35,9 @@ from node.session.context import SessionOptions
 from node.session.control_loop import Service
 from node.session.delivery.consumer_ids import IDS_PER_BOOT, first_consumer_id
 from node.session.frontend import Frontend
-from node.session.interfaces import (
-    CheckLogin,
-    Close,
-    Fault,
-    PauseReading,
-    ResumeReading,
-    StepBacklog,
-    Write,
-)
+from node.session.interfaces import CheckLogin, Close, Fault, PauseReading, ResumeReading, StepBacklog, Write
 from tests.amqp_client import AmqpClient, ClientEvent
+from tests.node.parts import groups_of, handles_of, host_of, known_leader, membership_of, peers_of, roster_at
 from tests.protocols.mqtt.client import Decoder, Packet
 from tests.rosters import roster_of
 from tests.sim.checks.history import Violation
@@ -224,7 +217,7 @@ class SimCluster:
         self._gate_checks: dict[int, ReadGateChecks] = {}
         self.world = World(seed, nodes, self._start)
         self.world.on_flush.append(lambda sim, _: self.metadata_checks.check(sim))
-        self.world.dials = lambda sim, other: other.id in self.cores[sim.id].host.peers
+        self.world.dials = lambda sim, other: other.id in peers_of(self.cores[sim.id])
         self.world.handshake = self._handshake
         for sim in self.world.nodes.values():
             sim.wall_ms = walls_ms[sim.id] if walls_ms is not None else 0
@@ -257,10 +250,10 @@ class SimCluster:
         rules = self.world.rules
         return max(
             (
-                self.cores[peer.id].host.peers[sim.id].mark
+                peers_of(self.cores[peer.id])[sim.id].mark
                 for peer in self.world.nodes.values()
                 if peer is not sim and peer.process is not None and not peer.paused
-                if sim.id in self.cores[peer.id].host.peers
+                if sim.id in peers_of(self.cores[peer.id])
                 if not rules[sim.id, peer.id].cut and not rules[peer.id, sim.id].cut
             ),
             default=0,
@@ -303,10 +296,10 @@ class SimCluster:
         self.metadata_checks.watch(core)
         self.cores[sim.id] = core
         self._gate_checks[sim.id] = ReadGateChecks(core)
-        sim.turn_ms = lambda: pace.turn_ms() if core.host.budget.is_behind else 0
-        sim.reached = lambda: core.host.upgrade.reached
-        core.host.membership.register(self.profiles[sim.id])
-        if core.host.membership.member is None:
+        sim.turn_ms = lambda: pace.turn_ms() if host_of(core).budget.is_behind else 0
+        sim.reached = lambda: host_of(core).upgrade.reached
+        membership_of(core).register(self.profiles[sim.id])
+        if membership_of(core).member is None:
             self._plan_stop(sim)
         return core
 
@@ -331,11 +324,11 @@ class SimCluster:
     @property
     def roster(self) -> Roster:
         """The newest one that a node in service has."""
-        return max([core.host.roster for core in self.cores.values()], key=lambda roster: roster.revision)
+        return max([roster_at(core) for core in self.cores.values()], key=lambda roster: roster.revision)
 
     def replicas(self, group: int) -> dict[int, Group]:
         """By node: the replicas of a group that serve their node's sessions."""
-        handles = {node: core.host.handles.get(group) for node, core in self.cores.items()}
+        handles = {node: handles_of(core).get(group) for node, core in self.cores.items()}
         return {node: handle for node, handle in handles.items() if isinstance(handle, Group)}
 
     def gateways(self, group: int) -> list[int]:
@@ -346,9 +339,9 @@ class SimCluster:
         """Whether each shard has a leader, and replicas on just the nodes where the roster wants them."""
         roster = self.roster
         return all(
-            core.host.roster == roster
-            and core.host.handles[gid].leader
-            and (gid in core.host.groups) == (gid in core.shards) == (node in roster.placements[gid].voters)
+            roster_at(core) == roster
+            and known_leader(core, gid)
+            and (gid in groups_of(core)) == (gid in core.shards) == (node in roster.placements[gid].voters)
             for node, core in self.cores.items()
             for gid in range(1, roster.shard_count + 1)
         )
@@ -359,12 +352,12 @@ class SimCluster:
 
     def request(self, node: int, change: Change, on_done: Callable[[Outcome], None] = lambda _: None) -> None:
         """Ask a node to change the roster. The request ends with the node's process."""
-        self.cores[node].host.membership.requests.submit(change, on_done)
+        membership_of(self.cores[node]).requests.submit(change, on_done)
 
     def register(self, node: int, profile: Profile) -> None:
         """The node's settings change."""
         self.profiles[node] = profile
-        self.cores[node].host.membership.register(profile)
+        membership_of(self.cores[node]).register(profile)
 
     def join(self, name: str, *, host: str = "", zone: str = "") -> None:
         """A blank node asks one running node after another to admit it, and then starts."""
@@ -377,7 +370,7 @@ class SimCluster:
         if profile not in self.joining:
             return
         if running := self.running():
-            membership = self.cores[self._chance.choice(running)].host.membership
+            membership = membership_of(self.cores[self._chance.choice(running)])
             if not membership.requests.is_enabled and membership.roster.named(profile.name) is not None:
                 # An upgrade waits for every member, so a blank one must get in without a new roster.
                 self._admitted(profile, membership.roster)
@@ -423,10 +416,10 @@ class SimCluster:
         """The hello and its reply carry the rosters, also if the reply is a rejection."""
         dialer, acceptor = self.cores[sim.id], self.cores[other.id]
         for receiver, core, sender in ((other, acceptor, dialer), (sim, dialer, acceptor)):
-            if sender.host.roster.revision > core.host.roster.revision:
-                core.adopt_roster(sender.host.roster)
+            if roster_at(sender).revision > roster_at(core).revision:
+                core.adopt_roster(roster_at(sender))
                 self.world.wake(receiver)
-        return sim.id in acceptor.host.peers and other.id in dialer.host.peers
+        return sim.id in peers_of(acceptor) and other.id in peers_of(dialer)
 
     def _follow_roster(self, sim: SimNode, roster: Roster) -> None:
         world, boot = self.world, sim.boot
@@ -443,7 +436,7 @@ class SimCluster:
         world.after(self._chance.choice(ROSTER_LAG_MS), store)
         if sim.id not in roster.members:
             self._plan_stop(sim)
-        peers = self.cores[sim.id].host.peers
+        peers = peers_of(self.cores[sim.id])
         for peer in sorted(sim.links_up - peers.keys()):
             sim.links_up.discard(peer)
             if not world.rules[sim.id, peer].cut:
@@ -456,7 +449,7 @@ class SimCluster:
 
         def stop() -> None:
             if sim.process is not None and sim.boot == boot:
-                self.rosters[sim.id] = self.cores[sim.id].host.roster
+                self.rosters[sim.id] = roster_at(self.cores[sim.id])
                 self.retire(sim.id)
                 for hook in self.on_removed:
                     hook(sim)

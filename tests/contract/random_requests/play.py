@@ -15,6 +15,7 @@ from node.session.interfaces import Fault
 from tests.contract.random_requests.client import RandomClient
 from tests.contract.random_requests.cluster import SHARDS, LateCluster, draw_limits
 from tests.contract.random_requests.troubles import Operator
+from tests.node.parts import consumers_of, context_of, transients_of
 from tests.sim.checks.history import Violation
 
 ACTS = 16
@@ -98,7 +99,7 @@ def _orphans(core: NodeCore) -> list[int]:
     """The consumers that still wait for messages of a shard's queue that is deleted."""
     return [
         consumer.id
-        for consumer in core.frontend.context.consumers.by_id.values()
+        for consumer in consumers_of(core).by_id.values()
         if consumer.writer is not None and consumer.group <= SHARDS
         if core.metadata.topology.queue_by_uid(consumer.uid) is None
     ]
@@ -139,7 +140,7 @@ def _reached_sessions(cluster: LateCluster) -> dict[str, Any]:
 
 def _held(core: NodeCore) -> dict[str, Any]:
     """What a node keeps only for clients that are connected."""
-    frontend, context = core.frontend, core.frontend.context
+    frontend, context = core.frontend, context_of(core)
     return {
         "connections": frontend.connection_count,
         "channels": frontend.channel_count,
@@ -150,7 +151,7 @@ def _held(core: NodeCore) -> dict[str, Any]:
             for key in machine._engine.consumers.by_key
             if key[0]  # a link's has no node, and outlasts its connections
         ],
-        "exclusive queues": list(core.queues[core.host.transients.own.id].queue_uids()),
+        "exclusive queues": list(core.queues[transients_of(core).own.id].queue_uids()),
         "owners of MQTT sessions": [
             shard.state_of(MqttState).sessions.by_node[core.node_id]
             for shard in core.shards.values()

@@ -12,6 +12,7 @@ from node.protocols.mqtt.session.publishing import wills
 from node.protocols.mqtt.session.subscribing import interest
 from node.session.flow_control import charges, memory_guard
 from node.session.flow_control.memory_guard import CONNECTION_SHARE_DIVISOR, IDLE_MS, UNMEASURED_ROOM, Room
+from tests.node.parts import context_of, health_of, memory_guard_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import Device, Fleet, kinds
 from tests.session.access.brokers import limited
@@ -33,7 +34,7 @@ def measure(fleet: Fleet, node: int, room: Room) -> None:
 
 
 def raise_alarm(fleet: Fleet, node: int) -> None:
-    fleet.cores[node].host.health.set_shortage(Health.LOW_ON_MEMORY)
+    health_of(fleet.cores[node]).set_shortage(Health.LOW_ON_MEMORY)
     measure(fleet, node, Room(0, RESERVE_BYTES))
 
 
@@ -60,7 +61,7 @@ def test_alarm_refuses_large_wills_and_many_filters_until_it_ends(node: int) -> 
     assert not any(shard.state_of(MqttState).sessions.by_uid for shard in fleet.cores[1].shards.values())
     assert subscribe(fleet.connect(), 1_000) == [("DISCONNECT", SERVER_BUSY)]
     assert with_will(fleet, b"offline").subscribe(("one", 0)) == [0]
-    fleet.cores[node].host.health.set_shortage(Health(0))
+    health_of(fleet.cores[node]).set_shortage(Health(0))
     measure(fleet, node, UNMEASURED_ROOM)
     assert subscribe(with_will(fleet), 1_000)[0][0] == "SUBACK"
 
@@ -138,7 +139,7 @@ def test_publisher_that_uses_up_the_room_is_not_read_until_that_is_measured(
     send: Callable[[Device], object],
 ) -> None:
     fleet = Fleet(1)
-    device, paused = fleet.connect(), fleet.cores[1].frontend.context.gate.paused
+    device, paused = fleet.connect(), context_of(fleet.cores[1]).gate.paused
     measure(fleet, 1, Room(100_000, RESERVE_BYTES))
     send(device)
     assert list(paused) == [device.socket.conn]
@@ -211,7 +212,7 @@ def test_waiting_requests_count_for_their_arguments_and_block_no_consumer() -> N
     unbind = m.QueueUnbind(queue="q", exchange="amq.direct", arguments={"a": "x" * 60_000})
     frontend = broker.frontend
     frontend.receive(client.conn, m.method_frame(1, unbind) * 3)
-    assert (frontend.pending_bytes > 120_000, frontend.context.gate.paused) == (True, {})
+    assert (frontend.pending_bytes > 120_000, context_of(frontend).gate.paused) == (True, {})
     broker.tick(100)
     assert frontend.pending_bytes == 0
 
@@ -273,7 +274,7 @@ def test_budgets_for_output_and_input_shrink_with_the_room() -> None:
 
 def test_alarm_frees_the_cached_routes_of_topics() -> None:
     fleet = Fleet(1)
-    topics = fleet.cores[1].frontend.context.topics
+    topics = context_of(fleet.cores[1]).topics
     fleet.connect().publish("never/again")
     assert topics._watched
     raise_alarm(fleet, 1)
@@ -281,7 +282,7 @@ def test_alarm_frees_the_cached_routes_of_topics() -> None:
 
 
 def test_tick_leaves_out_the_accounts_whose_charges_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
-    guard, ticked, tick = Loopback().frontend.context.memory, [], memory_guard._Account.tick
+    guard, ticked, tick = memory_guard_of(Loopback()), [], memory_guard._Account.tick
 
     def counting(account: memory_guard._Account, *, is_low: bool) -> None:
         ticked.append(account)

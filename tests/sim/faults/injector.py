@@ -4,6 +4,7 @@ import random
 from typing import TYPE_CHECKING
 
 from cluster.replication.envelope import Health
+from tests.node.parts import groups_of, health_of, host_of, peers_of
 from tests.sim.disk import Copy
 from tests.sim.faults.budget import FaultBudget
 from tests.sim.faults.disks import DiskFaults
@@ -122,7 +123,7 @@ class Faults:
             self._later((1, 50, 400, 2_000, 6_000), lambda: self.world.resume(node))
 
     def low_on_disk(self, node: int) -> None:
-        host = self.run.cluster.cores[node].host
+        host = host_of(self.run.cluster.cores[node])
         self.world.note(f"n{node}", "low on disk")
         host.health.set_shortage(Health.LOW_ON_DISK)
         self._later((50, 400), lambda: host.health.set_shortage(Health(0)))
@@ -153,7 +154,7 @@ class Faults:
             return
         others = [core for other, core in self.run.cluster.cores.items() if other != node]
         if self._is_reached_by_all(node) and all(
-            node in core.host.peers and core.host.peers[node].mark > copy.mark for core in others
+            node in peers_of(core) and peers_of(core)[node].mark > copy.mark for core in others
         ):
             self.world.crash(node)
             self.world.note(f"n{node}", "comes back with an older disk", copy.mark)
@@ -244,7 +245,7 @@ class Faults:
         sim, other = self.world.nodes[node], self._other(node)
         if sim.process is None or sim.paused or not other:
             return
-        for group in self.run.cluster.cores[node].host.groups.values():
+        for group in groups_of(self.run.cluster.cores[node]).values():
             if group.raft.is_leader:
                 self.world.note(f"n{node}", "transfer", f"g{group.id}", f"to n{other}")
                 group.raft.transfer_leader(other)
@@ -255,7 +256,7 @@ class Faults:
     def campaign(self, node: int) -> None:
         sim = self.world.nodes[node]
         if sim.process is not None and not sim.paused:
-            group = self.rng.choice(list(self.run.cluster.cores[node].host.groups.values()))
+            group = self.rng.choice(list(groups_of(self.run.cluster.cores[node]).values()))
             self.world.note(f"n{node}", "campaign", f"g{group.id}")
             group.raft.campaign()
             group.touch()
@@ -266,7 +267,7 @@ class Faults:
         sim = self.world.nodes[node]
         if sim.process is not None:
             self.world.note(f"n{node}", "save all")
-            for group in self.run.cluster.cores[node].host.groups.values():
+            for group in groups_of(self.run.cluster.cores[node]).values():
                 if group.applied:  # a node never requests the checkpoint of an empty replica
                     group.compactor.request()
             self.world.wake(sim)
@@ -310,7 +311,7 @@ class Faults:
         """A node works again."""
         sim = self.world.nodes[node]
         sim.sync_ms, sim.sync_fails, sim.doom = (0, 5), False, None
-        self.run.cluster.cores[node].host.health.set_shortage(Health(0))
+        health_of(self.run.cluster.cores[node]).set_shortage(Health(0))
         self.world.resume(node)
         self.start(node)
 
@@ -356,7 +357,7 @@ class BadTopology:
             # Slow, not dead: it may lead, and then its own share of the work sets the pace.
             world.nodes[node].sync_ms = (300, 1_500)
         elif self.kind == "low on disk":
-            run.cluster.cores[node].host.health.set_shortage(Health.LOW_ON_DISK)
+            health_of(run.cluster.cores[node]).set_shortage(Health.LOW_ON_DISK)
             self.served, self.blocked = [], list(world.nodes)
         elif self.kind in ("broken link", "one-way link"):
             other = rng.choice(others)

@@ -7,6 +7,7 @@ from node.limits import REQUEUE_TIMEOUT_MS
 from node.protocols.mqtt.session.service import MqttService
 from node.session.pending_requests import Signal
 from node.session.topology.request_batcher import ROUND_MS_MAX
+from tests.node.parts import context_of
 from tests.protocols.mqtt import client as wire
 from tests.protocols.mqtt.session.fleet import KEPT, Device, Fleet, kinds
 from tests.protocols.mqtt.session.succession import WILL, holding_back, home_of
@@ -24,7 +25,7 @@ def test_will_is_not_sent_if_the_next_connection_overtakes_the_disconnect(fleet:
 def test_disconnect_counts_that_waits_behind_back_pressure(fleet: Fleet) -> None:
     watcher, old = fleet.subscriber("state"), fleet.connect("a", node=2, will=WILL)
     frontend = fleet.cores[2].frontend
-    end_pause = frontend.context.gate.pace(*frontend.sessions())
+    end_pause = context_of(frontend).gate.pace(*frontend.sessions())
     fleet.world.wake(fleet.world.nodes[2])
     fleet.wait(5)
     old.socket.hang_up(wire.publish("state", b"last"), wire.disconnect())

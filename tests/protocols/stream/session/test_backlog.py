@@ -9,6 +9,7 @@ from node.broker.metadata.records import Scope
 from node.protocols.stream.connection import unpacking
 from node.session.flow_control.publish_rate_limit import CHUNK_BYTES
 from tests.contract.situations import set_alarm
+from tests.node.parts import context_of
 from tests.protocols.stream import frames as f
 from tests.protocols.stream.session.peer import OK, Peer
 
@@ -44,7 +45,7 @@ def test_all_is_stored_in_order_and_the_socket_is_read_again(peer: Peer) -> None
     frontend = peer.broker.cores[1].frontend
     peer.link.send(FRAME + f.publish(0, [(20, b"last")]))
     run_until(peer, lambda: frontend.pending_bytes > 0)
-    assert len(confirmed(peer)) < len(IDS) and frontend.partial_bytes and frontend.context.gate.paused
+    assert len(confirmed(peer)) < len(IDS) and frontend.partial_bytes and context_of(frontend).gate.paused
     peer.broker.wait_until(lambda: confirmed(peer) == [*IDS, 20])
     assert peer.stored() == [*BODIES * len(IDS), b"last"]
     assert (frontend.partial_bytes, frontend.pending_bytes) == (0, 0)
