@@ -5,7 +5,11 @@ matters: the reply to `attach` comes before the first delivery, and `Cancelled` 
 """
 
 from enum import Enum, IntEnum
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from node.broker.attempts import Redelivery
+
+_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class Rejection(Enum):
@@ -74,9 +78,7 @@ class Slice(NamedTuple):
         first_record: number of the first message within the command, from 0.
         count: number of messages, at least 1.
         first_id: delivery id of the first message. The others follow without gaps.
-        redelivered: whether the messages were sent to a consumer before.
-        attempts: the counts that their queue reports in headers; see `node.broker.attempts`.
-        delivery_count: see `redelivery_counts`. Every queue reports it.
+        redelivery: None: no consumer was sent these messages before.
     """
 
     index: int  # type: ignore[assignment]  # the word of the log; tuple.index is not used
@@ -84,20 +86,22 @@ class Slice(NamedTuple):
     first_record: int
     count: int  # type: ignore[assignment]  # as above
     first_id: int
-    redelivered: bool
-    attempts: int = 0
-    delivery_count: int = 0
+    redelivery: Redelivery | None = None
 
     @property
     def ids(self) -> tuple[int, int]:
         """The first and the last delivery id."""
         return self.first_id, self.first_id + self.count - 1
 
-    def split(self, count: int) -> "tuple[Slice, Slice]":
-        """Its first `count` messages, and the others."""
-        return self._replace(count=count), self._replace(
-            first_record=self.first_record + count, count=self.count - count, first_id=self.first_id + count
-        )
+    def part(self, start: int, end: int) -> "Slice":
+        """Its messages from `start` to before `end`, counted from 0."""
+        index, offset, record, _, first_id, redelivery = self
+        return _new(Slice, (index, offset, record + start, end - start, first_id + start, redelivery))
+
+
+def numbered(slices: list[Slice], first_id: int) -> list[Slice]:
+    """Give the delivery ids of one consumer to slices whose ids count from 0."""
+    return [_new(Slice, (*piece[:4], first_id + piece.first_id, piece.redelivery)) for piece in slices]
 
 
 class PartlyLost(Exception):
@@ -108,7 +112,7 @@ class PartlyLost(Exception):
 
     def __init__(self, piece: Slice, count: int) -> None:
         super().__init__()
-        self.parts = piece.split(count)
+        self.parts = piece.part(0, count), piece.part(count, piece.count)
 
 
 class Reply(NamedTuple):
@@ -199,10 +203,7 @@ class DeliverMany(NamedTuple):
 
     def each(self) -> list[Deliver]:
         """The deliveries that it stands for."""
-        by_id = {
-            first_id: [piece._replace(first_id=first_id + piece.first_id) for piece in self.slices]
-            for first_id in dict.fromkeys(self.first_ids)
-        }
+        by_id = {first_id: numbered(self.slices, first_id) for first_id in dict.fromkeys(self.first_ids)}
         pairs = zip(self.consumers, self.first_ids, strict=True)
         return [Deliver(consumer, by_id[first_id][:]) for consumer, first_id in pairs]
 

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from typing import Any, Final
 
-from node.broker.attempts import FAILURES_MASK
+from node.broker.attempts import FAILURES_MASK, intern_redelivery
 from node.broker.effects import (
     ActiveConsumerChanged,
     Cancelled,
@@ -131,8 +131,9 @@ def _encode_reply(
 
 def _encode_slices(slices: Iterable[Slice], numbers: list[int]) -> None:
     """The delivery count is added to the flag `redelivered`, where release 1.0 takes any number but 0 as true."""
-    for index, offset, record, count, first_id, redelivered, attempts, delivery_count in slices:
-        numbers += (index, offset, record, count, first_id, redelivered + delivery_count, attempts)
+    for index, offset, record, count, first_id, redelivery in slices:
+        flag, attempts = (1 + redelivery.delivery_count, redelivery.attempts) if redelivery else (0, 0)
+        numbers += (index, offset, record, count, first_id, flag, attempts)
 
 
 def decode(numbers: Iterator[int], after: int, blobs: Sequence[bytes] = ()) -> list[QueueEffect]:
@@ -152,7 +153,8 @@ def _decode_slices(take: ReadInteger) -> list[Slice]:
     slices = []
     for _ in range(take()):
         place, flag, attempts = (take(), take(), take(), take(), take()), take(), take()
-        slices.append(Slice(*place, flag > 0, attempts, flag - 1 if flag > 1 else attempts & FAILURES_MASK))
+        delivery_count = flag - 1 if flag > 1 else attempts & FAILURES_MASK
+        slices.append(Slice(*place, intern_redelivery(attempts, delivery_count) if flag else None))
     if not slices or not all(piece.count for piece in slices):
         raise ValueError("a delivery without messages")
     return slices

@@ -1,5 +1,6 @@
 """Samples of the effects and records that a replica relays to a gateway."""
 
+from node.broker.attempts import Redelivery
 from node.broker.effects import (
     ActiveConsumerChanged,
     Cancelled,
@@ -24,8 +25,8 @@ from node.broker.effects import (
 from node.message.properties import BasicProperties
 from node.message.records import pack_record
 
-FIRST = Slice(5, 18, 0, 2, 1, redelivered=False)
-SECOND = Slice(1 << 40, 99, 7, 1, 3, redelivered=True, attempts=4, delivery_count=4)
+FIRST = Slice(5, 18, 0, 2, 1)
+SECOND = Slice(1 << 40, 99, 7, 1, 3, Redelivery(attempts=4, delivery_count=4))
 EFFECTS = [
     Reply(1, None),
     Reply(2, 0),

@@ -2,6 +2,7 @@
 
 import pytest
 
+from node.broker.attempts import Redelivery
 from node.broker.effects import Cancelled, Deliver, Slice
 from node.relay import effect_codec, payload
 from tests.relay.samples import EFFECTS, FIRST, SECOND
@@ -16,7 +17,7 @@ def test_effect_comes_back_with_its_types(effect: object) -> None:
 
 @pytest.mark.parametrize("count", [0, 1, 0xFFFF])
 def test_delivery_count_travels_in_the_numbers_that_release_1_0_reads(count: int) -> None:
-    effect = Deliver(8, [Slice(5, 18, 0, 2, 1, redelivered=True, delivery_count=count)])
+    effect = Deliver(8, [Slice(5, 18, 0, 2, 1, Redelivery(attempts=0, delivery_count=count))])
     numbers, _, _ = effect_codec.encode([(7, [effect])])
     assert numbers[6:] == [5, 18, 0, 2, 1, 1 + count, 0]
     assert effect_codec.decode(iter(numbers), 0) == [effect]

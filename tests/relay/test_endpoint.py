@@ -82,7 +82,7 @@ def _entry(size_bytes: int) -> Entry:
 
 
 def test_large_message_is_not_pushed_with_its_delivery() -> None:
-    items = [(7, [Deliver(1, [Slice(5, 0, 0, 1, 1, False, 0)], False)])]
+    items = [(7, [Deliver(1, [Slice(5, 0, 0, 1, 1)], False)])]
     sizes = [
         len(FrameCodec().pack(1, items, lambda *_, size=size: _entry(size))) for size in (1_000, 2 << 20)
     ]

@@ -76,7 +76,7 @@ class Node:
         self.harness.write(GroupWrite(1, live_rows=rows, replaced=tuple(INDEXES)))
 
     def locate(self, index: int, number: int, count: int = 1) -> tuple[bytes, int]:
-        data, offset = self._locator.locate(1, Slice(index, AT, number, count, 1, False))
+        data, offset = self._locator.locate(1, Slice(index, AT, number, count, 1))
         return data[offset : codec.skip(data, offset, count)], self._locator.due_ms
 
     def relay(self, index: int, number: int) -> tuple[bytes, int]:

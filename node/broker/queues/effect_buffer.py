@@ -30,15 +30,7 @@ from node.broker.effects import (
 from node.broker.queues.observer import Observer
 from node.broker.queues.read_ahead import is_near_timeout
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
-from node.broker.queues.state.runs import (
-    COUNT,
-    FIRST,
-    LOG_INDEX,
-    OFFSET,
-    RETURNS,
-    Run,
-    redelivery_counts,
-)
+from node.broker.queues.state.runs import COUNT, FIRST, LOG_INDEX, OFFSET, RETURNS, Run, slice_of
 
 ReplyValue = (
     int | Rejection | Overflowed | GetResult | QueueState | SessionOpened | bytes | ChunkedReply | None
@@ -145,10 +137,9 @@ class EffectBuffer:
         else:
             return
         if run[RETURNS]:
-            counts = redelivery_counts(run, attempts_mask, self.version)
-            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, True, *counts))
-        else:
-            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, False, 0, 0))
+            piece = slice_of(run, first_id, attempts_mask, self.version)
+        else:  # the same, without a call
+            piece = _new_tuple(Slice, (*run[:RETURNS], first_id, None))
         if key in self.deliveries:
             self.deliveries[key].append(piece)
             return
@@ -214,7 +205,7 @@ def _extend_slices(slices: list[Slice], runs: list[Run]) -> None:
         if run[FIRST] == first + count and run[LOG_INDEX] == index and run[OFFSET] == offset:
             count += run[COUNT]
         else:
-            slices += (_new_tuple(Slice, (index, offset, first, count, first_id, False, 0, 0)),)
+            slices += (_new_tuple(Slice, (index, offset, first, count, first_id, None)),)
             first_id += count
             index, offset, first, count, _, _, _ = run
-    slices += (_new_tuple(Slice, (index, offset, first, count, first_id, False, 0, 0)),)
+    slices += (_new_tuple(Slice, (index, offset, first, count, first_id, None)),)

@@ -145,7 +145,7 @@ def _get(channel: ClientChannel, queue: str, *, no_ack: bool) -> Generator[None,
     record, end = read_record(data, offset)
     channel.count_output(end - offset)
     return FetchedMessage(
-        record, bool(result.slice.redelivered), result.remaining, (holder, *result.slice.ids)
+        record, bool(result.slice.redelivery), result.remaining, (holder, *result.slice.ids)
     )
 
 

@@ -351,7 +351,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         else:
             for traffic in counters:
                 traffic.deliver += count
-        if piece.redelivered:
+        if piece.redelivery:
             for traffic in counters:
                 traffic.redeliver += count
 
@@ -366,7 +366,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
                 traffic.deliver_no_ack += records.count
             else:
                 traffic.deliver += records.count
-            if piece.redelivered:
+            if piece.redelivery:
                 traffic.redeliver += records.count
         return True
 
@@ -394,7 +394,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
             firehose_client(self.session, self.wire.number),
             data[offset : codec.skip(data, offset, piece.count)],
         )
-        self.session.context.firehose.delivered(client, queue, packed, is_redelivered=bool(piece.redelivered))
+        self.session.context.firehose.delivered(client, queue, packed, is_redelivered=bool(piece.redelivery))
 
     def fail_to_write(self, piece: Slice, error: InternalError) -> None:
         error.add_note(f"channel {self.wire.number} was to get {piece}")

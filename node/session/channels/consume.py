@@ -496,5 +496,5 @@ def _count_get(channel: ClientChannel, getter: Getter, result: GetResult, *, no_
             traffic.get_no_ack += 1
         else:
             traffic.get += 1
-        if result.slice.redelivered:
+        if result.slice.redelivery:
             traffic.redeliver += 1

@@ -23,7 +23,7 @@ def places_of(session: ClientSession, holder: Holder, slices: Iterable[Slice]) -
     is_stream = queue is None or queue.type == "stream"
     places: list[int] = []
     for piece in slices:
-        if is_stream or piece.attempts & REPLAYED:
+        if is_stream or (piece.redelivery and piece.redelivery.attempts & REPLAYED):
             seed = session.node.random_bytes(PLACE_BYTES)
         else:
             cluster_id = session.context.options.cluster_id.encode(errors="replace")

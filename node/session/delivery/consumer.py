@@ -479,7 +479,7 @@ class ClientConsumer:
             return False
         if type(self) is ClientConsumer and writer.limit is not None:  # it was set after `takes_shared`
             return False
-        piece = _new(Slice, (shared.slices[0][0], 0, 0, count, buffer.end_id - count, False, 0, 0))
+        piece = _new(Slice, (shared.slices[0][0], 0, 0, count, buffer.end_id - count, None))
         buffer.shared, buffer.count, self._low_water = None, 0, 0
         if not writer.write_shared(self, piece, records):
             buffer.shared, buffer.count = shared, count
@@ -523,7 +523,9 @@ class ClientConsumer:
         consumers, has_sent, now_ms, may_join = self._consumers, False, 0, portion == UNLIMITED
         while credit > 0 and buffer.count and session.budget_bytes > 0 and session.writable:
             piece, held = buffer.take(credit if credit < portion else portion), self.unacked
-            may_join = may_join and (self.may_be_scheduled or piece.redelivered) and piece.count < credit
+            may_join = (
+                may_join and (self.may_be_scheduled or piece.redelivery is not None) and piece.count < credit
+            )
             try:
                 if may_join and buffer.count and (joined := self._write_joined(writer, piece, credit)):
                     (piece, waits), due_ms = joined, 0
@@ -571,18 +573,12 @@ class ClientConsumer:
         consumers, buffer, stopwatch = self._consumers, self.read_ahead, self._consumers.stopwatch
         if type(self) is not ClientConsumer or self.id in consumers.notes.by_holder:
             return None  # these need the place of each message
-        slices, bytes_max = (
-            chain((first,), buffer.peek(credit)),
-            min(writer.session.budget_bytes, JOINED_BYTES_MAX),
-        )
+        slices, bytes_max = chain((first,), buffer.slices), min(writer.session.budget_bytes, JOINED_BYTES_MAX)
         cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
         records = join_records(consumers.locator, self.group, slices, credit, bytes_max, cluster_ms)
         if records.count <= first.count:
             return None
-        piece, others = (
-            _new(Slice, (*first[:3], records.count, *first[4:])),
-            buffer.take_slices(records.count - first.count),
-        )
+        piece, others = first.part(0, records.count), buffer.take_slices(records.count - first.count)
         if writer.write_shared(self, piece, records):
             return piece, records.waits
         for each in reversed(others):
@@ -633,7 +629,7 @@ class ClientConsumer:
             self._consumers.faults.contain(session, error)
             return False
         clock = self._consumers.stopwatch.clock
-        self.progress.sent(self.uid, (0, 0, 0, count, 0, False, 0, 0), 0, clock.ts, clock.now_ms)  # type: ignore[arg-type]  # a plain tuple is faster
+        self.progress.sent(self.uid, (0, 0, 0, count, 0, None), 0, clock.ts, clock.now_ms)  # type: ignore[arg-type]  # a plain tuple is faster
         return True
 
     # From the client to the group

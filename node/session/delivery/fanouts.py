@@ -10,7 +10,7 @@ about as long as all this work takes, and their next messages gather. A message 
 from itertools import islice
 from typing import Final
 
-from node.broker.effects import DeliverMany
+from node.broker.effects import DeliverMany, numbered
 from node.session.delivery.consumer import ClientConsumer, Consumers
 from node.session.delivery.shared_slices import SharedRecords, SharedSlices
 
@@ -84,7 +84,7 @@ class Fanouts:
                 (consumers.due_at_tick if number in paused else due)[consumer] = None
             else:
                 try:
-                    consumer.deliver(new.numbered(first_id), is_late=False)
+                    consumer.deliver(numbered(new.slices, first_id), is_late=False)
                 except Exception as error:  # noqa: BLE001 - it is not the fault of the other consumers
                     self._contain_fault(consumer, error)
         if overdue:

@@ -75,7 +75,8 @@ class Locator:
         """
         if group < 0 or group in self.lapsed or not self._lease.is_valid:
             raise RepairPending
-        index, command_offset, record, count, _, _, attempts, _ = piece
+        index, command_offset, record, count, _, redelivery = piece
+        attempts = redelivery.attempts if redelivery else 0
         if group in self._node.relayed:
             data, offset, self.due_ms = self._node.relayed_records(group, piece)
             return _with_attempt_headers(data, offset, count, attempts) if attempts else (data, offset)
@@ -97,7 +98,7 @@ class Locator:
             if type(entry) is UncachedEntry:
                 block_indexes.count_read(group, entry, count)
         if data[:3] == MAGIC:
-            return self._locate_in_hollow_entry(data, ts, piece)
+            return self._locate_in_hollow_entry(data, ts, piece, attempts)
         if data[command_offset] == KIND_ENQUEUE:
             self.due_ms = ts
         elif data[command_offset] == KIND_ENQUEUE_COPIED and is_placeholder(data, command_offset):
@@ -136,8 +137,8 @@ class Locator:
             start, offset = offset, codec.skip(data, offset, 1)
             yield offset - start
 
-    def _locate_in_hollow_entry(self, data: bytes, ts: int, piece: Slice) -> tuple[bytes, int]:
-        _, command_offset, record, count, _, _, attempts, _ = piece
+    def _locate_in_hollow_entry(self, data: bytes, ts: int, piece: Slice, attempts: int) -> tuple[bytes, int]:
+        _, command_offset, record, count, _, _ = piece
         found = commands.find(data, command_offset, record, count)
         if found.messages < count:  # `LostEntry` would settle those that are still here
             raise PartlyLost(piece, found.messages)

@@ -91,13 +91,13 @@ class AckProgress:
 
         `due_ms` is when they began to wait, by the cluster's time; 0: that is not known, or `waits` has their times.
         """
-        _, _, _, count, first_id, is_redelivered, _, _ = piece
+        _, _, _, count, first_id, redelivery = piece
         latencies, batches = self._latencies, self.batches
         if latencies is None:
             latencies = self._latencies = self._stopwatch.latencies_of(uid)
         if waits:
             latencies.add(waits, now_ms)
-        elif due_ms and not is_redelivered:
+        elif due_ms and not redelivery:
             latencies.add(
                 pack_times(IN_QUEUE, now_ms - self._stopwatch.clock.ahead_ms - due_ms, count), now_ms
             )

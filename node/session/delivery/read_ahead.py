@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from node.broker.effects import Slice
+from node.broker.effects import Slice, numbered
 from node.broker.queues.read_ahead import EXPIRY_MS_MIN, READ_AHEAD_MAX
 from node.session.delivery.shared_slices import SharedSlices
 
@@ -74,44 +74,40 @@ class ReadAheadBuffer:
     """The messages that are assigned to one consumer or getter and not sent yet, in the order of their delivery ids.
 
     Attributes:
-        shared: all its messages, while other consumers wait for the same ones. They become slices of its own on demand.
+        shared: all its messages, while other consumers wait for the same ones. They become its `slices` on demand.
     """
 
-    __slots__ = ("_arrivals", "_slices", "added", "count", "end_id", "shared")
+    __slots__ = ("_arrivals", "added", "count", "end_id", "shared", "slices")
 
     def __init__(self) -> None:
         self.count = 0
         self.shared: SharedSlices | None = None
         self.added = 0  # slices, since its owner last took the number
-        self._slices: list[Slice] | deque[Slice] = []
+        self.slices: list[Slice] | deque[Slice] = []
         self.end_id = 1  # the delivery id after the last one that came
         self._arrivals: Sequence[tuple[int, int]] = ()  # (id, ms): all lower ids had come by this time
 
     @property
     def slice_count(self) -> int:
-        return len(self._slices if self.shared is None else self.shared.slices)
+        return len(self.slices if self.shared is None else self.shared.slices)
 
     @property
     def next_id(self) -> int:
         """The delivery id of the next message. No message from this id on was sent."""
-        return self._slices[0].first_id if self._slices else self.end_id - self.count
+        return self.slices[0].first_id if self.slices else self.end_id - self.count
 
     def add(self, slices: "list[Slice] | tuple[Slice, ...]") -> None:
         """Add messages that the group has assigned. There is at least one."""
         if self.shared is not None:
             self._unshare()
-        self._slices.extend(slices)
+        self.slices.extend(slices)
         for piece in slices:
             self.count += piece.count
             self.added += 1
         last = slices[-1]
         self.end_id = last.first_id + last.count
-        if (
-            self.count > DEQUE_THRESHOLD
-            and len(self._slices) > DEQUE_THRESHOLD
-            and type(self._slices) is list
-        ):
-            self._slices = deque(self._slices)
+        if self.count > DEQUE_THRESHOLD and len(self.slices) > DEQUE_THRESHOLD and type(self.slices) is list:
+            self.slices = deque(self.slices)
 
     def share(self, whole: SharedSlices, first_id: int, new: SharedSlices) -> None:
         """Add `new` messages, which begin with this id. `whole` is all that it has then."""
@@ -121,7 +117,7 @@ class ReadAheadBuffer:
     def take_shared(self) -> list[Slice]:
         """Remove the shared messages, and return them with its own ids."""
         assert self.shared is not None
-        slices = self.shared.numbered(self.end_id - self.count)
+        slices = numbered(self.shared.slices, self.end_id - self.count)
         self.added = max(self.added - len(slices), 0)
         self.shared, self.count = None, 0
         return slices
@@ -133,7 +129,7 @@ class ReadAheadBuffer:
         """The slices that hold the next `count` messages."""
         if self.shared is not None:
             self._unshare()
-        for piece in self._slices:
+        for piece in self.slices:
             if count <= 0:
                 return
             yield piece
@@ -141,31 +137,25 @@ class ReadAheadBuffer:
 
     def take(self, count_max: int) -> Slice:
         """Remove and return the next slice, or its first `count_max` messages. It must have one of its own."""
-        piece = self._slices[0]
-        index, offset, record, count, first_id, redelivered, attempts, delivery_count = piece
-        if count > count_max:
-            rest = (
-                index, offset, record + count_max, count - count_max, first_id + count_max, redelivered, attempts,
-                delivery_count,
-            )  # fmt: skip
-            self._slices[0] = _new(Slice, rest)
-            count = count_max
-            piece = _new(
-                Slice, (index, offset, record, count, first_id, redelivered, attempts, delivery_count)
-            )
+        piece = self.slices[0]
+        index, offset, record, count, first_id, redelivery = piece
+        if count > count_max:  # as `Slice.part`, which a small prefetch would call twice for each message
+            rest = (index, offset, record + count_max, count - count_max, first_id + count_max, redelivery)
+            self.slices[0], count = _new(Slice, rest), count_max
+            piece = _new(Slice, (index, offset, record, count, first_id, redelivery))
         elif count == self.count:
-            self._slices = []
+            self.slices = []
         else:
-            del self._slices[0]
+            del self.slices[0]
         self.count -= count
         return piece
 
     def take_slices(self, count: int) -> list[Slice]:
         """Remove and return the slices that hold exactly the next `count` messages."""
-        slices, taken = self._slices, list[Slice]()
+        slices, taken = self.slices, list[Slice]()
         self.count -= count
         if not self.count:
-            self._slices = []
+            self.slices = []
             return list(slices)
         while count:
             taken.append(slices[0])
@@ -175,7 +165,7 @@ class ReadAheadBuffer:
 
     def put_back(self, piece: Slice) -> None:
         """Undo the last `take`, because the slice cannot be sent yet."""
-        self._slices.insert(0, piece)
+        self.slices.insert(0, piece)
         self.count += piece.count
 
     def keep(self, count_max: int) -> int:
@@ -183,13 +173,13 @@ class ReadAheadBuffer:
         if self.shared is not None:
             self._unshare()
         while self.count > count_max:
-            piece = self._slices.pop()
+            piece = self.slices.pop()
             kept = max(piece.count - (self.count - count_max), 0)
             self.count -= piece.count - kept
             self.end_id = piece.first_id + kept
             if kept:
-                self._slices.append(piece._replace(count=kept))
-        self._slices, self._arrivals = self._slices or [], ()
+                self.slices.append(piece.part(0, kept))
+        self.slices, self._arrivals = self.slices or [], ()
         return self.end_id
 
     def relocate(self, places: Sequence[Slice]) -> int:
@@ -205,16 +195,17 @@ class ReadAheadBuffer:
                 at += 1
             if at == len(places) or places[at].first_id > piece.first_id:
                 break
-            place = places[at].split(piece.first_id - places[at].first_id)[1]
-            head, old[0] = piece.split(min(piece.count, place.count))
+            place = places[at].part(piece.first_id - places[at].first_id, places[at].count)
+            count = min(piece.count, place.count)
+            old[0] = piece.part(count, piece.count)
             if place[:3] == end:
-                moved[-1] = moved[-1]._replace(count=moved[-1].count + head.count)
+                moved[-1] = moved[-1]._replace(count=moved[-1].count + count)
             else:
-                moved.append(Slice._make(place[:3] + head[3:]))
-            end = place.split(head.count)[1][:3] if old[0].count else None
+                moved.append(place._replace(count=count, redelivery=piece.redelivery))
+            end = place.part(count, place.count)[:3] if old[0].count else None
             if end is None:
                 old.popleft()
-        self._slices = deque([*moved, *old])
+        self.slices = deque([*moved, *old])
         return sum([piece.count for piece in moved])
 
     def is_stale(self, now_ms: int) -> bool:

@@ -4,7 +4,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final, TypeVar
 
 from cluster.interfaces import LostEntry, RepairPending
-from node.broker.effects import PartlyLost, Slice
+from node.broker.effects import PartlyLost, Slice, numbered
 from node.errors import InternalError
 from node.message import codec
 from node.message.content_header import DEDUP_ID_HEADER
@@ -15,7 +15,6 @@ JOINED_BYTES_MAX: Final = 256 << 10
 """More is written slice by slice, as far as the budgets for output allow."""
 
 T = TypeVar("T")
-_new: Final = tuple.__new__  # makes a named tuple in a third of the time
 
 
 class SharedSlices:
@@ -28,12 +27,8 @@ class SharedSlices:
         self.slices = slices
         self.count = slices[-1].first_id + slices[-1].count
 
-    def numbered(self, first_id: int) -> list[Slice]:
-        """The slices with the delivery ids of one consumer."""
-        return [_new(Slice, (*piece[:4], first_id + piece[4], False, 0, 0)) for piece in self.slices]
-
     def followed_by(self, later: "SharedSlices") -> "SharedSlices":
-        return SharedSlices(self.group, self.slices + later.numbered(self.count))
+        return SharedSlices(self.group, self.slices + numbered(later.slices, self.count))
 
     def read(self, locator: Locator, now_ms: int, ahead_ms: int) -> "SharedRecords | None":
         """None: each consumer must take them slice by slice, and deal with what the locator raises."""
@@ -51,8 +46,8 @@ def join_records(  # noqa: PLR0917 - what to read, then its bounds
     expected: tuple[int, ...] = ()
     by_due: dict[int, int] = {}
     for piece in slices:
-        _, _, _, count, first_id, is_redelivered, _, delivery_count = piece
-        traits = (first_id - total, is_redelivered, delivery_count)
+        _, _, _, count, first_id, redelivery = piece
+        traits = (first_id - total, redelivery.delivery_count if redelivery else -1)
         if total + count > count_max or traits != (expected := expected or traits):
             break
         try:
@@ -66,7 +61,7 @@ def join_records(  # noqa: PLR0917 - what to read, then its bounds
         records += (data[offset:end],)
         taken += (piece,)
         total += count
-        if (due_ms := locator.due_ms) and not is_redelivered:
+        if (due_ms := locator.due_ms) and not redelivery:
             by_due[due_ms] = by_due[due_ms] + count if due_ms in by_due else count
     waits = 0
     for due_ms in by_due:  # noqa: PLC0206 - it saves a call

@@ -164,7 +164,7 @@ class Scene:
                     for at in range(browsed.messages):
                         index, offset, record = cursor_after(browsed, at)[3:]
                         due = browsed.position[0] if state == MessageState.DELAYED else 0
-                        one = Slice(index, offset, record, 1, 0, 0)
+                        one = Slice(index, offset, record, 1, 0)
                         places[self._names(one)[0]] = commands.MessageRange(index, offset, record, 1, due)
         return commands.message_op(REQUEST_ID, uid, action, value, [places[name] for name in words])
 
@@ -221,7 +221,10 @@ class Scene:
                 yield f"{self._name_of(node, number)} is cancelled"
 
     def _format_deliveries(self, consumer: str, slices: list[Slice]) -> Iterator[str]:
-        for (again, attempts), pieces in groupby(slices, lambda piece: (piece.redelivered, piece.attempts)):
+        def shown(piece: Slice) -> tuple[bool, int]:
+            return (True, piece.redelivery.attempts) if piece.redelivery else (False, 0)
+
+        for (again, attempts), pieces in groupby(slices, shown):
             names: list[str] = []
             for piece in pieces:
                 for id_, name in enumerate(self._names(piece), piece.first_id):

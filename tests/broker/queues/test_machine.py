@@ -82,7 +82,7 @@ def test_slice_names_the_records_in_the_entry(driver: Driver) -> None:
 def test_attach_replies_before_it_delivers(driver: Driver) -> None:
     """consume-ok must reach the client before the first delivery."""
     driver.publish(2)
-    assert driver.attach(1) == [Reply(REQUEST_ID, None), Deliver(1, [Slice(2, HEADER_BYTES, 0, 2, 1, False)])]
+    assert driver.attach(1) == [Reply(REQUEST_ID, None), Deliver(1, [Slice(2, HEADER_BYTES, 0, 2, 1)])]
 
 
 def test_no_ack_consumer_has_a_bounded_window(driver: Driver) -> None:

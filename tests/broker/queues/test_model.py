@@ -271,7 +271,7 @@ class QueueRules(RuleBasedStateMachine):
             slice_ = value.slice
             message = (slice_.index, slice_.command_offset, slice_.first_record)
             assert message == self.model.in_turn(uid)[0]
-            self.model.deliver(key, slice_.first_id, [message], slice_.redelivered)
+            self.model.deliver(key, slice_.first_id, [message], bool(slice_.redelivery))
             assert value.remaining == self.waiting(uid)
         self.check_progress()
 
@@ -409,9 +409,9 @@ class QueueRules(RuleBasedStateMachine):
                     subscription = self.model.subscriptions[node, effect.consumer]
                     assert subscription.uid not in self.model.paused
                     order = []
-                    for index, offset, first, count, first_id, redelivered, *_ in effect.slices:
+                    for index, offset, first, count, first_id, redelivery in effect.slices:
                         messages = [(index, offset, first + n) for n in range(count)]
-                        self.model.deliver((node, effect.consumer), first_id, messages, redelivered)
+                        self.model.deliver((node, effect.consumer), first_id, messages, bool(redelivery))
                         order += messages
                     places = [turns[subscription.uid].index(message) for message in order]
                     assert places == sorted(places)  # FIFO for each consumer

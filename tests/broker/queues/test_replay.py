@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from node.broker.attempts import REPLAYED
+from node.broker.attempts import REPLAYED, Redelivery
 from node.broker.effects import Deliver, GetResult, Rejection, Reply
 from node.broker.queues import commands, engine
 from node.broker.queues.browse import START_POSITION, MessageState
@@ -118,7 +118,7 @@ def test_replay_delivers_once_in_order_before_waiting_messages(prefetch):
     assert scene.machine.counts(UID) == (22, 0, 0)
     scene.attach(prefetch=prefetch)
     assert scene.drain() == list(range(22))
-    assert [piece.redelivered for piece in scene.slices[:21]] == [True] * 20 + [False]
+    assert [bool(piece.redelivery) for piece in scene.slices[:21]] == [True] * 20 + [False]
     assert scene.history_summary == (22, START_MS, ("done", 20, 0, "", START_MS))
 
 
@@ -353,8 +353,8 @@ def test_replay_forgets_expiry_and_failures():
         assert scene.drain() == [0]
         scene.wait(1000)
         scene.replay()
-    assert [piece.attempts for piece in scene.slices] == [0, 1, REPLAYED, REPLAYED | 1, REPLAYED]
-    assert [piece.delivery_count for piece in scene.slices] == [0, 1, 1, 1, 1], "a replay is a duplicate"
+    again = [Redelivery(attempts, delivery_count=1) for attempts in (1, REPLAYED, REPLAYED | 1, REPLAYED)]
+    assert [piece.redelivery for piece in scene.slices] == [None, *again], "a replay is a duplicate"
 
 
 @pytest.mark.parametrize("overflow", ["drop-head", "reject-publish"])

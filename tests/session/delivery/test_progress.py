@@ -194,7 +194,7 @@ def test_batches_stay_few_and_counts_true_however_many_messages_are_held() -> No
     stopwatch = scene.broker.frontend.context.stopwatch
     progress, end_ms = AckProgress(stopwatch), 10 * count
     for number in range(count):
-        progress.sent(record.uid, Slice(1, 0, 0, 1, 1 + number, False), 1, 0, 10 * number)
+        progress.sent(record.uid, Slice(1, 0, 0, 1, 1 + number), 1, 0, 10 * number)
         assert len(progress.batches) < BATCHES_MAX
     stopwatch.now_ms = lambda: end_ms
     for number in rng.sample(range(2, count + 1), count - 1):

@@ -77,7 +77,7 @@ class Shares:
         self.overfull: list[Queue] = []
         self.slices: list[Slice] = []
         for command in commands:
-            self.slices.append(Slice(index, command.offset, 0, len(command.sizes), self.count, False))
+            self.slices.append(Slice(index, command.offset, 0, len(command.sizes), self.count))
             self.count += len(command.sizes)
 
     def find(self, settings: Settings, odd_bytes: int) -> Share | None:

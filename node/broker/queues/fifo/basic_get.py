@@ -5,7 +5,7 @@ from node.broker.queues.engine import Engine
 from node.broker.queues.read_ahead import may_read_ahead
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, RETURNS, Run, redelivery_counts
+from node.broker.queues.state.runs import COUNT, Run, slice_of
 from node.broker.version import Behaviour
 
 
@@ -33,8 +33,7 @@ def hold(queue: Queue, holder: Consumer, run: Run, version: int) -> Slice:
         queue.hand_out(holder, (run,))
     if queue.uid in queue.observer.traced:
         queue.observer.assigned(holder, run, first_id)
-    counts = redelivery_counts(run, queue.settings.attempts_mask, version) if run[RETURNS] else (0, 0)
-    return Slice(*run[:RETURNS], first_id, run[RETURNS] > 0, *counts)
+    return slice_of(run, first_id, queue.settings.attempts_mask, version)
 
 
 def defer_reply(queue: Queue, holder: Consumer, request_id: int, engine: Engine) -> None:

@@ -46,8 +46,6 @@ def apply_locate(engine: Engine, meta: ApplyContext, data: bytes, body: int, end
 def decode_places(reply: bytes) -> dict[int, list[Slice]]:
     """By consumer, in the order of their ids. The first may begin before the id that was asked for."""
     places: dict[int, list[Slice]] = {}
-    for consumer, index, offset, record, count, first_id in HELD_SLICE_STRUCT.iter_unpack(reply):
-        places.setdefault(consumer, []).append(
-            Slice(index, offset, record, count, first_id, redelivered=False)
-        )
+    for consumer, *place in HELD_SLICE_STRUCT.iter_unpack(reply):
+        places.setdefault(consumer, []).append(Slice(*place))
     return places

@@ -8,7 +8,8 @@ from collections.abc import Callable, Iterable
 from operator import itemgetter
 from typing import Final
 
-from node.broker.attempts import REPLAYED, RETURNS_SHIFT
+from node.broker.attempts import REPLAYED, RETURNS_SHIFT, intern_redelivery
+from node.broker.effects import Slice
 from node.broker.version import Behaviour
 
 Traits = tuple[int, int, int]
@@ -65,16 +66,18 @@ def returns_of(run: Run) -> int:
     return run[RETURNS] & RETURNS_MAX
 
 
-def redelivery_counts(run: Run, attempts_mask: int, version: int) -> tuple[int, int]:
-    """`Slice.attempts` and `Slice.delivery_count` of a run that has been returned.
-
-    The second is its failed deliveries, but at least 1 if a consumer may have processed it (AMQP 1.0, 3.2.1).
-    """
-    attempts = (run[RETURNS] << RETURNS_SHIFT | run[FAILURES]) & attempts_mask
-    is_replayed = run[TRAITS][EXPIRES_AT] in REPLAY_RANK_RANGE
-    if is_replayed and version >= Behaviour.RELEASE_1_2:
-        attempts |= REPLAYED
-    return attempts, run[FAILURES] or int(run[RETURNS] >= POSSIBLE_DUPLICATE or is_replayed)
+def slice_of(run: Run, first_id: int, attempts_mask: int, version: int) -> Slice:
+    """The delivery of a run. `attempts_mask` is that of its queue's `Settings`."""
+    index, offset, first, count, returns, failures, traits = run
+    redelivery = None
+    if returns:
+        attempts = (returns << RETURNS_SHIFT | failures) & attempts_mask
+        is_replayed = traits[EXPIRES_AT] in REPLAY_RANK_RANGE
+        if is_replayed and version >= Behaviour.RELEASE_1_2:
+            attempts |= REPLAYED
+        count_min = 1 if returns >= POSSIBLE_DUPLICATE or is_replayed else 0
+        redelivery = intern_redelivery(attempts, failures or count_min)
+    return tuple.__new__(Slice, (index, offset, first, count, first_id, redelivery))
 
 
 def expiry_of(run: Run) -> int:

@@ -31,7 +31,7 @@ from node.session.pending_requests import Script
 
 _BASIC_RETURN_PREFIX = struct.pack(">HHHB", 60, 50, 312, 8) + b"NO_ROUTE"
 _NOT_REDELIVERED = b"\x00"
-_REDELIVERED = (_NOT_REDELIVERED, b"\x01")  # the flag on the wire, by `Slice.redelivered`
+_REDELIVERED = (_NOT_REDELIVERED, b"\x01")  # the flag on the wire
 
 
 class AmqpChannel(ClientChannel):
@@ -145,7 +145,7 @@ class AmqpChannel(ClientChannel):
     ) -> None:
         """`head` and `tail` are the parts of the method before its delivery tag, and after its routing key."""
         wire, unacked = self.wire, self.wire.unacked
-        count, tag, flags = piece.count, unacked.next_tag, _REDELIVERED[piece.redelivered]
+        count, tag, flags = piece.count, unacked.next_tag, _REDELIVERED[piece.redelivery is not None]
         frames, _ = codec.content_frames(
             data, offset, count, wire.number, head, tag, flags, tail, self._connection.frame_max
         )

@@ -151,8 +151,9 @@ class ConsumingLink(LinkChannel):
 
     def write_records(self, data: bytes, offset: int, piece: Slice, head: bytes, holder: int) -> None:  # noqa: ARG002 - an override
         wire = self.wire
-        _, _, _, count, first_id, redelivered, _, delivery_count = piece
-        if redelivered and not delivery_count and self._may_lack_delivery_count:
+        _, _, _, count, first_id, redelivery = piece
+        delivery_count = redelivery.delivery_count if redelivery else 0
+        if redelivery and not delivery_count and self._may_lack_delivery_count:
             delivery_count = 1
         self.count_output(
             wire.send_records(
@@ -161,7 +162,7 @@ class ConsumingLink(LinkChannel):
                 count,
                 holder=holder,
                 first_id=first_id,
-                redelivered=redelivered,
+                redelivered=redelivery is not None,
                 attempts=delivery_count,
             )
         )

@@ -196,7 +196,8 @@ class StompChannel(ClientChannel):
         subscription, count = self.subscriptions.by_prefix[head], piece.count
         unacked, template = subscription.unacked, subscription.template
         number = unacked.record(holder, piece.first_id, count) if holder else unacked.skip(count)
-        self._write(message_frames(data, offset, count, template, number, is_redelivered=piece.redelivered))
+        is_redelivered = piece.redelivery is not None
+        self._write(message_frames(data, offset, count, template, number, is_redelivered=is_redelivered))
 
     def write_packed(self, consumer: ClientConsumer, count: int, packed: bytes) -> None:
         subscription = self.subscriptions.by_prefix[consumer.head]

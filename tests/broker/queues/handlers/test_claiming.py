@@ -44,7 +44,7 @@ def test_messages_of_an_abandoned_holder_are_redelivered(end, is_cancelled):
     if is_cancelled:
         source.run(commands.detach(0, 1))
     slices = slices_of(abandoned(source, end).attach(2), 2)
-    assert [(each.count, each.redelivered) for each in slices] == [(2, True), (4, False)]
+    assert [(each.count, bool(each.redelivery)) for each in slices] == [(2, True), (4, False)]
 
 
 @EACH_END

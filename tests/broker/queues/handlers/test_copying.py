@@ -61,7 +61,9 @@ def test_returned_messages_and_dead_letters_keep_their_order_counts_and_numbers(
     assert (number, numbers_of(target, [dead_letter.run])) == (1, [2])
     assert list(target.machine.with_dead_letters) == [UID] and not source.machine.with_dead_letters
     pieces = slices_of(target.attach(1), 1)
-    assert [(numbers_of(target, [each]), each.attempts) for each in pieces] == [
+    assert [
+        (numbers_of(target, [each]), each.redelivery.attempts if each.redelivery else 0) for each in pieces
+    ] == [
         ([1], 1),
         ([3, 4], 1),
         ([5], 0),

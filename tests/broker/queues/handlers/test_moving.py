@@ -119,7 +119,7 @@ def test_single_active_consumer_stays_active_and_its_successor_stays_next():
     target.run(moving.claim_consumers(0, UID, MOVE, [(1, 5)]))
     target.run(moving.claim_consumers(0, UID, MOVE, [(2, 5), (3, 5)]), origin=2)
     (delivery,) = target.run(enqueue_with([UID], 1, request_id=0), origin=2)
-    assert (delivery.consumer, delivery.slices[0].first_id, delivery.slices[0].redelivered) == (3, 2, False)
+    assert (delivery.consumer, delivery.slices[0].first_id, delivery.slices[0].redelivery) == (3, 2, None)
     assert records_of(target.run(commands.close_session(0, 3), origin=2), 2)
 
 

@@ -28,7 +28,7 @@ class Client(NamedTuple):
 def deliveries(effects: Effects) -> list[tuple[int, int, bool]]:
     """(delivery id, record number, redelivered) of each delivered message."""
     return [
-        (piece.first_id + k, piece.first_record + k, piece.redelivered)
+        (piece.first_id + k, piece.first_record + k, bool(piece.redelivery))
         for _, effect in effects
         if isinstance(effect, Deliver)
         for piece in effect.slices

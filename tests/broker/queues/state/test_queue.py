@@ -6,7 +6,7 @@ from node.broker.queues import commands, engine
 from node.broker.queues.commands import QueueConfig
 from node.broker.queues.state.consumer import HELD_SHIFT, Consumer
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN_TRAITS, RETURNS_MAX, Run, redelivery_counts
+from node.broker.queues.state.runs import ATTEMPTS_MAX, PLAIN_TRAITS, RETURNS_MAX, Run, slice_of
 from node.broker.version import NEWEST
 from tests.broker.queues.driver import config, enqueue
 from tests.broker.queues.replicas import Replicas
@@ -45,7 +45,7 @@ def test_requeue_merges_in_old_order() -> None:
 def test_releases_never_add_up_to_a_possible_duplicate() -> None:
     queue = Queue(7, QueueConfig())
     queue.requeue([run(1, 0, 1, RETURNS_MAX)], failed=False, now=0)
-    assert redelivery_counts(queue.take(1), 0, NEWEST) == (0, 0)
+    assert slice_of(queue.take(1), 1, 0, NEWEST).redelivery == (0, 0)
 
 
 def test_attempts_stop_counting_at_their_bound() -> None:

@@ -117,14 +117,18 @@ class QueueConsumer(ClientConsumer, ABC):
             # A new token or a restored permission gets these messages.
             session.leave(Refusal(Reason.NOT_AUTHORIZED, error.text))
             raise RepairPending
-        first, now_ms = piece.first_id, session.node.cluster_ms()
+        first, is_redelivered, now_ms = (
+            piece.first_id,
+            piece.redelivery is not None,
+            session.node.cluster_ms(),
+        )
         session.context.counters.queue(self.uid).deliver += piece.count
-        if piece.redelivered:
+        if is_redelivered:
             session.traffic.redeliver += piece.count
         for header, payloads in messages:
             options, last = self._options(header, payloads, piece.index, first), first + len(payloads) - 1
             # A delivery that has begun must end, even if the message has expired.
-            has_begun = piece.redelivered and self._repeats_ids
+            has_begun = is_redelivered and self._repeats_ids
             if options is None and has_begun and header.qos == 2:
                 self._outbound.withdraw(self, first, self._packet_ids(first, len(payloads)))
             elif options is None:
@@ -134,9 +138,9 @@ class QueueConsumer(ClientConsumer, ABC):
             elif header.topic in forbidden:
                 self._withhold(header.topic, first, last)
             elif header.qos and options.qos:
-                self._write_with_ids(header, payloads, options, first, is_dup=piece.redelivered)
+                self._write_with_ids(header, payloads, options, first, is_dup=is_redelivered)
             else:
-                if not (has_begun or (piece.redelivered and not header.qos)):  # at most once
+                if not (has_begun or (is_redelivered and not header.qos)):  # at most once
                     self._outbound.write(header, payloads, (), options, queue=self.queue)
                 self.ack(first, last)
             first = last + 1
