@@ -13,6 +13,7 @@ from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply, QueueFlow, Rejection
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import MessageOptions, Range
+from node.broker.queues.commands.consuming import ReturnKind
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.state.parked import ParkedRuns
@@ -132,9 +133,9 @@ class Kind(Generic[Q, E]):
         raise NotImplementedError
 
     def requeue(
-        self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges, failed: int, *, due_ms: int
+        self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges, how: ReturnKind, *, due_ms: int
     ) -> None:
-        """`failed` is 0, 1 or `UNSENT`. For `due_ms`, see `commands.requeue`."""
+        """`how` is never `NACKED`. For `due_ms`, see `commands.requeue`."""
         raise NotImplementedError
 
     def take_back(self, queue: Q, engine: E, runs: list[Run], *, failed: bool) -> None:

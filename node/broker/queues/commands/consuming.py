@@ -2,6 +2,7 @@
 
 import struct
 from collections.abc import Iterable, Sequence
+from enum import IntEnum
 from itertools import starmap
 
 from node.broker.queues.commands.fields import pack_flags
@@ -26,16 +27,24 @@ REQUEUE_STRUCT = struct.Struct(">QBI")
 _REQUEUE_DUE_TIME = struct.Struct(">q")  # may follow the ranges of a REQUEUE
 _PREFETCH_MAX = 0xFFFFFFFF
 
-UNSENT = 2
-"""The value of `failed` in a REQUEUE of deliveries that were never sent."""
-NACKED = 3
-"""The value of `failed` that leaves it to the queue. Releases before 1.1 read it as a failure, which is their rule."""
 ALL_IDS = 1 << 62
 """A delivery id that no consumer reaches."""
 UNLIMITED_WINDOW = 1 << 62
 """The window of a consumer that may hold any number of messages. Nobody can reach it."""
 NO_ACK_WINDOW = 2000
 """Most messages that may be in flight to the socket of a consumer without acks."""
+
+
+class ReturnKind(IntEnum):
+    """How the deliveries of a REQUEUE count. The numbers are stored, and an unknown one means FAILED."""
+
+    RELEASED = 0  # as redelivered
+    FAILED = 1  # also towards the delivery limit
+    UNSENT = 2  # not at all, because the client never got them
+    NACKED = 3  # as FAILED, or as RELEASED with x-unlimited-returns; unknown before release 1.1
+
+
+RELEASED, FAILED, UNSENT, NACKED = RETURN_KINDS = tuple(ReturnKind)
 
 
 def attach(
@@ -158,10 +167,9 @@ def requeue(consumer: int, ranges: Sequence[Range], *, failed: bool, due_ms: int
     With `failed`, each also counts as a failed delivery, and so towards the delivery limit. If `due_ms`, in ms since
     1970, is in the future, they wait until then, whatever the queue's retries are (`Behaviour.RELEASE_1_1`).
     """
+    fields = REQUEUE_STRUCT.pack(consumer, FAILED if failed else RELEASED, len(ranges))
     due = _REQUEUE_DUE_TIME.pack(due_ms) if due_ms else b""
-    return _frame_with_ranges(
-        CommandKind.REQUEUE, REQUEUE_STRUCT.pack(consumer, failed, len(ranges)), ranges, due
-    )
+    return _frame_with_ranges(CommandKind.REQUEUE, fields, ranges, due)
 
 
 def nack(consumer: int, ranges: Sequence[Range]) -> Parts:
@@ -185,15 +193,15 @@ def rewind(consumer: int, first_id: int) -> Parts:
 def decode_requeue(
     data: bytes, body: int, end: int, *, may_be_timed: bool = False
 ) -> tuple[int, int, tuple[int, ...], int]:
-    """Return (consumer, failed, ranges, due_ms). `ranges` is flat: first id, last id, first id, ..."""
+    """Return (consumer, reason, ranges, due_ms). `ranges` is flat: first id, last id, first id, ..."""
     if end - body < REQUEUE_STRUCT.size:
         raise MalformedCommand
-    consumer, failed, count = REQUEUE_STRUCT.unpack_from(data, body)
+    consumer, reason, count = REQUEUE_STRUCT.unpack_from(data, body)
     start, due_ms = body + REQUEUE_STRUCT.size, 0
     if may_be_timed and end - start == U64_PAIR.size * count + _REQUEUE_DUE_TIME.size:
         end -= _REQUEUE_DUE_TIME.size
         (due_ms,) = _REQUEUE_DUE_TIME.unpack_from(data, end)
-    return consumer, failed, _unpack_ranges(data, start, end, count), due_ms
+    return consumer, reason, _unpack_ranges(data, start, end, count), due_ms
 
 
 def _frame_with_ranges(kind: CommandKind, fields: bytes, ranges: Sequence[Range], tail: bytes = b"") -> Parts:

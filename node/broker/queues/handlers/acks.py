@@ -4,7 +4,10 @@ from cluster.replication.state_machine import ApplyContext
 from cluster.replication.steps import Steps
 from node.broker.queues.commands.consuming import (
     ACK_STRUCT,
+    FAILED,
     NACKED,
+    RELEASED,
+    RETURN_KINDS,
     UNSENT,
     decode_requeue,
     decode_settle,
@@ -77,14 +80,15 @@ def await_acks(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: 
 
 def requeue(engine: Engine, meta: ApplyContext, data: bytes, body: int, end: int) -> None:
     may_be_timed = engine.version >= Behaviour.RELEASE_1_1
-    number, failed, ranges, due_ms = decode_requeue(data, body, end, may_be_timed=may_be_timed)
+    number, reason, ranges, due_ms = decode_requeue(data, body, end, may_be_timed=may_be_timed)
     if (key := (meta.origin, number)) in engine.consumers.by_key:
         consumer, queue = engine.consumers.by_key[key]
+        how = RETURN_KINDS[reason] if reason <= RETURN_KINDS[-1] else FAILED
         if consumer.link:  # it returns only what has not arrived, which it cannot know of inherited messages
             own = [(max(first, consumer.sequences[-1][0]), last) for first, last in range_pairs(ranges)]
-            failed, ranges = UNSENT, tuple([each for pair in own if pair[0] <= pair[1] for each in pair])
-        elif failed == NACKED:
-            failed = not queue.settings.has_unlimited_returns
-        queue.kind.requeue(queue, engine, consumer, ranges, failed, due_ms=due_ms)
+            how, ranges = UNSENT, tuple([each for pair in own if pair[0] <= pair[1] for each in pair])
+        elif how is NACKED:
+            how = RELEASED if queue.settings.has_unlimited_returns else FAILED
+        queue.kind.requeue(queue, engine, consumer, ranges, how, due_ms=due_ms)
         serve_or_remove(engine, consumer, queue)
         engine.follow_up(queue)
