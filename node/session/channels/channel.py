@@ -339,7 +339,7 @@ class ClientChannel(Sequencer[ChannelEvent]):
         count, holder = piece.count, self.holders[consumer.id]
         if not consumer.reads_chunks and codec.has_header(data, offset, count, DEDUP_ID_HEADER):
             data, offset = self.stamp(holder, (piece,), data, offset)
-        if type(consumer) is not ClientConsumer:
+        if consumer.needs_each_slice:
             data, offset = self._add_consumer_headers(consumer, piece, data, offset)
         self.write_records(data, offset, piece, consumer.head, 0 if consumer.no_ack else consumer.id)
         if self.session.vhost in self.session.context.firehose.vhosts:

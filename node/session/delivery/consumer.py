@@ -314,6 +314,7 @@ class ClientConsumer:
         is_ordered: see `Deliver`.
         may_be_scheduled: its queue has had limits or keys, or may have got them. Only then are `settings` looked up.
         cap: the group assigns it no more than so many messages, whatever its window; see flow_control/windows.py.
+        needs_each_slice: what it sends depends on the place of a message, so `flush` never joins its slices.
     """
 
     __slots__ = (
@@ -344,6 +345,7 @@ class ClientConsumer:
         "writer",
     )  # fmt: skip
 
+    needs_each_slice: ClassVar[bool] = False
     reads_ahead: ClassVar[bool] = True
     reads_stream: ClassVar[bool] = False
     reads_chunks: ClassVar[bool] = False
@@ -455,29 +457,21 @@ class ClientConsumer:
     def takes_shared(self) -> bool:
         """Whether `send_shared` may do for new messages what `deliver` does."""
         writer = self.writer
-        return (
-            type(self) is ClientConsumer
-            and not self._pending_rewinds
-            and writer is not None
-            and writer.limit is None
+        return not (
+            self.needs_each_slice or self._pending_rewinds or writer is None or writer.limit is not None
         )
 
     def send_shared(self, records: SharedRecords, now_ms: int) -> bool:
         """Write all the shared messages of its buffer. False: nothing has happened, so call `catch_up`."""
-        writer, consumers, buffer, count, held = (
-            self.writer,
-            self._consumers,
-            self.read_ahead,
-            records.count,
-            self.unacked,
-        )
+        writer, consumers, buffer = self.writer, self._consumers, self.read_ahead
+        shared, count, held = buffer.shared, records.count, self.unacked
         if writer is None or (0 < self.prefetch < held + count and not self.no_ack):
             return False
-        session, shared = writer.session, buffer.shared
-        has_room = session.writable and session.budget_bytes > 0 and consumers.output_budget.may_send(session)
+        has_room = consumers.output_budget.may_send(writer.session, at_once=True)
         if not has_room or shared is None or self.id in consumers.notes.by_holder:
             return False
-        if type(self) is ClientConsumer and writer.limit is not None:  # it was set after `takes_shared`
+        # A limit may have been set after `takes_shared`. A subclass that overrides that tests its own limit.
+        if not self.needs_each_slice and writer.limit is not None:
             return False
         piece = _new(Slice, (shared.slices[0][0], 0, 0, count, buffer.end_id - count, None))
         buffer.shared, buffer.count, self._low_water = None, 0, 0
@@ -571,7 +565,7 @@ class ClientConsumer:
         Returns a slice with all their ids, and their times in the queue. None: nothing has happened.
         """
         consumers, buffer, stopwatch = self._consumers, self.read_ahead, self._consumers.stopwatch
-        if type(self) is not ClientConsumer or self.id in consumers.notes.by_holder:
+        if self.needs_each_slice or self.id in consumers.notes.by_holder:
             return None  # these need the place of each message
         slices, bytes_max = chain((first,), buffer.slices), min(writer.session.budget_bytes, JOINED_BYTES_MAX)
         cluster_ms = stopwatch.now_ms() - stopwatch.clock.ahead_ms
@@ -616,12 +610,7 @@ class ClientConsumer:
             return False
         session = writer.session
         is_full = writer.limit is not None and writer.limit.credit <= 0
-        if (
-            is_full
-            or session.budget_bytes <= 0
-            or not session.writable
-            or not self._consumers.output_budget.may_send(session)
-        ):
+        if is_full or not self._consumers.output_budget.may_send(session, at_once=True):
             return False
         try:
             writer.write_packed(self, count, packed)

@@ -15,6 +15,7 @@ class ForeignLinkConsumer(ClientConsumer):
     """Of a federated exchange of RabbitMQ. See node/broker/exchanges/federation_upstream.py for what it is told."""
 
     __slots__ = ()
+    needs_each_slice = True
 
 
 def with_origin_header(
@@ -28,6 +29,7 @@ class LinkConsumer(ClientConsumer):
     """`sequences` are set from the group's reply. Until then it has no deliveries."""
 
     __slots__ = ("sequences",)
+    needs_each_slice = True
 
     sequences: Sequences
 

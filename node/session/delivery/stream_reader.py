@@ -38,7 +38,7 @@ class StreamReader(ClientConsumer):
 
     __slots__ = ("_awaits_upgrade", "incarnations", "start_check")
 
-    reads_stream = True
+    needs_each_slice = reads_stream = True
 
     def __init__(self, *args: Any, **options: Any) -> None:
         super().__init__(*args, **options)

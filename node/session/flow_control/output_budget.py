@@ -101,8 +101,13 @@ class OutputBudget:
         self._waiting_clients.pop(session.conn, None)
         self.set(session, 0, 0)
 
-    def may_send(self, session: ClientConnection) -> bool:
-        """Whether a client may be sent deliveries. If not, it gets into `stalled` as soon as it may."""
+    def may_send(self, session: ClientConnection, *, at_once: bool = False) -> bool:
+        """Whether a client may be sent deliveries. If this budget says no, it gets into `stalled` as soon as it may.
+
+        With `at_once`, its socket and its share of this turn must have room too.
+        """
+        if at_once and not (session.writable and session.budget_bytes > 0):
+            return False
         bytes_max = self.budget.bytes_max if session.unread_bytes else 2 * self.budget.bytes_max
         taken_bytes = self.budget.size_bytes + self.turn_output_bytes
         is_ahead = (

@@ -166,7 +166,7 @@ def test_timelines_go_on_in_the_next_shards(arguments: dict[str, str]) -> None:
 def test_message_that_waits_at_its_consumer_is_noted_when_it_is_sent() -> None:
     site = Site()
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(OutputBudget, "may_send", lambda *_: False)
+        patch.setattr(OutputBudget, "may_send", lambda *_, **_options: False)
         patch.setattr(OutputBudget, "portion", lambda *_, **__: 0)
         site.client.amqp.consume(1, "q")
         step(site.cluster, site.client, 100)

@@ -178,7 +178,7 @@ def test_effects_reach_a_consumer_before_its_claim(monkeypatch):
 def test_messages_that_cannot_be_sent_yet_follow_their_queue(monkeypatch, is_get, halt):
     cluster, uid = filled(3)
     client = client_of(cluster, 2)
-    monkeypatch.setattr(OutputBudget, "may_send", lambda *_: False)
+    monkeypatch.setattr(OutputBudget, "may_send", lambda *_, **_options: False)
     monkeypatch.setattr(OutputBudget, "portion", lambda *_, **__: 0)
     for _ in range(3 if is_get else 1):
         (client.amqp.get if is_get else client.amqp.consume)(1, "q", no_ack=True)

@@ -103,10 +103,7 @@ class Backlog:
         self._items = None
 
     def _may_write(self) -> bool:
-        session = self.session
-        return (
-            session.writable and session.budget_bytes > 0 and session.context.output_budget.may_send(session)
-        )
+        return self.session.context.output_budget.may_send(self.session, at_once=True)
 
     def _allowance_over_budget(self, item: _WaitingRun) -> int:
         """How many of its messages may go out while the output budget is used up."""

@@ -34,6 +34,7 @@ class QueueConsumer(ClientConsumer, ABC):
     """
 
     __slots__ = ("_on_cancel", "_outbound", "_unscheduled_window", "is_held", "queue", "session", "stale_ids")
+    needs_each_slice = True
     reads_ahead = False
 
     def __init__(
