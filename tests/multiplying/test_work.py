@@ -12,7 +12,7 @@ from node.broker.queues.commands import CommandKind
 from node.broker.queues.commands.framing import frames
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.mqtt import handlers, lifecycle, queries
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import key_order
 from node.broker.queues.streams import merging
 from node.errors import AmqpError
 from tests.multiplying.work import SLACK, SLACK_LINES, play, rows_of, worst_lines
@@ -28,7 +28,7 @@ def _small_budgets(monkeypatch: pytest.MonkeyPatch) -> None:
         (engine, "ASSIGN_SLICES_MAX", 32),
         (engine, "DUE_RUNS_PER_APPLY_MAX", 32),
         (reconfigure, "BACKFILL_RUNS_MAX", 100),
-        (selection, "LOOK_AHEAD_RUNS", 32),
+        (key_order, "LOOK_AHEAD_RUNS", 32),
         (merging, "WINDOW_WEIGHT", 64 << 10),
         (handlers, "VHOST_DROP_BATCH_MAX", 16),
         (lifecycle, "FIRED_TIMERS_MAX", 16),

@@ -17,7 +17,7 @@ from cluster.replication.steps import Steps
 from node.broker.argument_tables import decode_table
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import key_order
 from node.broker.queues.state import runs
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.queue import Queue
@@ -142,7 +142,7 @@ class Assignments:
             return
         rules = rules_of(queue.config.arguments)
         is_out_of_sight = (
-            rules.is_ordered and not rules.is_fair and len(queue.base.returned) > selection.LOOK_AHEAD_RUNS
+            rules.is_ordered and not rules.is_fair and len(queue.base.returned) > key_order.LOOK_AHEAD_RUNS
         )
         if queue.uid not in machine._engine.unfinished and not is_out_of_sight:
             places = _places(queue, machine)

@@ -15,8 +15,8 @@ from cluster.backup.restore import FOUNDER_NODE_ID
 from cluster.types import METADATA_GROUP, UncachedEntry
 from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
-from node.broker.queues.ordering import fair_order, limits, selection
-from node.broker.queues.ordering.selection import LOOK_AHEAD_RUNS
+from node.broker.queues.ordering import fair_order, key_order, limits
+from node.broker.queues.ordering.key_order import LOOK_AHEAD_RUNS
 from node.broker.version import Behaviour
 from node.message.field_types import Table
 from node.message.properties import BasicProperties
@@ -260,7 +260,7 @@ class DeliveryLimits(Plain):
         step(cluster, client, 500)
         with pytest.MonkeyPatch.context() as patch:
             patch.setattr(
-                selection, "LOOK_AHEAD_RUNS", LOOK_AHEAD_RUNS
+                key_order, "LOOK_AHEAD_RUNS", LOOK_AHEAD_RUNS
             )  # a seed's shorter one hides free keys
             client.amqp.consume(CHANNEL, self.name, self.name)
             step(cluster, client, 1_000)

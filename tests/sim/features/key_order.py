@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 from cluster.types import METADATA_GROUP
 from node.broker.metadata import changes
 from node.broker.queues.handlers import reconfigure
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import key_order
 from node.broker.queues.state import key_index, parked
 from node.broker.version import Behaviour
 from node.message.field_types import Table
@@ -42,7 +42,7 @@ class KeyOrder(Plain):
         run.limits.constants += [
             (parked, "BLOCK_POSITIONS", rng.choice((2, 5, 256))),
             (key_index, "SEGMENT_POSITIONS", 7),
-            (selection, "LOOK_AHEAD_RUNS", rng.choice((1, 1024))),
+            (key_order, "LOOK_AHEAD_RUNS", rng.choice((1, 1024))),
             (reconfigure, "BACKFILL_RUNS_MAX", rng.choice((20, 8192))),
         ]
 

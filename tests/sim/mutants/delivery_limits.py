@@ -80,7 +80,7 @@ def returned_messages_get_no_turn(patch: Patch) -> None:
 
 @found_as("unfair")
 def a_flood_hides_the_keys_behind_it(patch: Patch) -> None:
-    patch.setattr(selection, "PARKED_KEYS_MAX", 1)
+    patch.setattr(fair_order, "PARKED_KEYS_MAX", 1)
 
 
 @found_as("key is passed over")

@@ -6,8 +6,8 @@ import pytest
 
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.kind import Kind
-from node.broker.queues.ordering import dispatch
 from node.broker.queues.ordering import rows as key_orders
+from node.broker.queues.ordering.key_order import KeyOrder
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import RETURNS, Run, key_of
@@ -16,7 +16,7 @@ Patch = pytest.MonkeyPatch
 
 
 def busy_keys_are_served(patch: Patch) -> None:
-    patch.setattr(dispatch, "key_of", lambda _run: -1)
+    patch.setattr(KeyOrder, "park", lambda *_: 0)
 
 
 def parked_messages_go_before_returned_ones(patch: Patch) -> None:

@@ -4,7 +4,6 @@ With order alone, a message at the head of a lane is parked if its key is busy, 
 queue parks all that cannot go at once, so it sees a quiet key behind any backlog.
 """
 
-from itertools import chain
 from operator import attrgetter
 from typing import Final
 
@@ -12,25 +11,14 @@ from node.broker.effects import GetResult
 from node.broker.queues.effect_buffer import EffectBuffer
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
-from node.broker.queues.ordering import selection
-from node.broker.queues.ordering.fair_order import FairOrder
-from node.broker.queues.ordering.key_order import KeyOrder
-from node.broker.queues.ordering.selection import MessagePlace, OrderingState, Source
+from node.broker.queues.ordering import key_order, selection
+from node.broker.queues.ordering.key_order import MessagePlace, Source
+from node.broker.queues.ordering.selection import OrderingState
 from node.broker.queues.replay import feeding
 from node.broker.queues.state.consumer import Consumer
 from node.broker.queues.state.dead_letter_outbox import DeathReason
-from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import (
-    COUNT,
-    EXPIRES_AT,
-    SIZE,
-    TRAITS,
-    Run,
-    count_of,
-    has_expired,
-    key_of,
-)
+from node.broker.queues.state.runs import COUNT, EXPIRES_AT, SIZE, TRAITS, Run, has_expired, key_of
 
 DELIVERY_BUDGET_COST: Final = 4
 """Of the budget of an entry, in which parking a message costs 1."""
@@ -41,11 +29,9 @@ _unacked_of: Final = attrgetter("unacked")
 def serve(queue: Queue, schedule: OrderingState, engine: Engine) -> None:
     """Answer the basic.gets that wait, and use the credit of consumers."""
     consumers, order, now, budget = queue.consumers, schedule.order, engine.now, engine.slices_left
-    can_all_go = type(order) is FairOrder and _can_deliver_all(queue, schedule, budget)
-    if type(order) is FairOrder and not can_all_go:
-        budget -= _park_all(queue, order, -(-budget // 2))
-    elif type(order) is FairOrder and order.parked.count:
-        order.unpark(queue)
+    park_max, unpark_max = -(-budget // 2), budget // DELIVERY_BUDGET_COST
+    parked = order.begin_serving(queue, park_max, unpark_max, is_replaying=schedule.replay.remaining > 0)
+    can_all_go, budget = parked is None, budget - (parked or 0)
     while budget > 0 and (consumers.pending_gets or consumers.with_credit):
         place = selection.next_place(queue, schedule)
         if place is None:
@@ -53,7 +39,7 @@ def serve(queue: Queue, schedule: OrderingState, engine: Engine) -> None:
                 _answer_get(queue, None, engine)
             break
         source, lane, _ = place
-        if source is Source.NEW and not can_all_go and (count := _park(queue, order, lane, budget)):
+        if source is Source.NEW and not can_all_go and (count := order.park(queue, lane, budget)):
             budget -= count
             continue
         consumer = None if consumers.pending_gets else _least_loaded(queue)
@@ -62,14 +48,14 @@ def serve(queue: Queue, schedule: OrderingState, engine: Engine) -> None:
             if consumer is None or order.is_ordered
             else _consumer_batch_size(queue, schedule, consumer, budget)
         )
-        budget -= selection.LOOK_AHEAD_RUNS // _SCANNED_PER_COST if schedule.replay.remaining else 0
+        budget -= key_order.LOOK_AHEAD_RUNS // _SCANNED_PER_COST if schedule.replay.remaining else 0
         expired: list[Run] = []
-        if source is Source.TURNS and type(order) is FairOrder:
+        if source is Source.TURNS:
             runs = order.take_round_robin(queue, count, now, expired)
         elif source is Source.HEAD or can_all_go:
             runs = _take_head(queue, schedule, count, now, expired)
         else:
-            budget -= min(len(lane.returned), selection.LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
+            budget -= min(len(lane.returned), key_order.LOOK_AHEAD_RUNS) // _SCANNED_PER_COST
             runs = _take_at(queue, schedule, place, now, expired)
         budget -= DELIVERY_BUDGET_COST * (len(runs) + len(expired))
         if expired:
@@ -85,23 +71,6 @@ def serve(queue: Queue, schedule: OrderingState, engine: Engine) -> None:
     engine.slices_left = budget
 
 
-def _can_deliver_all(queue: Queue, schedule: OrderingState, budget: int) -> bool:
-    """Whether the consumers of a fair queue keep up, so that there is nothing to choose."""
-    order, limits, left = schedule.order, schedule.limits, queue.ready_count
-    if order.rekeying or schedule.replay.remaining:
-        return False
-    if order.parked.count and (
-        queue.by_priority or queue.base.returned or DELIVERY_BUDGET_COST * left > budget
-    ):
-        return False
-    if limits.has_key_limit or limits.allowance(queue.unacked_count) < left:
-        return False
-    for consumer in chain(*queue.consumers.with_credit.values()):
-        if (left := left - consumer.window + consumer.unacked) <= 0:
-            return True
-    return False
-
-
 def _least_loaded(queue: Queue) -> Consumer:
     """In plain rotation, the keys and the unacked messages would gather in the slowest one's prefetch."""
     rotations = queue.consumers.with_credit
@@ -115,36 +84,6 @@ def _consumer_batch_size(queue: Queue, schedule: OrderingState, consumer: Consum
         return 1
     count = min(queue.ready_count + schedule.replay.remaining, selection.deliverable_count(queue, schedule))
     return min(-(-count // peers), consumer.window - consumer.unacked, -(-budget // DELIVERY_BUDGET_COST))
-
-
-def _park(queue: Queue, order: KeyOrder, lane: Lane, count_max: int) -> int:
-    """Park the next messages of a lane for as long as others may overtake them. Returns their number."""
-    if type(order) is FairOrder:
-        return _park_all(queue, order, count_max)
-    count, runs = 0, []
-    while (
-        count < count_max
-        and (run := selection.next_run_with_known_key(queue, order, lane))
-        and key_of(run) in order.busy
-    ):
-        runs.append(lane.take_undelivered(count_max - count))
-        count += runs[-1][COUNT]
-    if runs:
-        order.parked.extend(runs)
-    return count
-
-
-def _park_all(queue: Queue, order: FairOrder, count_max: int) -> int:
-    count = 0
-    while count < count_max and (lane := selection.lane_to_park(queue, order)):
-        room = max(order.parked.by_key.room(selection.PARKED_KEYS_MAX, count_max - count), 1)
-        runs = [] if order.rekeying else lane.take_adjacent(room)
-        while order.rekeying and room and selection.next_run_with_known_key(queue, order, lane):
-            runs.append(lane.take_undelivered(room))
-            room -= runs[-1][COUNT]
-        order.park(runs)
-        count += sum(map(count_of, runs))
-    return count
 
 
 # --- each of these takes messages and counts them for their keys, or adds them to `expired` ---
@@ -168,7 +107,7 @@ def _take_at(
     if run[TRAITS][EXPIRES_AT] and has_expired(run, now):
         expired.append(run)
         return []
-    order.delivered(run, now)
+    order.delivered([run], now)
     return [run]
 
 
@@ -187,8 +126,8 @@ def _take_head(queue: Queue, schedule: OrderingState, count: int, now: int, expi
     expired += [run for run in runs if run[TRAITS][EXPIRES_AT] and has_expired(run, now)]
     if expired:
         runs = [run for run in runs if not has_expired(run, now)]
-    if type(order := schedule.order) is FairOrder and order.is_counting:
-        order.delivered_all(runs, now)
+    if schedule.order.is_counting:
+        schedule.order.delivered(runs, now)
     return runs
 
 

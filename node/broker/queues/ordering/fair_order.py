@@ -4,30 +4,35 @@ All ready messages are parked or returned, so each key's are at hand. Turns go r
 a few cursors are stored, and a replica that builds the indexes anew decides as the others do.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Container, Iterable
 from functools import partial
 from heapq import heapify, heappop, heappush
-from itertools import filterfalse
+from itertools import chain, filterfalse
 from sys import getsizeof
 from typing import Final
 
-from node.broker.queues.ordering.key_order import KeyOrder
+from node.broker.queues.ordering import key_order
+from node.broker.queues.ordering.key_order import KeyOrder, MessagePlace, Source
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked_loops import loops
 from node.broker.queues.state.parked_reference import BUSY_SHIFT, ROUND, Ranks
 from node.broker.queues.state.queue import Queue
 from node.broker.queues.state.runs import (
+    COUNT,
     PRIORITY,
     PRIORITY_MASK,
     TRAITS,
     Run,
+    count_of,
     has_expired,
     key_of,
     size_of,
 )
 from node.sizes import NUMBER_BYTES, PAIR_BYTES
 
+PARKED_KEYS_MAX: Final = 65_536
+"""So many keys of a fair queue take turns. The first message of a further one waits, with all behind it."""
 CURSORS_MAX: Final = 64
 """Among keys with more messages in work, the lowest hash goes first. One message more hardly changes their shares."""
 STALE_ITEMS_ALLOWED = 256
@@ -50,6 +55,7 @@ class FairOrder(KeyOrder):
         "_throttled_keys",
         "_token_refill_heap",
     )
+    parks_ahead = True
 
     def __init__(self, limits: Limits, *, is_ordered: bool) -> None:
         super().__init__(is_ordered=is_ordered)
@@ -63,6 +69,10 @@ class FairOrder(KeyOrder):
         self._token_refill_heap: list[tuple[int, int]] = []
         self._returned_by_key: dict[int, list[Run]] = {}  # a heap for each key
         self._returned_count = 0
+
+    @property
+    def held_keys(self) -> Container[int]:
+        return self
 
     def __contains__(self, key: object) -> bool:
         """Whether a limit of its own holds a key back."""
@@ -80,22 +90,49 @@ class FairOrder(KeyOrder):
         for lane in queue.in_order:
             self.returned(lane.returned[::-1])
 
-    def park(self, runs: list[Run]) -> None:
-        self._schedule_keys(set(self.parked.extend(runs)).difference(self._ranks.by_key))
+    def begin_serving(
+        self, queue: Queue, park_max: int, unpark_max: int, *, is_replaying: bool
+    ) -> int | None:
+        """While the consumers keep up, nothing is parked, and what was goes back into its lane."""
+        limits, left, is_parked = self._limits, queue.ready_count, self.parked.count > 0
+        stays_parked = is_parked and (queue.by_priority or queue.base.returned or left > unpark_max)
+        must_choose = self.rekeying or is_replaying or stays_parked or limits.has_key_limit
+        if not must_choose and limits.allowance(queue.unacked_count) >= left:
+            for consumer in chain(*queue.consumers.with_credit.values()):
+                if (left := left - consumer.window + consumer.unacked) <= 0:
+                    if is_parked:
+                        queue.base.put_back(self.parked.take_all())
+                        self._clear_indexes(self._ranks.cursors)
+                    return None
+        return self.park(queue, queue.base, park_max)
 
-    def unpark(self, queue: Queue) -> None:
-        """Put all parked messages back into their lane. The queue has only one, no returned run, and no key rate."""
-        queue.base.put_back(self.parked.take_all())
-        self._clear_indexes(self._ranks.cursors)
+    def park(self, queue: Queue, _lane: Lane, count_max: int) -> int:
+        """Any message may be overtaken, so it parks those of all lanes."""
+        count = 0
+        while count < count_max and (lane := self.lane_to_park(queue)):
+            room = max(self.parked.by_key.room(PARKED_KEYS_MAX, count_max - count), 1)
+            runs = [] if self.rekeying else lane.take_adjacent(room)
+            while self.rekeying and room and self._peek(queue, lane):
+                runs.append(lane.take_undelivered(room))
+                room -= runs[-1][COUNT]
+            self._schedule_keys(set(self.parked.extend(runs)).difference(self._ranks.by_key))
+            count += sum(map(count_of, runs))
+        return count
 
-    def delivered(self, run: Run, now: int) -> None:
-        self.delivered_all([run], now)
+    def lane_to_park(self, queue: Queue) -> Lane | None:
+        by_key = self.parked.by_key
+        for lane in queue.in_order if self.is_counting else ():
+            if lane.ready or lane.packed:
+                run = self._peek(queue, lane)
+                fits = run and (by_key.room(PARKED_KEYS_MAX, 1) > 0 or by_key.first_of(key_of(run)) >= 0)
+                return lane if fits else None
+        return None
 
-    def delivered_all(self, runs: list[Run], now: int) -> None:
+    def delivered(self, runs: list[Run], now: int) -> None:
         """With limits for keys, each run is one message."""
         keys = list(map(key_of, runs)) if self.is_ordered else loops.count_keys(self.busy, runs, 1)
-        for run in runs if self.is_ordered else ():
-            super().delivered(run, now)
+        if self.is_ordered:
+            super().delivered(runs, now)
         for key in keys if self._limits.key_rate else ():
             self._limits.charge_key(key)
         self._schedule_keys(keys)
@@ -166,6 +203,13 @@ class FairOrder(KeyOrder):
 
     # --- whose turn it is ---
 
+    def next_place(self, queue: Queue) -> MessagePlace | None:
+        if self.is_ordered and len(self.busy) >= key_order.BUSY_KEYS_MAX:
+            return None
+        if self.has_deliverable_key(queue):
+            return Source.TURNS, queue.base, 0
+        return (Source.NEW, lane, 0) if (lane := self.lane_to_park(queue)) else None
+
     def has_deliverable_key(self, queue: Queue) -> bool:
         """Whether a message may go. Its key then has the first rank in the heap."""
         ranks, heap, _ = self._ranks
@@ -178,7 +222,6 @@ class FairOrder(KeyOrder):
         return False
 
     def take_round_robin(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
-        """Take the messages that go next, and count them. Expired ones go to `expired`, which is empty."""
         runs: list[Run] = []
         while (
             len(runs) < count_max and len(expired) < EXPIRED_PER_TAKE_MAX and self.has_deliverable_key(queue)
@@ -211,13 +254,12 @@ class FairOrder(KeyOrder):
             taken += [run for run in runs if not has_expired(run, now)] if late else runs
             expired += late
             keys = [key for key in map(key_of, late) if self._has_ready_messages(queue, key)]
-        self.delivered_all(taken, now)
+        self.delivered(taken, now)
         if keys:
             self._schedule_keys(keys)
         return taken
 
     def next_refill_ns(self, queue: Queue) -> int:
-        """When the next key with ready messages gets a token. 0: none waits for one."""
         while self._token_refill_heap and not self._has_ready_messages(queue, self._token_refill_heap[0][1]):
             self._throttled_keys.remove(heappop(self._token_refill_heap)[1])
         return self._token_refill_heap[0][0] if self._token_refill_heap else 0
@@ -242,7 +284,6 @@ class FairOrder(KeyOrder):
 
     @property
     def cursors(self) -> dict[int, int]:
-        """By messages in work, the key that was served last."""
         return {count: rank % ROUND for count, rank in sorted(self._ranks.cursors.items())}
 
     def restore_cursors(self, cursors: dict[int, int]) -> None:

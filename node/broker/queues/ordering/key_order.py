@@ -1,13 +1,34 @@
 """What a queue knows of its keys. A key that is not busy and has no parked message takes no memory."""
 
-from collections.abc import Iterable
-from enum import IntEnum
+from collections.abc import Container, Iterable
+from enum import Enum, IntEnum, auto
 from heapq import heappop, heappush, heapreplace
+from itertools import islice
+from typing import ClassVar, Final
 
+from node.broker.queues.state.lane import Lane
 from node.broker.queues.state.parked import ParkedRuns
 from node.broker.queues.state.queue import Queue
-from node.broker.queues.state.runs import COUNT, RETURNS, Run, key_of
+from node.broker.queues.state.runs import COUNT, KEY_SHIFT, LOG_INDEX, PRIORITY, RETURNS, TRAITS, Run, key_of
 from node.sizes import NUMBER_BYTES, PAIR_BYTES, shallow_bytes
+
+BUSY_KEYS_MAX: Final = 65_536
+"""While so many keys of an ordered queue are busy, no other begins."""
+LOOK_AHEAD_RUNS: Final = 1024
+"""If the keys of so many returned or replayed runs are busy, order makes all behind them wait."""
+
+
+class Source(Enum):
+    REPLAYED = auto()
+    RETURNED = auto()
+    PARKED = auto()
+    NEW = auto()  # it may have to be parked
+    TURNS = auto()  # of a fair queue
+    HEAD = auto()  # as in a FIFO queue
+
+
+MessagePlace = tuple[Source, Lane, int]
+"""With the index among the lane's returned runs, or the position among the parked ones or in the history."""
 
 
 class KeyBackfill(IntEnum):
@@ -29,12 +50,14 @@ class KeyOrder:
         busy: the number of such messages, by key. With order, it exceeds 1 only for those delivered before.
         since: when the present message of a key was first delivered. It stays while that message is ready again.
         is_counting: the queue has keys, and knows those of all messages that are out. If not, it counts none.
+        parks_ahead: it parks messages even while no consumer has credit; see `lane_to_park`.
     """
 
     __slots__ = (
         "_free_key_heap", "_keys_in_heap", "_released_keys", "busy", "is_counting", "is_ordered", "parked",
         "rekeying", "since",
     )  # fmt: skip
+    parks_ahead: ClassVar[bool] = False
 
     def __init__(self, *, is_ordered: bool) -> None:
         self.parked = ParkedRuns()
@@ -58,12 +81,13 @@ class KeyOrder:
             if key not in self.busy:
                 self._list(key)
 
-    def delivered(self, run: Run, now: int) -> None:
+    def delivered(self, runs: list[Run], now: int) -> None:
         """Call this only while it `is_counting`."""
-        key = key_of(run)
-        self.busy[key] = self.busy.get(key, 0) + run[COUNT]
-        if not run[RETURNS] or key not in self.since:
-            self.since[key] = now
+        for run in runs:
+            key = key_of(run)
+            self.busy[key] = self.busy.get(key, 0) + run[COUNT]
+            if not run[RETURNS] or key not in self.since:
+                self.since[key] = now
 
     def begin_replay(self, now: int) -> None:
         """Make `since` tell the deliveries of a replay from earlier ones, even of the same millisecond."""
@@ -97,11 +121,48 @@ class KeyOrder:
             if key not in self.busy:
                 self.since.pop(key, None)
         self._released_keys, lanes = {}, queue.in_order
-        if len(self.since) > 2 * (len(self.busy) + sum([len(lane.returned) for lane in lanes])):
+        excess = len(self.since) - 2 * len(self.busy)
+        if excess > 0 and excess > 2 * sum([len(lane.returned) for lane in lanes]):
             returned = {key_of(run) for lane in lanes for run in lane.returned}
             self.since = {key: ts for key, ts in self.since.items() if key in self.busy or key in returned}
 
-    def next_free_parked_position(self) -> int:
+    @property
+    def held_keys(self) -> Container[int]:
+        """The keys whose next message may not go."""
+        return self.busy
+
+    def next_place(self, queue: Queue) -> MessagePlace | None:
+        """That of the oldest ready message whose key is not busy."""
+        busy = self.busy
+        for lane in queue.in_order:
+            for skipped, run in enumerate(islice(reversed(lane.returned), LOOK_AHEAD_RUNS)):
+                if run[TRAITS][PRIORITY] >> KEY_SHIFT not in busy:
+                    return Source.RETURNED, lane, len(lane.returned) - 1 - skipped
+            if len(lane.returned) > LOOK_AHEAD_RUNS:
+                return None
+        if self._free_key_heap and (position := self._next_free_parked_position()) >= 0:
+            return Source.PARKED, queue.base, position
+        for lane in queue.in_order if len(busy) < BUSY_KEYS_MAX else ():
+            if lane.ready or lane.packed:
+                return None if self.rekeying and not self._peek(queue, lane) else (Source.NEW, lane, 0)
+        return None
+
+    def park(self, queue: Queue, lane: Lane, count_max: int) -> int:
+        """Park the next messages of a lane for as long as others may overtake them. Returns their number."""
+        count, runs = 0, []
+        while count < count_max and (run := self._peek(queue, lane)) and key_of(run) in self.busy:
+            runs.append(lane.take_undelivered(count_max - count))
+            count += runs[-1][COUNT]
+        if runs:
+            self.parked.extend(runs)
+        return count
+
+    def _peek(self, queue: Queue, lane: Lane) -> Run | None:
+        """Like `Lane.peek_undelivered`, if the key of that run is known."""
+        run = lane.peek_undelivered()
+        return None if run and self.rekeying and awaits_backfill(queue, run) else run
+
+    def _next_free_parked_position(self) -> int:
         """The position of the oldest parked message whose key is not busy. -1: there is none."""
         free = self._free_key_heap
         while free:
@@ -125,3 +186,34 @@ class KeyOrder:
         """Without `parked`."""
         numbers = 2 * (len(self.busy) + len(self.since)) + len(self._keys_in_heap) + len(self._released_keys)
         return shallow_bytes(self) + NUMBER_BYTES * numbers + PAIR_BYTES * len(self._free_key_heap)
+
+    # --- turns, which only `FairOrder` has ---
+
+    def begin_serving(
+        self, queue: Queue, park_max: int, unpark_max: int, *, is_replaying: bool
+    ) -> int | None:
+        """Returns how many messages it has parked. None: all can go, so there is nothing to choose."""
+        return 0
+
+    def lane_to_park(self, queue: Queue) -> Lane | None:
+        """The lane of the next message that has no turn yet, if that can get one."""
+
+    def take_round_robin(self, queue: Queue, count_max: int, now: int, expired: list[Run]) -> list[Run]:
+        """Take the messages of `Source.TURNS`, and count them. Expired ones go to `expired`, which is empty."""
+        raise NotImplementedError
+
+    def next_refill_ns(self, queue: Queue) -> int:
+        """When the next key with ready messages gets a token. 0: none waits for one."""
+        return 0
+
+    @property
+    def cursors(self) -> dict[int, int]:
+        """By messages in work, the key that was served last."""
+        return {}
+
+    def restore_cursors(self, cursors: dict[int, int]) -> None:
+        """Call this before `index`."""
+
+
+def awaits_backfill(queue: Queue, run: Run) -> bool:
+    return queue.backfill_pending[0] <= run[LOG_INDEX] <= queue.backfill_pending[1]

@@ -12,7 +12,7 @@ from node.broker.queues.fifo.kind import FifoKind
 from node.broker.queues.kind import Blocks, Ranges
 from node.broker.queues.ordering import dispatch, rows, selection
 from node.broker.queues.ordering.fair_order import FairOrder
-from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder
+from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder, awaits_backfill
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.replay.replay import Replay
 from node.broker.queues.state.consumer import Consumer
@@ -151,9 +151,7 @@ class KeyedKind(FifoKind):
         own = [len(order.busy), len(order.since), order.parked.count, order.parked.end, order.rekeying]
         if limits.served_ts:
             own += (limits.now_ns, limits.state, len(limits.buckets.states))
-        if isinstance(order, FairOrder):
-            own += order.cursors.values()
-        return (*super().checksum_numbers(), *own)
+        return (*super().checksum_numbers(), *own, *order.cursors.values())
 
     def blocks(self, version: int) -> Blocks:
         values = rows.state_blocks(self.order, self.limits)
@@ -179,7 +177,7 @@ def _knows_next_keys(queue: Queue) -> bool:
     """Whether the backfill has passed the head of each lane, and all messages that were ever delivered."""
     heads = [run for lane in queue.in_order if (run := lane.peek_undelivered())]
     runs = chain(heads, *[lane.returned for lane in queue.in_order], queue.outstanding_runs())
-    return not any(selection.awaits_backfill(queue, run) for run in runs)
+    return not any(awaits_backfill(queue, run) for run in runs)
 
 
 def apply_ordering_change(

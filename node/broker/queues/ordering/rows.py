@@ -6,7 +6,6 @@ from cluster.replication.steps import Steps
 from node.broker.queues.checkpoint.blocks import add_to_ready_counts, validated_block
 from node.broker.queues.checkpoint.layout import KEY_ORDER
 from node.broker.queues.kind import Blocks
-from node.broker.queues.ordering.fair_order import FairOrder
 from node.broker.queues.ordering.key_order import KeyBackfill, KeyOrder
 from node.broker.queues.ordering.limits import Limits
 from node.broker.queues.state import columns, packed
@@ -28,7 +27,7 @@ def state_blocks(order: KeyOrder, limits: Limits) -> Blocks:
         if blocks or order.is_rekeying
         else {},
         BUSY_SINCE_PART: _encode_table(order.since),
-        CURSORS_PART: _encode_table(order.cursors) if isinstance(order, FairOrder) else {},
+        CURSORS_PART: _encode_table(order.cursors),
         RATE_CLOCK_PART: {0: CLOCK_VALUE.pack(limits.now_ns, limits.served_ts, limits.state)}
         if limits.served_ts
         else {},
@@ -64,8 +63,7 @@ def restore(queue: Queue, order: KeyOrder, limits: Limits) -> Steps[None]:
         order.parked.end, rekeying = HEAD_VALUE.unpack(value)
         order.rekeying = KeyBackfill(rekeying)
     order.since = _decode_table(saved.get(BUSY_SINCE_PART))
-    if isinstance(order, FairOrder):
-        order.restore_cursors(_decode_table(saved.get(CURSORS_PART)))
+    order.restore_cursors(_decode_table(saved.get(CURSORS_PART)))
     for value in saved.get(RATE_CLOCK_PART, {}).values():
         limits.now_ns, limits.served_ts, limits.state = CLOCK_VALUE.unpack(value)
     for number, block in sorted(saved.get(BUCKETS_PART, {}).items()):

@@ -8,7 +8,7 @@ from node.broker.queues import commands
 from node.broker.queues.browse import MessageState
 from node.broker.queues.commands import MessageAction
 from node.broker.queues.legacy.empty_moves import export_queue, import_queue
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import key_order
 from tests.broker.queues.ordering.scene import UID, Scene
 
 pytestmark = pytest.mark.usefixtures("_small")
@@ -125,7 +125,7 @@ def test_keys_do_not_gather_at_a_slow_consumer():
 
 
 def test_busy_keys_are_bounded(monkeypatch):
-    monkeypatch.setattr(selection, "BUSY_KEYS_MAX", 2)
+    monkeypatch.setattr(key_order, "BUSY_KEYS_MAX", 2)
     scene = started("a1 b1 c1", **RETRY)
     assert [scene.nack("a1"), scene.ack("b1")] == ["", "c1"]
 

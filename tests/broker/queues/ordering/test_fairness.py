@@ -7,7 +7,7 @@ import pytest
 
 from node.broker.queues import commands, engine
 from node.broker.queues.commands import MessageAction
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import fair_order, key_order
 from node.broker.queues.replay.commands import Period, start_replay
 from tests.broker.queues.ordering.scene import UID, Scene, names
 
@@ -51,7 +51,7 @@ def test_message_that_waits_for_a_retry_is_not_in_work():
 
 
 def test_returned_messages_of_a_limited_key_stop_no_other(monkeypatch):
-    monkeypatch.setattr(selection, "LOOK_AHEAD_RUNS", 1)
+    monkeypatch.setattr(key_order, "LOOK_AHEAD_RUNS", 1)
     scene = Scene("", **FAIR)
     scene.attach(1)
     for name in ("a1", "a2", "a3", "a4", "b1"):
@@ -62,7 +62,7 @@ def test_returned_messages_of_a_limited_key_stop_no_other(monkeypatch):
 
 
 def test_keys_beyond_the_bound_get_their_turn_when_there_is_room(monkeypatch):
-    monkeypatch.setattr(selection, "PARKED_KEYS_MAX", 2)
+    monkeypatch.setattr(fair_order, "PARKED_KEYS_MAX", 2)
     scene = Scene("", **FAIR)
     scene.publish("a1 b1 a2 c1 d1")
     assert [scene.queue.kind.order.parked.count, len(scene.attach(1).split())] == [3, 5]
@@ -147,7 +147,7 @@ def test_next_message_is_of_a_key_with_the_fewest_in_work(seed, monkeypatch):
 
 @pytest.mark.parametrize("seed", range(8))
 def test_replicas_agree_through_all_changes_and_the_queue_drains(seed, monkeypatch):
-    monkeypatch.setattr(selection, "PARKED_KEYS_MAX", (3, 99)[seed % 2])
+    monkeypatch.setattr(fair_order, "PARKED_KEYS_MAX", (3, 99)[seed % 2])
     rng, scene = random.Random(seed), Scene("")
     choices = [
         *({"x_order_by": "routing-key"}, FAIR, FAIR, {"x_fair_by": "header:digit"}, {"x_max_length": 9}),

@@ -7,7 +7,7 @@ from node.broker.effects import Recall
 from node.broker.queues import commands
 from node.broker.queues.handlers import reconfigure
 from node.broker.queues.machine import QueueMachine
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import key_order
 from node.broker.version import Behaviour
 from node.control import backfill
 from tests.broker.queues.driver import config
@@ -27,7 +27,7 @@ def test_key_waits_for_all_its_messages_that_were_out_before():
 
 
 def test_nothing_overtakes_returned_messages_beyond_the_look_ahead(monkeypatch):
-    monkeypatch.setattr(selection, "LOOK_AHEAD_RUNS", 1)
+    monkeypatch.setattr(key_order, "LOOK_AHEAD_RUNS", 1)
     scene = Scene("")
     scene.publish("a1 a2 b1 b2")
     scene.attach(1, 3)

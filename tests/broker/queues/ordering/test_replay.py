@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import key_order
 from node.broker.queues.replay.commands import Period, start_replay
 from node.broker.queues.state import history
 from tests.broker.queues.ordering.scene import UID, Scene
@@ -15,7 +15,7 @@ REPLAY = start_replay(0, UID, Period())
 @pytest.fixture(autouse=True)
 def small_limits(monkeypatch):
     monkeypatch.setattr(history, "BLOCK_RUNS", 3)
-    monkeypatch.setattr(selection, "LOOK_AHEAD_RUNS", 6)
+    monkeypatch.setattr(key_order, "LOOK_AHEAD_RUNS", 6)
 
 
 def handled(names, **arguments):

@@ -8,7 +8,7 @@ import pytest
 from aiohttp.test_utils import TestClient, TestServer
 from prometheus_client.parser import text_string_to_metric_families
 
-from node.broker.queues.ordering import selection
+from node.broker.queues.ordering import fair_order
 from node.cli.api_client import ApiClient
 from node.cli.main import main
 from node.management.http.server import build_metrics_app
@@ -183,7 +183,7 @@ def test_commands_show_who_hangs_on_the_only_slot(
         return api("GET", "/".join([quote(each, safe="") for each in path]) + "?" + urlencode(query)).json
 
     monkeypatch.setattr(ApiClient, "get", get)
-    monkeypatch.setattr(selection, "PARKED_KEYS_MAX", 1)
+    monkeypatch.setattr(fair_order, "PARKED_KEYS_MAX", 1)
     api = _queue(FAIR | {"x-max-unacked": 1, "x-stuck-after": 1_000})
     _consume(api)
     _consume(api)
