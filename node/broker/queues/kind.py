@@ -13,7 +13,7 @@ from cluster.replication.steps import Steps
 from node.broker.effects import PendingSupply, QueueFlow, Rejection
 from node.broker.queue_arguments import Settings
 from node.broker.queues.commands import MessageOptions, Range
-from node.broker.queues.commands.consuming import ReturnKind
+from node.broker.queues.commands.consuming import ReturnAs
 from node.broker.queues.state.consumer import Consumer, ConsumerKey
 from node.broker.queues.state.history import History
 from node.broker.queues.state.parked import ParkedRuns
@@ -133,7 +133,7 @@ class Kind(Generic[Q, E]):
         raise NotImplementedError
 
     def requeue(
-        self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges, how: ReturnKind, *, due_ms: int
+        self, queue: Q, engine: E, consumer: Consumer, ranges: Ranges, how: ReturnAs, *, due_ms: int
     ) -> None:
         """`how` is never `NACKED`. For `due_ms`, see `commands.requeue`."""
         raise NotImplementedError

@@ -8,6 +8,8 @@ from node.broker.effects import Deliver, Rejection, Reply, Slice
 from node.broker.errors import UnknownCommand
 from node.broker.queues import commands, engine
 from node.broker.queues.commands import NO_ACK_WINDOW, QueueConfig
+from node.broker.queues.commands.consuming import REQUEUE_STRUCT
+from node.broker.queues.commands.framing import U64_PAIR, CommandKind, frame
 from node.broker.queues.machine import QueueMachine
 from node.broker.queues.state import timer_heap
 from node.message import codec
@@ -221,3 +223,14 @@ def test_commands_with_damaged_messages_are_not_understood() -> None:
         name = data.rindex(record) + 8
         assert not machine.understands(data[:name] + b"\xff" + data[name + 1 :], 0)
     assert not machine.understands(b"\xfa\0\0\0\0", 0)
+
+
+@pytest.mark.parametrize(("number", "delivery_count"), [(0, 0), (1, 1), (2, None), (3, 1), (4, 1), (255, 1)])
+def test_kinds_of_return_keep_their_numbers_and_an_unknown_one_is_a_failure(
+    driver: Driver, number: int, delivery_count: int | None
+) -> None:
+    driver.publish(1)
+    driver.attach(1)
+    command = frame(CommandKind.REQUEUE, REQUEUE_STRUCT.pack(1, number, 1) + U64_PAIR.pack(1, 1))
+    (piece,) = slices_of(driver.run(command), 1)
+    assert (piece.redelivery and piece.redelivery.delivery_count) == delivery_count

@@ -35,7 +35,7 @@ NO_ACK_WINDOW = 2000
 """Most messages that may be in flight to the socket of a consumer without acks."""
 
 
-class ReturnKind(IntEnum):
+class ReturnAs(IntEnum):
     """How the deliveries of a REQUEUE count. The numbers are stored, and an unknown one means FAILED."""
 
     RELEASED = 0  # as redelivered
@@ -44,7 +44,7 @@ class ReturnKind(IntEnum):
     NACKED = 3  # as FAILED, or as RELEASED with x-unlimited-returns; unknown before release 1.1
 
 
-RELEASED, FAILED, UNSENT, NACKED = RETURN_KINDS = tuple(ReturnKind)
+RELEASED, FAILED, UNSENT, NACKED = RETURN_KINDS = tuple(ReturnAs)
 
 
 def attach(

@@ -7,7 +7,7 @@ from typing import Final
 from cluster.replication.state_machine import ApplyContext
 from node.broker.effects import GetResult, QueueFlow
 from node.broker.queues import read_ahead
-from node.broker.queues.commands.consuming import ALL_IDS, FAILED, UNSENT, ReturnKind, range_pairs
+from node.broker.queues.commands.consuming import ALL_IDS, FAILED, UNSENT, ReturnAs, range_pairs
 from node.broker.queues.engine import Engine
 from node.broker.queues.fifo import basic_get
 from node.broker.queues.fifo.assignment import assign
@@ -177,14 +177,7 @@ class FifoKind(ReplayableKind):
         queue.dead_letter(engine.release(consumer, queue, ranges), DeathReason.REJECTED, engine.now)
 
     def requeue(
-        self,
-        queue: Queue,
-        engine: Engine,
-        consumer: Consumer,
-        ranges: Ranges,
-        how: ReturnKind,
-        *,
-        due_ms: int,
+        self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, how: ReturnAs, *, due_ms: int
     ) -> None:
         if how is not UNSENT:
             runs = engine.release(consumer, queue, ranges)

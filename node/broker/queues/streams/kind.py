@@ -11,7 +11,7 @@ from node.broker.effects import Rejection
 from node.broker.queues import retention
 from node.broker.queues.checkpoint.layout import PUBLISHER, QUEUE_KEY, STORED_OFFSET
 from node.broker.queues.commands import MessageOptions, Range
-from node.broker.queues.commands.consuming import UNSENT, ReturnKind
+from node.broker.queues.commands.consuming import UNSENT, ReturnAs
 from node.broker.queues.engine import Engine
 from node.broker.queues.kind import Kind, Ranges
 from node.broker.queues.legacy import name_limits
@@ -142,14 +142,7 @@ class StreamKind(Kind[Queue, Engine]):
         readers.store_progress(self.stream, consumer, engine.now)
 
     def requeue(
-        self,
-        queue: Queue,
-        engine: Engine,
-        consumer: Consumer,
-        ranges: Ranges,
-        how: ReturnKind,
-        *,
-        due_ms: int,
+        self, queue: Queue, engine: Engine, consumer: Consumer, ranges: Ranges, how: ReturnAs, *, due_ms: int
     ) -> None:
         readers.return_deliveries(queue, engine, consumer, ranges, is_unsent=how is UNSENT)
 

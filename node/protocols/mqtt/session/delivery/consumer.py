@@ -118,13 +118,9 @@ class QueueConsumer(ClientConsumer, ABC):
             # A new token or a restored permission gets these messages.
             session.leave(Refusal(Reason.NOT_AUTHORIZED, error.text))
             raise RepairPending
-        first, is_redelivered, now_ms = (
-            piece.first_id,
-            piece.redelivery is not None,
-            session.node.cluster_ms(),
-        )
+        first, now_ms = piece.first_id, session.node.cluster_ms()
         session.context.counters.queue(self.uid).deliver += piece.count
-        if is_redelivered:
+        if is_redelivered := piece.redelivery is not None:
             session.traffic.redeliver += piece.count
         for header, payloads in messages:
             options, last = self._options(header, payloads, piece.index, first), first + len(payloads) - 1
