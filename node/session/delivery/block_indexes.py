@@ -20,6 +20,7 @@ from xxhash import xxh3_64_intdigest
 from cluster.interfaces import LogStore
 from cluster.replication.origin import BATCH_HEADER
 from cluster.types import Entry
+from node.broker.effects import Slice
 from node.broker.queues.commands.due_time import due_ms
 from node.broker.queues.commands.hollow import stored_commands
 from node.broker.queues.commands.publishing import KIND_ENQUEUE_WITH, enqueue_layout, has_options
@@ -125,7 +126,7 @@ class BlockIndexes:
             self.data_bytes += len(data)
             self._evict_data()
 
-    def prefetch(self, group: int, slices: Iterable[tuple[int, ...]]) -> None:
+    def prefetch(self, group: int, slices: Iterable[Slice]) -> None:
         """Have a cold disk read the entries of scattered slices or spans together."""
         self._store.prefetch(group, (piece[0] for piece in islice(slices, PREFETCHED_MAX)))
 
