@@ -126,7 +126,7 @@ class BlockIndexes:
             self.data_bytes += len(data)
             self._evict_data()
 
-    def prefetch(self, group: int, slices: Iterable[Slice]) -> None:
+    def prefetch(self, group: int, slices: Iterable[Slice | tuple[int, ...]]) -> None:
         """Have a cold disk read the entries of scattered slices or spans together."""
         self._store.prefetch(group, (piece[0] for piece in islice(slices, PREFETCHED_MAX)))
 
