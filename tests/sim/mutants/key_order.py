@@ -16,7 +16,11 @@ Patch = pytest.MonkeyPatch
 
 
 def busy_keys_are_served(patch: Patch) -> None:
-    patch.setattr(KeyOrder, "park", lambda *_: 0)
+    def park(_order: KeyOrder, _queue: Queue, lane: Lane, _count_max: int) -> int:
+        lane.peek_undelivered()  # this unpacks the run that is taken next
+        return 0
+
+    patch.setattr(KeyOrder, "park", park)
 
 
 def parked_messages_go_before_returned_ones(patch: Patch) -> None:
