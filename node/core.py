@@ -481,7 +481,7 @@ class NodeCore:
             if waiting:
                 turn.more = True
         for service in self._services:
-            turn.more = turn.more or (service.is_active and service.has_pending_work())
+            turn.more = turn.more or (service.has_pending_work() if service.is_active else False)
         return turn
 
     def _dispatch_effects(self, turn: Turn) -> None:
@@ -494,12 +494,8 @@ class NodeCore:
             frontend.on_group_unreachable(group)
         while turn.reset_groups:
             self._on_group_reset(turn.reset_groups.pop(0))
-        if (
-            METADATA_GROUP in self.host.open.active
-            and self.metadata.change_count != self._seen_metadata_changes
-        ):
-            self._seen_metadata_changes = self.metadata.change_count
-            self.loops.notify("on_metadata")
+        if METADATA_GROUP in self.host.open.active:
+            self._follow_metadata_turn()
         for group, effects in turn.effects:
             if group == METADATA_GROUP:
                 self._follow_metadata(effects)
@@ -521,6 +517,12 @@ class NodeCore:
             )
             if has_news and self.lease.is_valid:
                 frontend.on_lease()
+
+    def _follow_metadata_turn(self) -> None:
+        self.loops.notify("on_metadata_turn")
+        if (change_count := self.metadata.change_count) != self._seen_metadata_changes:
+            self._seen_metadata_changes = change_count
+            self.loops.notify("on_metadata")
 
     def _follow_metadata(self, effects: list[object]) -> None:
         for effect in effects:

@@ -117,7 +117,7 @@ class ControlLoops:
         if is_busy:
             idle_mode.note_activity()
 
-    def notify(self, hook: Literal["on_metadata", "on_contacts", "on_prefetch"]) -> None:
+    def notify(self, hook: Literal["on_metadata", "on_metadata_turn", "on_contacts", "on_prefetch"]) -> None:
         for loop in self._by_hook[hook]:
             try:
                 getattr(loop, hook)()

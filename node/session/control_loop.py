@@ -1,17 +1,19 @@
 """The hooks by which a node drives the work that belongs to no connection. node/control/loops.py has their table."""
 
+from collections.abc import Sized
+
 
 class ControlLoop:
     """A loop overrides the hooks that it needs. Each hook is called on the loops in the order of the table.
 
     Attributes:
-        is_active: turns visit the loop only while this is set.
+        is_active: turns visit the loop only while this is true. A collection is true while it holds any work.
         has_more: an active loop needs another turn, even without input.
         period_ticks: `tick` is called in one of so many ticks.
         is_critical: its bugs end the node. Those of other loops are contained (node/session/faults.py).
     """
 
-    is_active = True
+    is_active: bool | Sized = True
     has_more = False
     period_ticks = 1
     is_critical = False
@@ -28,6 +30,9 @@ class ControlLoop:
 
     def on_metadata(self) -> None:
         """The metadata has changed. Nothing is routed by the new state before this call."""
+
+    def on_metadata_turn(self) -> None:
+        """The metadata's group has had work. Its bookkeeping, such as the moves, changes without `on_metadata`."""
 
     def on_contacts(self) -> None:
         """`NodeInterface.reachable_peers` may have changed."""

@@ -56,6 +56,13 @@ class QueueMoves(ControlLoop):
             self.coordinator.step()
         if moves.plans or self.transfers.running or self.has_more:
             self.has_more = self.transfers.step()
+        has_moves = (
+            moves.active or moves.plans or moves.unsettled or self.transfers.running or self._moving.has_work
+        )
+        self.is_active = bool(has_moves) or self._moving.ended.waits
+
+    def on_metadata_turn(self) -> None:
+        self.is_active = True
 
     def tick(self) -> bool:
         moves = self._metadata.moves
