@@ -19,6 +19,7 @@ class LinkConnection:
     """
 
     protocol: ClassVar[str] = "AMQP"
+    sign_of_life: ClassVar[str] = "heartbeat"
     heartbeat: ClassVar[bytes]
 
     def __init__(self, context: LinkContext, uri: Uri) -> None:
@@ -46,7 +47,7 @@ class LinkConnection:
 
     @property
     def _awaits_answer(self) -> bool:
-        raise NotImplementedError
+        return False
 
     # -- the connection
 
@@ -70,7 +71,7 @@ class LinkConnection:
         if not self.intake.is_reading:
             return
         if self._read_idle_ms and now_ms - self._read_ms > self._read_idle_ms:
-            self.fail(f"no heartbeat for {self._read_idle_ms // 1000} s")
+            self.fail(f"no {self.sign_of_life} for {self._read_idle_ms // 1000} s")
         elif now_ms > self._deadline_ms and not self._is_logged_in:
             self.fail(f"no login in time: is the broker up, and is this its port for {self.protocol}?")
         elif now_ms > self._deadline_ms and self._awaits_answer:

@@ -1,9 +1,8 @@
 """The client's side of one MQTT connection, without IO: the login, the keep alive, and the cutting of packets."""
 
-from enum import Enum, auto
 from typing import Final, Protocol
 
-from node.links.budget import Intake
+from node.links.connection import LinkConnection
 from node.links.interfaces import LinkContext
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.packets import DISCONNECT, V5, Answer, Connect, read_answer
@@ -15,21 +14,12 @@ from node.protocols.mqtt.wire.packets import FIRST_BYTES, PINGREQ, PacketType, w
 from node.protocols.mqtt.wire.properties import SERVER_KEEP_ALIVE, SUBSCRIPTION_ID, split_subscription_ids
 from node.protocols.mqtt.wire.reasons import PacketError, Reason, protocol_error
 
-LOGIN_TIMEOUT_MS: Final = 15_000
-REQUEST_TIMEOUT_MS: Final = 60_000
 HEAD_BYTES_MAX: Final = 1 << 17
 """Of a packet without its payload. So much is read of a PUBLISH that is too large."""
 
 _TYPES: Final = tuple(PacketType)
 _LOGIN_ANSWERS: Final = (FIRST_BYTES[PacketType.CONNACK], FIRST_BYTES[PacketType.DISCONNECT])
 _DUP: Final = 0x08
-
-
-class Phase(Enum):
-    LOGGING_IN = auto()
-    OPEN = auto()
-    LOGGING_OUT = auto()
-    CLOSED = auto()
 
 
 class ClientEvents(Protocol):
@@ -45,35 +35,32 @@ class ClientEvents(Protocol):
         """All that one event of the socket has brought was reported."""
 
 
-class MqttClient:
-    """It dials at once. What is written leaves with `flush`.
+class MqttClient(LinkConnection):
+    """What is written leaves with `flush`.
 
     Attributes:
+        is_open: it has logged in, and has neither logged out nor closed.
         pings, pongs: how many PINGREQ it has sent, and how many were answered.
     """
 
+    protocol, sign_of_life = "MQTT", "answer"
+
     def __init__(self, context: LinkContext, uri: Uri, connect: Connect, events: ClientEvents) -> None:
-        self.uri = uri
+        super().__init__(context, uri)
         self.version = connect.version
-        self.phase = Phase.LOGGING_IN
+        self.is_open = self._is_logging_out = False
         self.pings = self.pongs = 0
-        self._context = context
         self._events = events
         self._keep_alive_ms = connect.keep_alive_s * 1000
-        self._read_ms = self._pinged_ms = context.now_ms()
-        self._login_due_ms = context.now_ms() + (
-            int(uri.options.get("connection_timeout", 0)) or LOGIN_TIMEOUT_MS
-        )
+        self._pinged_ms = context.now_ms()
         self._buffer = bytearray()
         self._needed_bytes = 0  # a buffer of no more than this holds no packet
         self._bytes_to_skip = 0  # the rest of a packet that is too large
-        self._output: list[bytes] = []
-        self._socket = context.dialer.dial(uri, self)
+        self._output: list[bytes | memoryview] = []
         self._socket.write(connect.encode())
-        self.intake = Intake(context.budget, self._follow_intake)
 
-    def write(self, data: bytes) -> None:
-        if self.phase is Phase.OPEN:
+    def write(self, data: bytes | memoryview) -> None:
+        if self.is_open:
             self._output.append(data)
 
     def flush(self) -> None:
@@ -83,21 +70,13 @@ class MqttClient:
 
     def ping(self) -> None:
         self.pings += 1
-        self._pinged_ms = self._context.now_ms()
+        self._pinged_ms = self.context.now_ms()
         self.write(PINGREQ)
 
-    def _follow_intake(self) -> None:
-        self._read_ms = self._context.now_ms()
-        self._socket.set_reading(is_reading=self.intake.is_reading)
-
     def tick(self) -> None:
-        now_ms, keep_alive_ms = self._context.now_ms(), self._keep_alive_ms
-        if self.phase is Phase.LOGGING_IN:
-            if now_ms > self._login_due_ms:
-                self.end("no login in time: is the broker up, and is this its port for MQTT?")
-        elif keep_alive_ms and self.intake.is_reading and now_ms - self._read_ms > 2 * keep_alive_ms:
-            self.end(f"no answer for {2 * keep_alive_ms // 1000} s")
-        elif keep_alive_ms and now_ms - self._pinged_ms >= keep_alive_ms * 3 // 4:
+        """It pings however much it writes, because a broker sends no heartbeats of its own."""
+        super().tick()
+        if self.is_open and 0 < self._keep_alive_ms * 3 // 4 <= self.context.now_ms() - self._pinged_ms:
             self.ping()
 
     def log_out(self) -> None:
@@ -107,29 +86,26 @@ class MqttClient:
         self.intake.expect(0)  # it drops what still comes
         self.intake.request_reading(is_reading=True, needs_answers=True)
         self.intake.after_read()
-        self.phase = Phase.LOGGING_OUT
+        self.is_open, self._is_logging_out = False, True
 
-    def close(self) -> None:
-        if self.phase is not Phase.CLOSED:
-            self.flush()
-            self.phase = Phase.CLOSED
-            self.intake.close()
-            self._socket.close()
+    def _send_close(self) -> None:
+        self.flush()
+        self.is_open = False
 
-    def end(self, reason: str) -> None:
-        if (phase := self.phase) is not Phase.CLOSED:
+    def fail(self, reason: str) -> None:
+        if not self.is_closed:
             self.close()
-            self._events.on_end("" if phase is Phase.LOGGING_OUT else reason)
+            self._events.on_end("" if self._is_logging_out else reason)
 
     # -- Receiver
 
     def lost(self, reason: str) -> None:
-        self.end(reason)
+        self.fail(reason)
         self._events.on_read()
 
     def received(self, data: bytes) -> None:
-        self._read_ms = self._context.now_ms()
-        if self.phase is Phase.LOGGING_OUT:
+        self._read_ms = self.context.now_ms()
+        if self._is_logging_out:
             return
         skipped = min(self._bytes_to_skip, len(data))
         self._bytes_to_skip -= skipped
@@ -140,8 +116,8 @@ class MqttClient:
         try:
             del self._buffer[: self._read(bytes(self._buffer))]
         except PacketError as error:
-            self.end(f"the broker breaks the protocol: {error.text}")
-        if self.phase is Phase.OPEN:
+            self.fail(f"the broker breaks the protocol: {error.text}")
+        if self.is_open:
             self.intake.expect(self._needed_bytes)
         self._events.on_read()
         self.intake.after_read()
@@ -151,9 +127,9 @@ class MqttClient:
     def _read(self, data: bytes) -> int:
         """Handle all complete packets. Returns the offset after them."""
         offset = self._needed_bytes = 0
-        if self.phase is Phase.LOGGING_IN and data[0] not in _LOGIN_ANSWERS:
-            self.end("the answer is not MQTT: check the port, and whether it needs mqtts://")
-        while self.phase in (Phase.OPEN, Phase.LOGGING_IN):
+        if not self._is_logged_in and data[0] not in _LOGIN_ANSWERS:
+            self.fail("the answer is not MQTT: check the port, and whether it needs mqtts://")
+        while not (self.is_closed or self._is_logging_out):
             length, start = read_varint(data, offset + 1, len(data))
             if length < 0:
                 return offset
@@ -161,7 +137,7 @@ class MqttClient:
             kind = _TYPES[first >> 4]
             if length > HEAD_BYTES_MAX and kind is not PacketType.PUBLISH:
                 raise protocol_error(f"{kind.name} has {length} bytes")
-            is_cut = length > self._context.message_bytes_max + HEAD_BYTES_MAX
+            is_cut = length > self.context.message_bytes_max + HEAD_BYTES_MAX
             end = start + (HEAD_BYTES_MAX if is_cut else length)
             if end > len(data):
                 self._needed_bytes = end - offset - 1
@@ -216,19 +192,20 @@ class MqttClient:
     def _on_answer(self, answer: Answer) -> None:
         if answer.kind is PacketType.DISCONNECT:
             hint = ": does another client have its client-id?" * (answer.reason == Reason.SESSION_TAKEN_OVER)
-            self.end(f"the broker has ended the connection: {answer.text}{hint}")
+            self.fail(f"the broker has ended the connection: {answer.text}{hint}")
         elif answer.kind is PacketType.PINGRESP:
             self.pongs += 1
-        elif self.phase is Phase.OPEN:
+        elif self.is_open:
             if answer.kind is PacketType.CONNACK:
                 raise protocol_error("a second CONNACK")
             self._events.on_answer(answer)
         elif answer.reason == Reason.UNSUPPORTED_PROTOCOL_VERSION:
             cure = 'protocol-version to "3.1.1"' if self.version == V5 else "try-private to false"
-            self.end(f"the login is refused: {answer.text}; set {cure}")
+            self.fail(f"the login is refused: {answer.text}; set {cure}")
         elif answer.is_refusal:
-            self.end(f"the login is refused: {answer.text}")
+            self.fail(f"the login is refused: {answer.text}")
         else:
-            self.phase = Phase.OPEN
+            self.is_open = self._is_logged_in = True
             self._keep_alive_ms = answer.values.get(SERVER_KEEP_ALIVE, 0) * 1000 or self._keep_alive_ms
+            self._read_idle_ms = 2 * self._keep_alive_ms
             self._events.on_answer(answer)

@@ -22,8 +22,9 @@ from itertools import chain
 from typing import Final, cast
 
 from node.limits import MQTT_BRIDGE_PACKET_IDS, MQTT_PROPERTIES_BYTES_MAX
+from node.links.connection import REQUEST_TIMEOUT_MS
 from node.links.ends import DestinationEvents, Message
-from node.links.mqtt.client import REQUEST_TIMEOUT_MS, MqttClient
+from node.links.mqtt.client import MqttClient
 from node.links.mqtt.message import DeliveryProgress, MqttMessage
 from node.links.mqtt.notices import REMEDY_TEXT, Notices
 from node.links.mqtt.packets import Answer
@@ -253,7 +254,7 @@ class MqttDestination:
             f"{client.uri} does not acknowledge: does it have an alarm?" if is_blocked else ""
         )
         if waited_ms > REQUEST_TIMEOUT_MS and not client.uri.is_local:
-            client.end(f"no acknowledgement for {REQUEST_TIMEOUT_MS // 1000} s")
+            client.fail(f"no acknowledgement for {REQUEST_TIMEOUT_MS // 1000} s")
 
     def report(self) -> bool:
         """Returns whether there was anything to report."""

@@ -12,7 +12,7 @@ from urllib.parse import quote
 from cluster.backoff import Backoff
 from node.links.interfaces import LinkContext
 from node.links.link import RECONNECT_MS_MAX
-from node.links.mqtt.client import MqttClient, Phase
+from node.links.mqtt.client import MqttClient
 from node.links.mqtt.destination import Limits, MqttDestination
 from node.links.mqtt.message import MqttMessage
 from node.links.mqtt.notices import Notices
@@ -112,7 +112,7 @@ class Session:
     @property
     def client(self) -> MqttClient | None:
         """While it is logged in."""
-        return self._client if self._client is not None and self._client.phase is Phase.OPEN else None
+        return self._client if self._client is not None and self._client.is_open else None
 
     @property
     def checkpoint(self) -> Checkpoint:

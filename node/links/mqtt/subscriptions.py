@@ -7,8 +7,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import cycle
 from typing import Final
 
+from node.links.connection import REQUEST_TIMEOUT_MS
 from node.links.mqtt import packets
-from node.links.mqtt.client import REQUEST_TIMEOUT_MS, MqttClient
+from node.links.mqtt.client import MqttClient
 from node.links.mqtt.notices import Notices
 from node.links.mqtt.overlaps import FilterPrecedence, covering_filters, overlap
 from node.links.mqtt.strays import FilterGuesser
@@ -134,7 +135,7 @@ class Subscriptions:
         guessed, self._guessed_filters = self._guessed_filters, []
         self.remove(client, [each for each in guessed if each not in self._planned])
         if self._requests and now_ms > self._asked_ms + REQUEST_TIMEOUT_MS:
-            client.end(f"a subscription has had no answer for {REQUEST_TIMEOUT_MS // 1000} s")
+            client.fail(f"a subscription has had no answer for {REQUEST_TIMEOUT_MS // 1000} s")
         elif not self._requests and now_ms > self._asked_ms + RETRY_MS:
             self._asked_ms = now_ms
             self._declined_filters.difference_update(self._planned)

@@ -15,7 +15,6 @@ from node.broker.queues.state import sequence_window
 from node.broker.version import Behaviour
 from node.links import connection, instance, link, manager
 from node.links.federation import queue as federated_queue
-from node.links.mqtt import client as mqtt_client
 from node.links.mqtt import session as mqtt_session
 from tests.sim import moves
 from tests.sim.backups import Taken
@@ -49,7 +48,8 @@ CONSTANTS: tuple[tuple[Any, str, tuple[Any, ...]], ...] = (
     (link, "STOP_TIMEOUT_MS", (100, 1_000)),
     (link, "HELD_BYTES_MAX", (2_000, 8 << 20, 8 << 20)),
     (connection, "LOGIN_TIMEOUT_MS", (1_000,)),
-    (mqtt_client, "LOGIN_TIMEOUT_MS", (1_000,)),
+    # As in the product. Each row draws from the chance of its seed, to which planted bugs are pinned.
+    (connection, "REQUEST_TIMEOUT_MS", (connection.REQUEST_TIMEOUT_MS,)),
     (sequence_window, "RANGES_MAX", (2, 2_048)),
     *moves.CONSTANTS,
     # After this time a federated queue may repeat messages, as its manual says. A clock's jump would use it up.
