@@ -6,10 +6,17 @@ link only from its socket's events and from `tick`, and nothing after `failed` o
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import NamedTuple, Protocol
 
-FULL_HINT: Final = "is it full?"
-"""It ends the reason of a refusal for which the message itself is not to blame."""
+
+class Refusal(NamedTuple):
+    """Why a destination takes no message. If it `seems_full`, the message itself is not to blame."""
+
+    fact: str
+    seems_full: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.fact}: is it full?" if self.seems_full else self.fact
 
 
 @dataclass(slots=True, eq=False)
@@ -97,8 +104,8 @@ class Source(LinkEnd, Protocol):
 
 class Destination(LinkEnd, Protocol):
     @property
-    def blocked_reason(self) -> str:
-        """Why its broker has stopped reading, such as an alarm; "" if it has not."""
+    def blocked_reason(self) -> Refusal | None:
+        """Why its broker has stopped reading, such as an alarm."""
 
     def send(self, messages: Sequence[Message], low: int) -> None:
         """Send messages of one sequence, in order. No number below `low` will be sent again."""
@@ -123,7 +130,7 @@ class DestinationEvents(Protocol):
 
     def confirmed(self, messages: list[Message]) -> None: ...
 
-    def refused(self, messages: list[Message], reason: str) -> None:
+    def refused(self, messages: list[Message], reason: Refusal) -> None:
         """They are sent again later. The end sets `is_in_doubt` if some of their queues may have taken them."""
 
     def destination_failed(self, reason: str) -> None:

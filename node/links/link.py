@@ -27,7 +27,7 @@ from typing import Final
 
 from cluster.backoff import Backoff
 from node.errors import AmqpError
-from node.links.ends import FULL_HINT, Destination, Message, OpenDestination, OpenSource, Rewrite, Source
+from node.links.ends import Destination, Message, OpenDestination, OpenSource, Refusal, Rewrite, Source
 from node.links.interfaces import LinkContext, State, Status, StopReason
 from node.links.stall import ReadyCount, Stall, StallRecord
 
@@ -127,7 +127,7 @@ class Link:
         # Messages that have arrived since some went back to the source.
         self._slow_start_count = SLOW_START_MAX if self._inherited_stall is None else 0
         self._prefetch = SLOW_START_MAX
-        self._refusal = ""  # until a message arrives again
+        self._refusal: Refusal | None = None  # until a message arrives again
         self._refusal_backoff = Backoff(*REFUSAL_BACKOFF_MS)
         self._stop_reason: StopReason | None = None
         self._stop_began_ms = 0
@@ -196,7 +196,7 @@ class Link:
                 self._status.remaining = 0
             if self._suspended_source is not None:  # somebody else has taken its messages
                 self._close_suspended()
-                self._refusal = ""
+                self._refusal = None
 
     def stop(self, reason: StopReason) -> None:
         if self._stop_reason is None:
@@ -290,7 +290,7 @@ class Link:
         self._window += len(messages)
         self._last_unstalled_ms = self._last_waiting_ms = self._last_progress_ms = self._context.now_ms()
         if not self._must_resend:
-            self._refusal = ""
+            self._refusal = None
             self._refusal_backoff.reset()
         self._source_attempts.backoff.reset()
         self._destination_attempts.backoff.reset()
@@ -322,7 +322,7 @@ class Link:
         if status.remaining is not None:
             status.remaining = max(status.remaining - len(messages), 0)
 
-    def refused(self, messages: list[Message], reason: str) -> None:
+    def refused(self, messages: list[Message], reason: Refusal) -> None:
         self._in_flight.difference_update(messages)
         if not self._must_resend:
             self._must_resend, self._refusal = True, reason
@@ -349,7 +349,7 @@ class Link:
 
     def destination_failed(self, reason: str) -> None:
         if self._in_flight:  # one of them may be the cause, so a new connection is no cure yet
-            self._refusal = reason
+            self._refusal = Refusal(reason)
         self._drop_destination()
         self._on_failed(self._destination_attempts, f"destination: {reason}")
 
@@ -416,7 +416,7 @@ class Link:
         if first is not None and (is_stopping or (has_waited and not is_saved)):
             ready = self._ready_count.at_least
             held = 0 if first is self._probe_message else len(self._unacked)
-            is_suspect = bool(first.fault or (self._refusal and not self._refusal.endswith(FULL_HINT)))
+            is_suspect = bool(first.fault or (self._refusal and not self._refusal.seems_full))
             record.save(Stall(first, is_suspect, None if ready is None else ready + held))
         elif saved is not None and (first is None or not is_saved):
             record.save(Stall() if self._slow_start_count < SLOW_START_MAX else None)
@@ -440,7 +440,7 @@ class Link:
 
     def _shed(self, now_ms: int) -> None:
         assert self._source is not None
-        reason = self._refusal or (self._destination.blocked_reason if self._destination else "")
+        reason = self._refusal or (self._destination.blocked_reason if self._destination else None)
         self._suspended_source, self._source, self._slow_start_count = self._source, None, 0
         self._drop_all_but_probe(None)
         self._refusal = reason
@@ -454,7 +454,7 @@ class Link:
         self._probe_message, self._unacked, self._unsent = probe, deque(kept), deque(kept)
         self._charge(sum([message.size_bytes for message in kept]) - self._held_bytes)
         if probe is None:
-            self._refusal = ""
+            self._refusal = None
 
     def _charge(self, size_bytes: int) -> None:
         self._held_bytes += size_bytes

@@ -15,7 +15,7 @@ from typing import Any, ClassVar, Final
 from node.errors import AmqpError
 from node.links.budget import LARGE_BYTES
 from node.links.connection import HEARTBEAT_S, LinkConnection
-from node.links.ends import Message
+from node.links.ends import Message, Refusal
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL
@@ -78,7 +78,7 @@ class AmqpClient(LinkConnection):
         super().__init__(context, uri)
         self.server: Table = {}
         self.lacked_resources = False
-        self.blocked_reason = ""
+        self.blocked_reason: Refusal | None = None
         self.close_code = 0
         self.frame_max = FRAME_BYTES_MAX
         self._scripts: deque[Script] = deque()  # the first one waits for a reply, if `_is_logged_in`
@@ -312,9 +312,9 @@ class AmqpClient(LinkConnection):
                 self.send_method(methods.ConnectionCloseOk(), 0)
                 self.lost(method.reply_text)
             case methods.ConnectionBlocked():
-                self.blocked_reason = f"{self.uri} blocks its publishers: {method.reason!r}"
+                self.blocked_reason = Refusal(f"{self.uri} blocks its publishers: {method.reason!r}")
             case methods.ConnectionUnblocked():
-                self.blocked_reason = ""
+                self.blocked_reason = None
                 self._renew_deadline()
 
     def _login(self) -> methods.ConnectionStartOk:

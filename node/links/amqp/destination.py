@@ -13,7 +13,7 @@ from typing import Final
 
 from node.links.amqp.client import DATA_CHANNEL, AmqpClient, Script
 from node.links.amqp.declarations import Setup, declare_nothing
-from node.links.ends import FULL_HINT, DestinationEvents, Message
+from node.links.ends import DestinationEvents, Message, Refusal
 from node.links.interfaces import LinkContext
 from node.links.uri import Uri
 from node.message.content_header import ORIGINAL
@@ -151,10 +151,8 @@ class AmqpDestination(AmqpClient):
                 has_one_queue = self.is_numbered and (self._queue or not self._address(message)[0])
                 message.is_in_doubt |= not (has_one_queue or 0 < self._unroutable_tag < tag)
             if messages:
-                self._refuse(
-                    messages,
-                    f"a queue refuses messages for {self._describe_address(messages[0])}: {FULL_HINT}",
-                )
+                address = self._describe_address(messages[0])
+                self._refuse(messages, f"a queue refuses messages for {address}", seems_full=True)
 
     def on_messages(self, messages: list[Message]) -> None:
         if self._unconfirmed:
@@ -189,8 +187,8 @@ class AmqpDestination(AmqpClient):
             return list(takewhile((last or self._next_tag).__ge__, self._unconfirmed))
         return [tag for tag in range(first, last + 1) if tag in self._unconfirmed]
 
-    def _refuse(self, messages: list[Message], reason: str) -> None:
-        self._link.refused(messages, f"{self.uri}: {reason}")
+    def _refuse(self, messages: list[Message], reason: str, *, seems_full: bool = False) -> None:
+        self._link.refused(messages, Refusal(f"{self.uri}: {reason}", seems_full))
 
     def _no_route_reason(self, message: Message) -> str:
         return f"nothing takes messages for {self._describe_address(message)}: declare or bind a queue"

@@ -18,7 +18,7 @@ from node.links.amqp10.client import (
 )
 from node.links.amqp10.messages import records_of
 from node.links.budget import LARGE_BYTES
-from node.links.ends import FULL_HINT, DestinationEvents, Message
+from node.links.ends import DestinationEvents, Message, Refusal
 from node.links.interfaces import LinkContext
 from node.protocols.amqp10.connection.serial import MASK, remaining_credit, unwrap
 from node.protocols.amqp10.wire import performatives as p
@@ -55,12 +55,12 @@ class Amqp10Destination(Amqp10Client):
         ) = 0
 
     @property
-    def blocked_reason(self) -> str:
+    def blocked_reason(self) -> Refusal | None:
         if (
             self._unsent or self.session.holds_frames
         ) and self.context.now_ms() >= self._last_progress_ms + BLOCKED_AFTER_MS:
-            return f"{self.uri} grants no credit for {self.terminus.address!r}: {FULL_HINT}"
-        return ""
+            return Refusal(f"{self.uri} grants no credit for {self.terminus.address!r}", seems_full=True)
+        return None
 
     @property
     def is_idle(self) -> bool:
@@ -187,7 +187,7 @@ class Amqp10Destination(Amqp10Client):
                 message.is_in_doubt |= self.lookup is None and not isinstance(state, p.Released)
             error = state.error if isinstance(state, p.Rejected) else None
             fact = f"the broker refuses messages for {address!r}"
-            self._refuse(messages, append_error_text(fact, error) if error else f"{fact}: {FULL_HINT}")
+            self._refuse(messages, append_error_text(fact, error) if error else fact, seems_full=not error)
 
     def _settle(self, first_id: int, last_id: int) -> list[Message]:
         unsettled, first = self._unsettled, unwrap(first_id, near=self._next_id)
@@ -197,10 +197,10 @@ class Amqp10Destination(Amqp10Client):
         self._charge_large_frames(messages, -1)
         return messages
 
-    def _refuse(self, messages: list[Message], reason: str) -> None:
+    def _refuse(self, messages: list[Message], reason: str, *, seems_full: bool = False) -> None:
         """With all that wait, which would overtake them."""
         unsent, self._unsent, self._refusal = self._unsent, deque(), ""
-        self._link.refused([*messages, *unsent], f"{self.uri}: {reason}")
+        self._link.refused([*messages, *unsent], Refusal(f"{self.uri}: {reason}", seems_full))
 
     def on_read(self) -> None:
         """Each report costs the source a commit. So while more messages wait for credit, confirms gather for a tick."""
@@ -217,5 +217,5 @@ class Amqp10Destination(Amqp10Client):
         self.is_open = False
         self._report_confirmed()
         if self._unsent:  # so they are not in doubt
-            self._link.refused(list(self._unsent), reason)
+            self._link.refused(list(self._unsent), Refusal(reason))
         self._link.destination_failed(reason)

@@ -23,7 +23,7 @@ from typing import Final, cast
 
 from node.limits import MQTT_BRIDGE_PACKET_IDS, MQTT_PROPERTIES_BYTES_MAX
 from node.links.connection import REQUEST_TIMEOUT_MS
-from node.links.ends import DestinationEvents, Message
+from node.links.ends import DestinationEvents, Message, Refusal
 from node.links.mqtt.client import MqttClient
 from node.links.mqtt.message import DeliveryProgress, MqttMessage
 from node.links.mqtt.notices import REMEDY_TEXT, Notices
@@ -96,7 +96,7 @@ class MqttDestination:
         self.skipped = 0
         self.inherits_packet_ids = True
         self.is_draining = False
-        self.blocked_reason = ""
+        self.blocked_reason: Refusal | None = None
         self._source = source
         self._is_persistent = is_persistent
         self._limits = limits
@@ -251,7 +251,7 @@ class MqttDestination:
         waited_ms = now_ms - self._oldest_unanswered[1]
         is_blocked = waited_ms > BLOCKED_AFTER_MS
         self.blocked_reason = (
-            f"{client.uri} does not acknowledge: does it have an alarm?" if is_blocked else ""
+            Refusal(f"{client.uri} does not acknowledge: does it have an alarm?") if is_blocked else None
         )
         if waited_ms > REQUEST_TIMEOUT_MS and not client.uri.is_local:
             client.fail(f"no acknowledgement for {REQUEST_TIMEOUT_MS // 1000} s")
@@ -261,7 +261,7 @@ class MqttDestination:
         if self._link is not None and self._refused:
             refused, self._refused = [*self._refused, *self._waiting], []  # or those would overtake
             self._waiting.clear()
-            self._link.refused(refused, self._refusal)
+            self._link.refused(refused, Refusal(self._refusal))
         elif self._link is not None and self._confirmed:
             confirmed, self._confirmed = self._confirmed, []
             self._link.confirmed(confirmed)
