@@ -21,6 +21,7 @@ from node.message.properties import BasicProperties
 from node.message.records import pack_record
 from node.session.context import SessionContext
 from node.session.pending_requests import Script, Task
+from node.session.worker import Worker
 
 AUDIT_SHARD: Final = 1
 PAGE_BYTES: Final = 128 << 10
@@ -58,21 +59,19 @@ class Archiver:
         self, context: SessionContext, shards: Mapping[int, QueueMachine], log: Callable[[str], None]
     ) -> None:
         self._node = context.node
-        self._requests = context.requests
+        self._worker = Worker(context.requests, repeats=False)
         self._options = context.options
         self._shards = shards
         self._log = log
-        self._is_running = False
         self._maintenance_due_ms = 0
 
     def start_pass(self) -> None:
         node = self._node
-        if self._is_running or not self._is_in_charge():
+        if self._worker.is_busy or not self._is_in_charge():
             return
         is_upkeep_due = self._supports_sections() and node.now_ms() >= self._maintenance_due_ms
         if is_upkeep_due or self._next_stream_to_archive() is not None:
-            self._is_running = True
-            self._requests.run(self._run, is_upkeep_due)
+            self._worker.run(self._run, is_upkeep_due)
 
     def _supports_sections(self) -> bool:
         return self._node.has_version(METADATA_GROUP, Capability.AUDIT_SECTIONS)
@@ -88,20 +87,17 @@ class Archiver:
 
     def _run(self, task: Task, is_upkeep_due: bool) -> Script:
         """Invariant: a record leaves its outbox only when its stream has it."""
-        try:
-            if is_upkeep_due:
-                self._maintenance_due_ms = self._node.now_ms() + MAINTENANCE_MS
-                yield from self._apply_retention(task)
-            while self._is_in_charge() and (stream := self._next_stream_to_archive()) is not None:
-                last_id, page = self._build_page(stream)
-                if page and (yield from task.ask(AUDIT_SHARD, self._append, stream, last_id, page)) != 0:
-                    return
-                yield from task.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
-                if page and (section := self._node.metadata.audit.outboxes.sections.get(stream)) is not None:
-                    yield from self._make_room(task, section.owner, len(page) + PAGE_OVERHEAD_BYTES)
-                yield from task.next_tick()
-        finally:
-            self._is_running = False
+        if is_upkeep_due:
+            self._maintenance_due_ms = self._node.now_ms() + MAINTENANCE_MS
+            yield from self._apply_retention(task)
+        while self._is_in_charge() and (stream := self._next_stream_to_archive()) is not None:
+            last_id, page = self._build_page(stream)
+            if page and (yield from task.ask(AUDIT_SHARD, self._append, stream, last_id, page)) != 0:
+                return
+            yield from task.ask(METADATA_GROUP, audit.drop_archived, stream, last_id)
+            if page and (section := self._node.metadata.audit.outboxes.sections.get(stream)) is not None:
+                yield from self._make_room(task, section.owner, len(page) + PAGE_OVERHEAD_BYTES)
+            yield from task.next_tick()
 
     # -- from the outboxes to the streams
 
