@@ -23,11 +23,11 @@ import { TopologyPage } from "./pages/topology";
 import { TracePage } from "./pages/trace";
 import { route } from "./state/router";
 import { tiersInRange } from "./api/samples";
-import { useLive } from "./state/live";
+import { useLive } from "./hooks/live";
 import { maySeeLinks } from "./state/session";
 import { t } from "./i18n";
 import { loadOwnPermissions } from "./api/own-permissions";
-import { OwnPermissions } from "./state/access";
+import { OwnPermissions } from "./hooks/access";
 
 /** Pages that are of use to a user without access to any vhost. */
 const OUTSIDE_VHOSTS: readonly string[] = ["admin", "connections", ...CLUSTER_TABS];

@@ -1,7 +1,7 @@
 /** What a message holds is laid out without changing it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { deathOf, formatPayload, idOf } from "../src/pages/queue/payload";
+import { deathOf, formatPayload, idOf } from "../src/components/payload";
 
 test("JSON has a line for each member, and keeps large numbers and texts as they are", () => {
   const payload = '{"id":12345678901234567890,"a":[],"b":[1,{"c":"x, \\"y\\": {"}]}';

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import "./browser-stubs";
 
-const { applyToAll } = await import("../src/state/selection");
+const { applyToAll } = await import("../src/hooks/selection");
 
 test("the other rows are processed, and each error is reported once", async () => {
   const done: number[] = [];

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import "./browser-stubs";
 
 const { request } = await import("../src/api/client");
-const { subscribe, trackedSignal } = await import("../src/state/subscriptions");
+const { subscribe, trackedSignal } = await import("../src/api/subscriptions");
 
 let onStream: (signal: AbortSignal) => void = () => undefined;
 

@@ -1,7 +1,7 @@
 /** A button that asks for confirmation first, and shows the error if the action fails. */
 import { useState } from "preact/hooks";
 import type { Warning } from "../api/warnings";
-import { useAction } from "../state/action";
+import { useAction } from "../hooks/action";
 import { ConfirmDialog } from "./confirm-dialog";
 import { Warnings } from "./warnings";
 

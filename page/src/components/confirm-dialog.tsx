@@ -1,6 +1,6 @@
 /** A modal confirmation. Cancel has the focus, and the other button names the action. */
 import type { ComponentChildren } from "preact";
-import { useModal } from "../state/modal";
+import { useModal } from "../hooks/modal";
 import { t } from "../i18n";
 
 interface Props {

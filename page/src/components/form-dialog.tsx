@@ -1,8 +1,8 @@
 /** A modal form. It stays open, and shows the error, if its request fails. */
 import type { ComponentChildren } from "preact";
 import { t } from "../i18n";
-import { useAction } from "../state/action";
-import { useModal } from "../state/modal";
+import { useAction } from "../hooks/action";
+import { useModal } from "../hooks/modal";
 
 interface Props {
   title: string;

@@ -2,7 +2,7 @@
 import type { ComponentChildren } from "preact";
 import type { Filters, List, ListPage as Page } from "../api/lists";
 import { route } from "../state/router";
-import { useLive, type Live } from "../state/live";
+import { useLive, type Live } from "../hooks/live";
 import { t } from "../i18n";
 import { count } from "../i18n/format";
 import { Export } from "./export";

@@ -1,6 +1,6 @@
 /** Shows that data is loading, failed to load, or is stale. */
 import { ApiError } from "../api/client";
-import type { Live } from "../state/live";
+import type { Live } from "../hooks/live";
 import { t } from "../i18n";
 import { errorMessage } from "../i18n/error-message";
 import { duration } from "../i18n/format";

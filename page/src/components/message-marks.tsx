@@ -1,7 +1,7 @@
 /** What tells a message from its neighbours without opening it: its id, and why it is a dead letter. */
 import { t } from "../i18n";
 import { count, timestamp } from "../i18n/format";
-import { deathOf, escapeUnprintable, idOf, type Properties } from "../pages/queue/payload";
+import { deathOf, escapeUnprintable, idOf, type Properties } from "./payload";
 
 export function MessageMarks({ properties }: { properties: Properties }) {
   const { messages: texts, reasons } = t.value;

@@ -1,7 +1,7 @@
 /** An input for a regular expression, with a live preview of its matches or its syntax error. */
 import { useEffect, useState } from "preact/hooks";
 import { loadMatches, type MatchList, type PatternContext } from "../api/pattern-preview";
-import { useLive } from "../state/live";
+import { useLive } from "../hooks/live";
 import { t } from "../i18n";
 import { errorMessage } from "../i18n/error-message";
 import { count } from "../i18n/format";

@@ -1,5 +1,5 @@
 /** A checkbox that selects one row of a table, or all. */
-import type { Selection } from "../state/selection";
+import type { Selection } from "../hooks/selection";
 import { t } from "../i18n";
 
 interface Props<Row> {

@@ -1,7 +1,7 @@
 /** A debounced search box bound to a query parameter of the URL. `/` focuses it, Escape clears it. */
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { route, setQuery } from "../state/router";
-import { useSlashKey } from "../state/slash-key";
+import { useSlashKey } from "../hooks/slash-key";
 
 const DEBOUNCE_MS = 150;
 

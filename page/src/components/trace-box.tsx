@@ -2,9 +2,9 @@
 import { signal } from "@preact/signals";
 import { useRef } from "preact/hooks";
 import { t } from "../i18n";
-import { formValues } from "../state/action";
+import { formValues } from "../hooks/action";
 import { linkTo, route } from "../state/router";
-import { useSlashKey } from "../state/slash-key";
+import { useSlashKey } from "../hooks/slash-key";
 
 /** Counts the searches, so that the same id can be asked for again. */
 export const searches = signal(0);

@@ -1,5 +1,5 @@
 /** The properties and headers of a message, as names and values. */
-import { escapeUnprintable } from "../pages/queue/payload";
+import { escapeUnprintable } from "./payload";
 
 export function Values({ of }: { of: readonly (readonly [string, unknown])[] }) {
   return (

@@ -7,7 +7,7 @@ import { Stat } from "../components/stat";
 import { Values } from "../components/values";
 import { t } from "../i18n";
 import { dateTime, duration, size } from "../i18n/format";
-import { useLive } from "../state/live";
+import { useLive } from "../hooks/live";
 
 /** A standby has no event stream. */
 const POLL_INTERVAL_MS = 2000;

@@ -1,7 +1,7 @@
 /** The bindings from and to an exchange or a queue: search, add and remove. */
 import { loadBindingsFile, loadTopology, unbind, type Endpoint } from "../../api/bindings";
 import { route, linkTo } from "../../state/router";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { Export } from "../export";
@@ -9,7 +9,7 @@ import { LoadStatus } from "../load-status";
 import { Search } from "../search";
 import { NewBinding, type Direction } from "./new";
 import { BindingsTable } from "./table";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 
 const SHOWN_MAX = 100;
 

@@ -1,7 +1,7 @@
 /** The form that adds a binding. */
 import { useState } from "preact/hooks";
 import { bind, type Endpoint } from "../../api/bindings";
-import { formValues, useAction } from "../../state/action";
+import { formValues, useAction } from "../../hooks/action";
 import { t } from "../../i18n";
 import { parseHeaders } from "../publish/properties";
 

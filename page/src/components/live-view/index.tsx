@@ -5,7 +5,7 @@ import type { PollTap } from "../../api/tap";
 import { t } from "../../i18n";
 import { errorMessage } from "../../i18n/error-message";
 import { count } from "../../i18n/format";
-import { formValues } from "../../state/action";
+import { formValues } from "../../hooks/action";
 import { route, setQuery } from "../../state/router";
 import { LiveMessage } from "./message";
 import { useFeed } from "./use-feed";

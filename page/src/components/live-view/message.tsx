@@ -3,7 +3,7 @@ import { useMemo, useState } from "preact/hooks";
 import type { TappedMessage } from "../../api/tap";
 import { t } from "../../i18n";
 import { size, timeOfDay } from "../../i18n/format";
-import { escapeUnprintable, formatPayload, propertiesOf } from "../../pages/queue/payload";
+import { escapeUnprintable, formatPayload, propertiesOf } from "../payload";
 import { Copy } from "../copy";
 import { MessageMarks } from "../message-marks";
 import { Values } from "../values";

@@ -1,7 +1,7 @@
 /** A form in a card, with its submit button, success message and errors. */
 import type { ComponentChildren } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { useAction } from "../../state/action";
+import { useAction } from "../../hooks/action";
 import { t } from "../../i18n";
 
 interface Props {

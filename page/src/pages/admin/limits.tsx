@@ -1,8 +1,8 @@
 /** The form for the limits of a user or a vhost. */
 import { LIMITS, loadLimits, setLimits, type Scope } from "../../api/limits";
 import { Field } from "../../components/field";
-import { formValues } from "../../state/action";
-import { useLive } from "../../state/live";
+import { formValues } from "../../hooks/action";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { FormCard } from "./form-card";
 

@@ -5,7 +5,7 @@ import type { Warning } from "../../api/warnings";
 import { ConfirmDialog } from "../../components/confirm-dialog";
 import { Warnings } from "../../components/warnings";
 import { t } from "../../i18n";
-import { formValues } from "../../state/action";
+import { formValues } from "../../hooks/action";
 import { FormCard } from "./form-card";
 
 type Values = Record<string, string>;

@@ -1,9 +1,9 @@
 /** A drop-down of vhosts. */
 import { useEffect, useId } from "preact/hooks";
 import { loadVhostNames } from "../../api/vhosts";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { isAdministrator } from "../../state/session";
 
 export function VhostField({ value, onChange }: { value: string; onChange: (vhost: string) => void }) {

@@ -6,7 +6,7 @@ import { Search } from "../../components/search";
 import { TimeField } from "../../components/time-field";
 import { t } from "../../i18n";
 import { timestamp } from "../../i18n/format";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { route, setQuery } from "../../state/router";
 import { AuditRow, authorOf } from "./row";
 

@@ -5,9 +5,9 @@ import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
 import { t } from "../../i18n";
 import { timestamp } from "../../i18n/format";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { authorOf } from "./row";
 
 const COUNT = 4;

@@ -3,7 +3,7 @@ import type { AuditRecord } from "../../api/audit";
 import { Values } from "../../components/values";
 import { t } from "../../i18n";
 import { dateTime, timestamp } from "../../i18n/format";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 
 export function AuditRow({ record }: { record: AuditRecord }) {
   const texts = t.value.audit;

@@ -4,7 +4,7 @@ import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
 import { linkTo } from "../../state/router";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { Summary } from "./summary";
 import { Channels } from "./channels";

@@ -3,7 +3,7 @@ import { closeConnection, CONNECTIONS, mayClose } from "../../api/connections";
 import { ConfirmButton } from "../../components/confirm-button";
 import { ListPage, useList } from "../../components/list-page";
 import { BulkActions } from "../../components/bulk-actions";
-import { applyToAll, useSelection } from "../../state/selection";
+import { applyToAll, useSelection } from "../../hooks/selection";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { ConnectionsTable } from "./table";

@@ -3,7 +3,7 @@ import type { Connection } from "../../api/connections";
 import { RowCheckbox } from "../../components/row-checkbox";
 import { Table } from "../../components/table";
 import { linkTo } from "../../state/router";
-import type { Selection } from "../../state/selection";
+import type { Selection } from "../../hooks/selection";
 import { t } from "../../i18n";
 import { count, size } from "../../i18n/format";
 

@@ -13,10 +13,10 @@ import { RangePicker } from "../../components/range-picker";
 import { Tabs } from "../../components/tabs";
 import { linkTo, route } from "../../state/router";
 import { historyFor } from "../../state/history";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { Summary } from "./summary";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 
 const EVENTS = "amq.rabbitmq.event";
 

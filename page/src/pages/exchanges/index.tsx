@@ -5,7 +5,7 @@ import { linkTo } from "../../state/router";
 import { t } from "../../i18n";
 import { NewExchange } from "./new";
 import { ExchangesTable } from "./table";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 
 export function ExchangesPage() {
   const vhosts = useAccess().vhosts();

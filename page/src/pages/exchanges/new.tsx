@@ -2,11 +2,11 @@
 import { useState } from "preact/hooks";
 import { declareExchange } from "../../api/exchanges";
 import { linkTo } from "../../state/router";
-import { formValues, useAction } from "../../state/action";
+import { formValues, useAction } from "../../hooks/action";
 import { t } from "../../i18n";
 import { ArgumentField } from "./argument-field";
 import { argumentsOf, TYPES, type ExchangeType } from "./types";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { VhostSelect } from "../../components/vhost-select";
 
 export function NewExchange() {

@@ -2,7 +2,7 @@
 import { deleteLink, pauseLink, restartLink, type Link } from "../../api/links";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { isAdministrator, isPolicymaker } from "../../state/session";
 
 export function LinkActions({ link, onChange }: { link: Link; onChange: () => void }) {

@@ -6,7 +6,7 @@ import { FilterSelect } from "../../components/filter-select";
 import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";
 import { route, setQuery } from "../../state/router";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { timestamp } from "../../i18n/format";
 

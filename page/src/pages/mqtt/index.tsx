@@ -2,7 +2,7 @@
 import { topicTap } from "../../api/tap";
 import { LiveView } from "../../components/live-view";
 import { Tabs } from "../../components/tabs";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { linkTo, route } from "../../state/router";
 import { t } from "../../i18n";
 import { SessionView } from "./session";

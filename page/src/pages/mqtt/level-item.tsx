@@ -4,7 +4,7 @@ import type { Level } from "../../api/mqtt";
 import { linkTo, route } from "../../state/router";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { Levels } from "./levels";
 
 export function LevelItem({ vhost, level, revision }: { vhost: string; level: Level; revision: number }) {

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { loadLevels } from "../../api/mqtt";
 import { LoadStatus } from "../../components/load-status";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { LevelItem } from "./level-item";
 

@@ -1,7 +1,7 @@
 /** The form that publishes to a topic. A message that it retains becomes the selected one. */
 import { useEffect, useState } from "preact/hooks";
 import { publishToTopic } from "../../api/mqtt";
-import { formValues, useAction } from "../../state/action";
+import { formValues, useAction } from "../../hooks/action";
 import { setQuery } from "../../state/router";
 import { t } from "../../i18n";
 

@@ -4,10 +4,10 @@ import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
 import { Values } from "../../components/values";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
-import { escapeUnprintable, formatPayload } from "../queue/payload";
+import { escapeUnprintable, formatPayload } from "../../components/payload";
 
 interface Props {
   vhost: string;

@@ -3,13 +3,13 @@ import { deleteSession, loadSession } from "../../api/mqtt";
 import { ConfirmButton } from "../../components/confirm-button";
 import { Copy } from "../../components/copy";
 import { LoadStatus } from "../../components/load-status";
-import { useAccess } from "../../state/access";
-import { useLive } from "../../state/live";
+import { useAccess } from "../../hooks/access";
+import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
 import { isAdministrator, login } from "../../state/session";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { lifetimeOf, stateOf } from "./state";
 import { Subscriptions } from "./subscriptions";
 

@@ -2,12 +2,12 @@
 import { loadSessions } from "../../api/mqtt";
 import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { linkTo, route } from "../../state/router";
 import { isMonitor } from "../../state/session";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { lifetimeOf, stateOf } from "./state";
 
 export function Sessions({ vhost }: { vhost: string }) {

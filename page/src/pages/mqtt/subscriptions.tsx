@@ -2,7 +2,7 @@
 import type { Subscription } from "../../api/mqtt";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 
 const ROWS_MAX = 1000;
 

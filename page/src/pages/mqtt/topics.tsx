@@ -1,7 +1,7 @@
 /** The tree of retained topics, beside the selected message and the publish form. */
 import { useState } from "preact/hooks";
 import { TOPIC_EXCHANGE } from "../../api/mqtt";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { route, setQuery } from "../../state/router";
 import { t } from "../../i18n";
 import { Levels } from "./levels";

@@ -1,7 +1,7 @@
 /** Drains a member after a confirmation, or cancels its drain. */
 import { drain, undrain, type Member } from "../../api/cluster";
 import { ConfirmButton } from "../../components/confirm-button";
-import { useAction } from "../../state/action";
+import { useAction } from "../../hooks/action";
 import { t } from "../../i18n";
 
 export function DrainButton({ member: { name, state, move }, servesPage }: { member: Member; servesPage: boolean }) {

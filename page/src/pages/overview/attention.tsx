@@ -7,7 +7,7 @@ import { LoadStatus } from "../../components/load-status";
 import { QueueLink } from "../../components/queue-link";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
 import { isMonitor } from "../../state/session";
 import { hasLosses, loadRecentLosses, Losses } from "./losses";

@@ -8,7 +8,7 @@ import { QueueLink } from "../../components/queue-link";
 import { t } from "../../i18n";
 import { count, formatRate } from "../../i18n/format";
 import { linkTo } from "../../state/router";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { Loss } from "../trace/loss";
 
 /** As far as `messages_lost_recently` goes back. */

@@ -7,7 +7,7 @@ import { LoadStatus } from "../../components/load-status";
 import { QueueLink } from "../../components/queue-link";
 import { t } from "../../i18n";
 import { duration, latency } from "../../i18n/format";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 
 const ITEMS_MAX = 3;
 /** The time of a queue's oldest message is in whole seconds, and the browser's clock may differ. */

@@ -6,8 +6,8 @@ import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";
 import { t } from "../../i18n";
 import { count, duration } from "../../i18n/format";
-import { useAccess } from "../../state/access";
-import { useLive } from "../../state/live";
+import { useAccess } from "../../hooks/access";
+import { useLive } from "../../hooks/live";
 import { route } from "../../state/router";
 import { KeyName } from "./key-name";
 

@@ -3,7 +3,7 @@ import type { ComponentChildren } from "preact";
 import { loadConsumers, type Queue } from "../../api/queues";
 import { clientOf, ConsumerState } from "../../components/consumer-state";
 import { linkTo } from "../../state/router";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { count, timestamp } from "../../i18n/format";
 import { isMonitor } from "../../state/session";

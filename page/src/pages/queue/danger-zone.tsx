@@ -3,7 +3,7 @@ import { deleteQueue, purgeQueue, type Queue } from "../../api/queues";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import { useAccess, type Access } from "../../state/access";
+import { useAccess, type Access } from "../../hooks/access";
 import { linkTo } from "../../state/router";
 import { Truncate } from "./stream/truncate";
 

@@ -4,8 +4,8 @@ import type { Queue } from "../../api/queues";
 import { LoadStatus } from "../../components/load-status";
 import { t } from "../../i18n";
 import { count, duration, timestamp } from "../../i18n/format";
-import { useAccess } from "../../state/access";
-import { useLive } from "../../state/live";
+import { useAccess } from "../../hooks/access";
+import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
 import { KeyName } from "./key-name";
 

@@ -2,7 +2,7 @@
 import { useState } from "preact/hooks";
 import { browse, canChange, countMatches, type Filters, type QueueName } from "../../api/messages";
 import { LoadStatus } from "../../components/load-status";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { MessageActions } from "./message-actions";

@@ -7,7 +7,7 @@ import { Values } from "../../components/values";
 import { t } from "../../i18n";
 import { size, timestamp } from "../../i18n/format";
 import { linkTo } from "../../state/router";
-import { formatPayload, idOf, propertiesOf } from "./payload";
+import { formatPayload, idOf, propertiesOf } from "../../components/payload";
 
 interface Props {
   queue: QueueName;

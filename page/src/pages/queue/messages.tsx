@@ -6,7 +6,7 @@ import { FilterSelect } from "../../components/filter-select";
 import { Publish } from "../../components/publish";
 import { Search } from "../../components/search";
 import { t } from "../../i18n";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { route, setQuery } from "../../state/router";
 import { MessageList } from "./message-list";
 import { StartFields } from "./start-fields";

@@ -5,7 +5,7 @@ import { cancelReplay, dropRetained, type Retained } from "../../api/replay";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
 import { count, timestamp } from "../../i18n/format";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { linkTo } from "../../state/router";
 import { ReplayDialog } from "./replay-dialog";
 

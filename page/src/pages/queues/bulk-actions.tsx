@@ -4,8 +4,8 @@ import { BulkActions } from "../../components/bulk-actions";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
-import type { Access } from "../../state/access";
-import { applyToAll } from "../../state/selection";
+import type { Access } from "../../hooks/access";
+import { applyToAll } from "../../hooks/selection";
 import { DESTRUCTIVE, mayPerform, PERFORM } from "../queue/danger-zone";
 
 export function QueueBulkActions({ queues, access, onDone }: { queues: readonly Queue[]; access: Access; onDone: () => void }) {

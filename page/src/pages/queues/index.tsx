@@ -1,13 +1,13 @@
 /** The list of queues. The node filters, sorts and paginates, so any number of queues is fast. */
 import { QUEUES } from "../../api/queues";
 import { ListPage, useList } from "../../components/list-page";
-import { useSelection } from "../../state/selection";
+import { useSelection } from "../../hooks/selection";
 import { t } from "../../i18n";
 import { NewQueue } from "./new";
 import { QueueBulkActions } from "./bulk-actions";
 import { QuickFilters } from "./quick-filters";
 import { QueuesTable } from "./table";
-import { useAccess } from "../../state/access";
+import { useAccess } from "../../hooks/access";
 import { DESTRUCTIVE, mayPerform } from "../queue/danger-zone";
 
 export function QueuesPage({ hasMqtt }: { hasMqtt: boolean }) {

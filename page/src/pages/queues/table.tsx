@@ -4,10 +4,10 @@ import { rate } from "../../api/stats";
 import { SortableHeader } from "../../components/sortable-header";
 import { RowCheckbox } from "../../components/row-checkbox";
 import { linkTo } from "../../state/router";
-import type { Selection } from "../../state/selection";
+import type { Selection } from "../../hooks/selection";
 import { t } from "../../i18n";
 import { count, formatRate, timestamp } from "../../i18n/format";
-import { QueueBadges } from "./badges";
+import { QueueBadges } from "../queue/badges";
 
 export function QueuesTable({ queues, selection }: { queues: readonly Queue[]; selection: Selection<Queue> }) {
   const texts = t.value.queues;

@@ -7,7 +7,7 @@ import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";
 import { parseHeaders } from "../../components/publish/properties";
 import { route, linkTo } from "../../state/router";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { t } from "../../i18n";
 import { count } from "../../i18n/format";
 import { graphOf } from "./graph";

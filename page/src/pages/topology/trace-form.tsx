@@ -1,7 +1,7 @@
 /** The form for tracing a route. Its input goes into the URL, so that a trace can be shared. */
 import { DEFAULT } from "../../api/exchanges";
 import { route, setQuery } from "../../state/router";
-import { formValues } from "../../state/action";
+import { formValues } from "../../hooks/action";
 import { t } from "../../i18n";
 
 export function TraceForm() {

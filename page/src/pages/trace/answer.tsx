@@ -5,9 +5,9 @@ import { LoadStatus } from "../../components/load-status";
 import { NodeText } from "../../components/node-text";
 import { t } from "../../i18n";
 import { dateTime, timeOfDay, timestamp } from "../../i18n/format";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { Place } from "./place";
 
 const TONES = { waiting: "fine", seen: "fine", left: "bad", not_recorded: "warn" };

@@ -3,7 +3,7 @@ import { searches } from "../../components/trace-box";
 import { t } from "../../i18n";
 import { linkTo, route } from "../../state/router";
 import { isPolicymaker } from "../../state/session";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { Answer } from "./answer";
 import { LossList } from "./losses";
 import { Rules } from "./rules";

@@ -3,7 +3,7 @@ import { traceableId, type TraceEvent } from "../../api/trace";
 import { t } from "../../i18n";
 import { timestamp } from "../../i18n/format";
 import { linkTo } from "../../state/router";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 import { Place } from "./place";
 
 export function Loss({ loss }: { loss: TraceEvent }) {

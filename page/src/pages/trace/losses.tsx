@@ -3,7 +3,7 @@ import { loadLosses, newestOfEachKind } from "../../api/trace";
 import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
 import { t } from "../../i18n";
-import { useLive } from "../../state/live";
+import { useLive } from "../../hooks/live";
 import { linkTo } from "../../state/router";
 import { Loss } from "./loss";
 

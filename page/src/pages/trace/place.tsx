@@ -3,7 +3,7 @@ import { DEFAULT } from "../../api/exchanges";
 import type { TraceEvent } from "../../api/trace";
 import { QueueLink } from "../../components/queue-link";
 import { linkTo } from "../../state/router";
-import { escapeUnprintable } from "../queue/payload";
+import { escapeUnprintable } from "../../components/payload";
 
 export function Place({ of: { vhost, queue, exchange, routing_key: key } }: { of: Pick<TraceEvent, "vhost" | "queue" | "exchange" | "routing_key"> }) {
   if (queue) return <QueueLink vhost={vhost} name={queue} />;

@@ -6,9 +6,9 @@ import { LoadStatus } from "../../components/load-status";
 import { VhostSelect } from "../../components/vhost-select";
 import { t } from "../../i18n";
 import { duration, timestamp } from "../../i18n/format";
-import { useAccess } from "../../state/access";
-import { formValues, useAction } from "../../state/action";
-import { useLive } from "../../state/live";
+import { useAccess } from "../../hooks/access";
+import { formValues, useAction } from "../../hooks/action";
+import { useLive } from "../../hooks/live";
 
 const DURATIONS_S = [600, 3600, 86_400];
 

@@ -1,7 +1,7 @@
 /** Imports definitions. Choosing a file starts a dry run; only the button applies it. */
 import { useState } from "preact/hooks";
 import { importDefinitions, planImport, type Plan } from "../../../api/definitions";
-import { useAction } from "../../../state/action";
+import { useAction } from "../../../hooks/action";
 import { t } from "../../../i18n";
 import { afterImport } from "./diff";
 import { PlanView } from "./plan";

@@ -1,6 +1,6 @@
 /** The choice between the whole cluster and one virtual host. */
 import { loadVhostNames } from "../../../api/vhosts";
-import { useLive } from "../../../state/live";
+import { useLive } from "../../../hooks/live";
 import { t } from "../../../i18n";
 
 interface Props {

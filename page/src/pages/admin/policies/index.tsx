@@ -5,7 +5,7 @@ import { Table } from "../../../components/table";
 import { linkTo } from "../../../state/router";
 import { t } from "../../../i18n";
 import { count } from "../../../i18n/format";
-import { useAccess } from "../../../state/access";
+import { useAccess } from "../../../hooks/access";
 import { isAdministrator } from "../../../state/session";
 
 export function PoliciesPage({ kind }: { kind: PolicyKind }) {

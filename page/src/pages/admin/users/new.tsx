@@ -2,7 +2,7 @@
 import { addUser } from "../../../api/users";
 import { Field } from "../../../components/field";
 import { linkTo } from "../../../state/router";
-import { formValues, useAction } from "../../../state/action";
+import { formValues, useAction } from "../../../hooks/action";
 import { t } from "../../../i18n";
 import { Tags, tagsIn } from "./tags";
 

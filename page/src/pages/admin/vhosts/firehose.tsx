@@ -2,7 +2,7 @@
 import { setFirehose, type Vhost } from "../../../api/vhosts";
 import { Card } from "../../../components/card";
 import { t } from "../../../i18n";
-import { useAction } from "../../../state/action";
+import { useAction } from "../../../hooks/action";
 
 export function Firehose({ vhost: { name, tracing }, onChange }: { vhost: Vhost; onChange: () => void }) {
   const texts = t.value.trace.firehose;

@@ -2,7 +2,7 @@
 import { putVhost } from "../../../api/vhosts";
 import { Field } from "../../../components/field";
 import { linkTo } from "../../../state/router";
-import { formValues } from "../../../state/action";
+import { formValues } from "../../../hooks/action";
 import { t } from "../../../i18n";
 import { FormCard } from "../form-card";
 

@@ -8,7 +8,7 @@ import { Pager } from "../../../components/pager";
 import { SortableHeader } from "../../../components/sortable-header";
 import { t } from "../../../i18n";
 import { count, timestamp } from "../../../i18n/format";
-import { useAccess } from "../../../state/access";
+import { useAccess } from "../../../hooks/access";
 import { linkTo } from "../../../state/router";
 import { ReaderActions } from "./reader-actions";
 

@@ -3,7 +3,7 @@
  *
  * Loaders are unaware of it: `request` records the URLs that they get, and serves them from this cache afterwards.
  */
-import { watch, type WatchResponse } from "../api/watch";
+import { watch, type WatchResponse } from "./watch";
 
 interface Subscriber {
   urls: ReadonlySet<string>;

@@ -1,6 +1,6 @@
 /** The ref for a `dialog`, which is then modal for as long as it is rendered. */
 import { useEffect, useRef } from "preact/hooks";
-import { isExpired } from "./session";
+import { isExpired } from "../state/session";
 
 export function useModal() {
   const dialog = useRef<HTMLDialogElement>(null);

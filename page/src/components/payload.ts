@@ -1,5 +1,5 @@
 /** Detects the format of a message body, and renders it as JSON, text or a hex dump. */
-import type { Message } from "../../api/messages";
+import type { Message } from "../api/messages";
 
 export interface FormattedPayload {
   kind: "JSON" | "text" | "hex";
