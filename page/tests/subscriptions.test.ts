@@ -4,7 +4,8 @@ import { test } from "node:test";
 import "./browser-stubs";
 
 const { request } = await import("../src/api/client");
-const { subscribe, trackedSignal } = await import("../src/api/subscriptions");
+const { trackedSignal } = await import("../src/api/response-cache");
+const { subscribe } = await import("../src/api/subscriptions");
 
 let onStream: (signal: AbortSignal) => void = () => undefined;
 

@@ -1,5 +1,5 @@
 /** The client of the node's public HTTP API. Every request of the page goes through this file. */
-import { cachedResponse } from "./subscriptions";
+import { cachedResponse } from "./response-cache";
 import { expire, awaitLogin } from "../state/session";
 
 /** An error response, or status 0 if the node is unreachable. `fields` has validation errors by field name, `kind` is the answer's `error`. */

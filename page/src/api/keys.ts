@@ -3,13 +3,6 @@ import { request } from "./client";
 import type { Message } from "./messages";
 import type { Queue } from "./queues";
 
-export interface Order {
-  busy_keys: number;
-  messages_waiting: number;
-  /** The keys of the backlog are being read. */
-  rekeying: boolean;
-}
-
 /** Its message is at a `holder`, or waits until `retry_at_ms`. */
 export interface BusyKey extends Pick<Message, "holder"> {
   /** Empty: that of messages without one. null: it cannot be read now. */
@@ -26,13 +19,6 @@ const COUNT = 10;
 /** Those that have been at one message for longest. */
 export function loadBusyKeys({ vhost, name }: Queue, signal: AbortSignal): Promise<BusyKey[]> {
   return request(["queues", vhost, name, "keys"], { query: { count: COUNT }, signal });
-}
-
-export interface Fairness {
-  by: string;
-  /** Ready messages that take no turns yet. */
-  messages_unindexed: number;
-  rekeying: boolean;
 }
 
 export interface KeyBacklog extends Pick<BusyKey, "key" | "messages_waiting"> {

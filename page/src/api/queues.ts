@@ -1,10 +1,7 @@
 /** Queues and their consumers. */
 import { request } from "./client";
-import type { Fairness, Order } from "./keys";
 import { listOf, type ListPage } from "./lists";
-import type { Retained } from "./replay";
 import type { Latencies, MessageStats } from "./stats";
-import type { Stream } from "./streams";
 import { dryRun, type Warning } from "./warnings";
 
 export interface Queue extends Latencies {
@@ -49,6 +46,38 @@ export interface Queue extends Latencies {
   held_by?: string;
   stream?: Stream;
   retained?: Retained;
+}
+
+export interface Order {
+  busy_keys: number;
+  messages_waiting: number;
+  /** The keys of the backlog are being read. */
+  rekeying: boolean;
+}
+
+export interface Fairness {
+  by: string;
+  /** Ready messages that take no turns yet. */
+  messages_unindexed: number;
+  rekeying: boolean;
+}
+
+/** Those of the first and the last message are null while there is none. */
+export interface Stream {
+  first_offset: number | null;
+  last_offset: number | null;
+  next_offset: number;
+  first_at_ms: number | null;
+  last_at_ms: number | null;
+  /** Of its named readers. */
+  max_lag: number;
+}
+
+export interface Retained {
+  messages: number;
+  oldest_ms: number | null;
+  /** The last one. */
+  replay: { state: "running" | "done" | "cancelled"; total: number; remaining: number; by: string; started_ms: number } | null;
 }
 
 /** Only a queue with x-dedup-window has the times. */

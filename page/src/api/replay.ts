@@ -2,13 +2,6 @@
 import { request } from "./client";
 import type { Queue } from "./queues";
 
-export interface Retained {
-  messages: number;
-  oldest_ms: number | null;
-  /** The last one. */
-  replay: { state: "running" | "done" | "cancelled"; total: number; remaining: number; by: string; started_ms: number } | null;
-}
-
 /** When the messages were acknowledged. */
 export interface Period {
   since_ms: number;

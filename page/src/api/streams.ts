@@ -4,17 +4,6 @@ import { listOf } from "./lists";
 import type { MessagePage } from "./messages";
 import type { Queue } from "./queues";
 
-/** Those of the first and the last message are null while there is none. */
-export interface Stream {
-  first_offset: number | null;
-  last_offset: number | null;
-  next_offset: number;
-  first_at_ms: number | null;
-  last_at_ms: number | null;
-  /** Of its named readers. */
-  max_lag: number;
-}
-
 export interface Reader {
   name: string;
   offset: number;

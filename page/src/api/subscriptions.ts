@@ -1,9 +1,10 @@
 /**
  * Multiplexes all live data of the page over one stream of server-sent events, instead of polling.
  *
- * Loaders are unaware of it: `request` records the URLs that they get, and serves them from this cache afterwards.
+ * Loaders are unaware of it: `request` records the URLs that they get, and serves them from the response cache afterwards.
  */
-import { watch, type WatchResponse } from "./watch";
+import { loads, responses } from "./response-cache";
+import { watch } from "./watch";
 
 interface Subscriber {
   urls: ReadonlySet<string>;
@@ -16,26 +17,8 @@ interface Subscriber {
 const DEBOUNCE_MS = 100;
 
 const subscribers = new Set<Subscriber>();
-const responses = new Map<string, WatchResponse>();
 let stream: AbortController | null = null;
 let timer: ReturnType<typeof setTimeout> | undefined;
-
-/** By a load's signal: the URLs that it requested, and whether it accepts cached responses. */
-const loads = new WeakMap<AbortSignal, { urls: Set<string>; useCache: boolean }>();
-
-/** A signal that identifies one load, so that its URLs can be recorded. */
-export function trackedSignal(aborted: AbortSignal, useCache: boolean): AbortSignal {
-  const signal = AbortSignal.any([aborted]);
-  loads.set(signal, { urls: new Set(), useCache });
-  return signal;
-}
-
-/** Record a URL for the load, and return the stream's response to it if the load accepts one. */
-export function cachedResponse(url: string, signal: AbortSignal | undefined): WatchResponse | undefined {
-  const load = signal && loads.get(signal);
-  load?.urls.add(url);
-  return load?.useCache ? responses.get(url) : undefined;
-}
 
 /** Watch the URLs that a load requested. Returns the function that unsubscribes. */
 export function subscribe(signal: AbortSignal, onRound: () => void, onDisconnect: Subscriber["onDisconnect"]): () => void {

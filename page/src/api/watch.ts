@@ -1,10 +1,6 @@
 /** Reads the server-sent events in which the node pushes the responses to several GET requests as they change. */
 import { fetchResponse } from "./client";
-
-export interface WatchResponse {
-  status: number;
-  body: unknown;
-}
+import type { WatchResponse } from "./response-cache";
 
 /** The node sends an event every few seconds. A longer silence means that a proxy buffers the stream. */
 const IDLE_TIMEOUT_MS = 12_000;

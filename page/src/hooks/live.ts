@@ -1,7 +1,8 @@
 /** A hook for data that stays up to date. The old value remains visible until a new one arrives. */
 import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 import { ApiError } from "../api/client";
-import { subscribe, trackedSignal } from "../api/subscriptions";
+import { trackedSignal } from "../api/response-cache";
+import { subscribe } from "../api/subscriptions";
 
 const POLL_INTERVAL_MS = 3000;
 

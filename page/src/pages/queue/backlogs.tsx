@@ -1,6 +1,6 @@
 /** The keys of a fair queue that have the most ready messages, and what holds each back. */
-import { type Fairness, loadBacklogs } from "../../api/keys";
-import type { Queue } from "../../api/queues";
+import { loadBacklogs } from "../../api/keys";
+import type { Fairness, Queue } from "../../api/queues";
 import { Card } from "../../components/card";
 import { LoadStatus } from "../../components/load-status";
 import { Search } from "../../components/search";

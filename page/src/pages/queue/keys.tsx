@@ -1,6 +1,6 @@
 /** The busy keys of an ordered queue, with the stuck ones first. */
-import { loadBusyKeys, type Order } from "../../api/keys";
-import type { Queue } from "../../api/queues";
+import { loadBusyKeys } from "../../api/keys";
+import type { Order, Queue } from "../../api/queues";
 import { LoadStatus } from "../../components/load-status";
 import { t } from "../../i18n";
 import { count, duration, timestamp } from "../../i18n/format";

@@ -1,7 +1,7 @@
 /** The acknowledged messages that a queue retains, and the progress of their replay. */
 import { useState } from "preact/hooks";
-import type { Queue } from "../../api/queues";
-import { cancelReplay, dropRetained, type Retained } from "../../api/replay";
+import type { Queue, Retained } from "../../api/queues";
+import { cancelReplay, dropRetained } from "../../api/replay";
 import { ConfirmButton } from "../../components/confirm-button";
 import { t } from "../../i18n";
 import { count, timestamp } from "../../i18n/format";

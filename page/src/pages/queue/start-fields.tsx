@@ -1,6 +1,6 @@
 /** Where the list of a stream's messages, or of retained ones, begins. */
 import { PAGE_COUNT } from "../../api/messages";
-import type { Stream } from "../../api/streams";
+import type { Stream } from "../../api/queues";
 import { TimeField } from "../../components/time-field";
 import { t } from "../../i18n";
 import { route, setQuery } from "../../state/router";
